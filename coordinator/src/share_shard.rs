@@ -8,19 +8,20 @@
 //! Records are read ahead while a group has workers, and dead letters written, by tasks of their
 //! own: a future that is polled only between turns could hold what a turn waits for.
 
+mod answers;
+mod consequences;
+
 use crate::clock::Clock;
 use crate::groups::{GroupId, MemberId};
-use crate::jobs::{DeadLetter, From, JobLog, Read};
+use crate::jobs::{JobLog, Read};
 use crate::log::Led;
 use crate::records::FactRecord;
 use crate::shards::until_led;
-use crate::share_request::{Settlement, ShareAnswer, ShareRequest};
+use crate::share_request::ShareRequest;
 use crate::share_state::{Entry, State};
-use crate::share_writes::{Answers, Caller, Handing, Lost, Wish, Writes};
-use crate::shares::{DeadLetters, Fact, Group, Handed, Millis, Queue, What, read_job};
-use futures::FutureExt as _;
+use crate::share_writes::{Answers, Caller, Lost, Wish, Writes};
+use crate::shares::{Fact, Group, Handed, Millis, Queue, What, read_job};
 use ottla_metadata::image::Image;
-use ottla_proto::v1::ErrorReason as R;
 use ottla_proto::{ApiError, Offset, PartitionId, SHARES_TOPIC};
 use ottla_replication::{LocalPartition, Replicas};
 use std::collections::{BTreeMap, BTreeSet, HashSet};
@@ -33,16 +34,9 @@ use tokio::time::{Interval, MissedTickBehavior, interval};
 /// Requests decided in one turn: as many as arrive during a disk sync.
 const REQUESTS_PER_TURN: usize = 1024;
 
-/// Blocks that may differ from what is written before they are written without a request: some
-/// hundred kilobytes.
-const UNWRITTEN_BLOCKS: usize = 256;
-
 /// Bytes of records that wait in memory for a worker before no more are read ahead. What is read
 /// ahead all the same, for priorities, is read again when a worker takes it.
 const HELD_BYTES: usize = 16 * 1024 * 1024;
-
-/// Dead letters that are written at the same time.
-const LETTERS_AT_ONCE: usize = 64;
 
 /// How often workers that say nothing any more are looked for.
 const SILENCE_INTERVAL: Duration = Duration::from_secs(5);
@@ -356,256 +350,6 @@ impl Shard {
             }
         }
     }
-
-    fn answer(&mut self, turn: &mut Turn, asked: Asked) {
-        let Asked { of, reply } = asked;
-        let Some((id, request)) = of else {
-            let image = Arc::clone(&self.images.borrow());
-            let all = self.groups.iter();
-            let all = all.map(|(id, entry)| entry.described(id, &image)).collect();
-            turn.answers.replies.push((reply, Ok(ShareAnswer::Described(all))));
-            return;
-        };
-        let answer = match request {
-            ShareRequest::Take { member, most, only, has_none_of } => {
-                let now = self.clock.now();
-                if let Some(entry) = self.groups.get_mut(&id)
-                    && entry.group.hear(&member, now)
-                {
-                    entry.group.give_back(&member, &has_none_of, now);
-                    entry.waiting.push_back(Taker { member, most, only, wish: Wish::Waits, reply });
-                    turn.active.insert(id);
-                    return;
-                }
-                Err(ApiError::new(R::UnknownMember, "join the group first"))
-            }
-            ShareRequest::Settle { member, settlements, take } => {
-                let now = self.clock.now();
-                turn.active.insert(id.clone());
-                match self.groups.get_mut(&id) {
-                    Some(entry) => {
-                        let settle = |one: Settlement| entry.settle(&member, one, now);
-                        let held = settlements.into_iter().map(settle).collect();
-                        if take > 0 && entry.group.hear(&member, now) {
-                            let wish = Wish::Settled(held);
-                            let taker = Taker { member, most: take, only: None, wish, reply };
-                            turn.settled.push((id, taker));
-                            return;
-                        }
-                        Ok(ShareAnswer::Settled { held, taken: Vec::new() })
-                    }
-                    None => Err(unknown(&id)),
-                }
-            }
-            request => self.answer_about(turn, &id, request),
-        };
-        turn.answers.replies.push((reply, answer));
-    }
-
-    fn answer_about(
-        &mut self,
-        turn: &mut Turn,
-        id: &GroupId,
-        request: ShareRequest,
-    ) -> Result<ShareAnswer, ApiError> {
-        let now = self.clock.now();
-        let unknown = || unknown(id);
-        turn.active.insert(id.clone());
-        match request {
-            ShareRequest::Join(member, of) => {
-                let group = &mut self.groups.entry(id.clone()).or_default().group;
-                group.join(&member, of, now);
-                Ok(ShareAnswer::Joined { lease_ms: group.options().queue.lease_ms })
-            }
-            ShareRequest::Leave(member) => {
-                if let Some(entry) = self.groups.get_mut(id) {
-                    entry.group.leave(&member, now);
-                }
-                Ok(ShareAnswer::Done)
-            }
-            ShareRequest::Alter(options, replaces) => {
-                let entry = self.groups.entry(id.clone()).or_default();
-                let fact = entry.alter(*options, replaces)?;
-                turn.records.push(Fact { group: id.clone(), what: fact }.encode());
-                Ok(ShareAnswer::Done)
-            }
-            ShareRequest::Cancel { partition, offset, all_before } => {
-                let entry = self.groups.get_mut(id).ok_or_else(unknown)?;
-                let cancelled = match entry.group.queue(partition) {
-                    Some(queue) if all_before => queue.skip(offset),
-                    Some(queue) => u64::from(queue.cancel(offset)),
-                    None => 0,
-                };
-                self.held_bytes -= entry.let_go(partition);
-                Ok(ShareAnswer::Cancelled(cancelled))
-            }
-            ShareRequest::Describe => {
-                let entry = self.groups.get(id).ok_or_else(unknown)?;
-                let image = Arc::clone(&self.images.borrow());
-                Ok(ShareAnswer::Described(vec![entry.described(id, &image)]))
-            }
-            ShareRequest::Delete => {
-                let entry = self.groups.get_mut(id).ok_or_else(unknown)?;
-                if entry.group.members().next().is_some() {
-                    let message = format!("share group `{id}` has workers");
-                    return Err(ApiError::new(R::GroupNotEmpty, message));
-                }
-                let queues: Vec<PartitionId> = entry.group.queues().map(|(id, _)| id).collect();
-                for queue in queues {
-                    turn.records.extend(forget(id, queue, &mut entry.group));
-                    self.unwritten.remove(&(id.clone(), queue));
-                    self.held_bytes -= entry.let_go(queue);
-                }
-                turn.records.push(Fact { group: id.clone(), what: What::Options(None) }.encode());
-                self.groups.remove(id);
-                Ok(ShareAnswer::Done)
-            }
-            ShareRequest::Take { .. } | ShareRequest::Settle { .. } => {
-                unreachable!("workers that take jobs are answered after all others")
-            }
-        }
-    }
-
-    /// Gives ready jobs to the workers that wait, to each about the same number.
-    fn hand_out(&mut self, turn: &mut Turn) {
-        let now = self.clock.now();
-        for (id, taker) in turn.settled.drain(..) {
-            // Others have waited longer.
-            if let Some(entry) = self.groups.get_mut(&id) {
-                entry.waiting.push_back(taker);
-            }
-        }
-        for id in &turn.active {
-            let Some(entry) = self.groups.get_mut(id) else { continue };
-            entry.group.note_ready();
-            let mut without = std::collections::VecDeque::new();
-            while let Some(taker) = entry.waiting.pop_front() {
-                let ready = entry.group.ready();
-                if ready == 0 {
-                    entry.waiting.push_front(taker);
-                    break;
-                }
-                if taker.reply.is_closed() {
-                    continue;
-                }
-                let most = ready.div_ceil(entry.waiting.len() + 1).min(taker.most);
-                let only = taker.only.as_ref();
-                let handed = entry.group.hand_out(&taker.member, most, only, now);
-                if handed.is_empty() {
-                    without.push_back(taker);
-                    continue;
-                }
-                let mut taken = Vec::with_capacity(handed.len());
-                for one in handed {
-                    let record = entry.take_record(one.partition, one.lease.offset);
-                    self.held_bytes -= record.as_ref().map_or(0, |(_, bytes)| *bytes);
-                    taken.push((one, record.map(|(record, _)| record)));
-                }
-                let (group, lease_ms) = (id.clone(), entry.group.options().queue.lease_ms);
-                let Taker { reply, wish, .. } = taker;
-                let handing = Handing { reply, group, taken, wish, lease_ms };
-                turn.answers.handed.push(handing);
-            }
-            without.append(&mut entry.waiting);
-            entry.waiting = without;
-            let waits_not = |taker: &mut Taker| matches!(taker.wish, Wish::Settled(_));
-            while let Some(Taker { wish, reply, .. }) = entry.waiting.pop_back_if(waits_not) {
-                turn.answers.replies.push((reply, Ok(wish.answer(Vec::new(), 0))));
-            }
-        }
-    }
-
-    /// What follows from what has happened to queues: when they have to be looked at, records that
-    /// are read, dead letters that are written, and what is to be remembered.
-    fn follow_up(&mut self, turn: &mut Turn) {
-        let mut blocks = 0;
-        let mut with_dead = Vec::new();
-        for id in std::mem::take(&mut turn.active) {
-            let Some(entry) = self.groups.get_mut(&id) else { continue };
-            for partition in entry.group.touched() {
-                let place = (id.clone(), partition);
-                let queue = entry.group.look(partition);
-                let next = queue.and_then(Queue::next_time);
-                if let Some(before) = self.timed.remove(&place) {
-                    self.times.remove(&(before, place.clone()));
-                }
-                if let Some(at) = next {
-                    self.times.insert((at, place.clone()));
-                    self.timed.insert(place.clone(), at);
-                }
-                blocks += queue.map_or(0, Queue::changed_blocks);
-                let begin = match entry.group.options().begins_at_end {
-                    true => From::End,
-                    false => From::Start,
-                };
-                let has_room = self.held_bytes < HELD_BYTES
-                    || entry.group.options().has_priorities
-                    || queue.is_some_and(|queue| queue.ready() == 0);
-                let from = match queue {
-                    Some(queue) if queue.wants_more() && has_room => Some(From::At(queue.next())),
-                    Some(_) => None,
-                    None => Some(begin),
-                };
-                if let Some(from) = from.filter(|_| entry.group.is_wanted(partition))
-                    && self.reading.insert(place.clone())
-                {
-                    let (read, place) = (self.jobs.read(partition, from), place.clone());
-                    self.reads.spawn(async move { (place, read.await) });
-                }
-                if queue.is_some_and(|queue| queue.dead().next().is_some()) {
-                    with_dead.push(place.clone());
-                }
-                self.unwritten.insert(place);
-            }
-        }
-        with_dead.iter().for_each(|place| self.bury(place));
-        if turn.answers.is_empty() && !turn.is_urgent && blocks < UNWRITTEN_BLOCKS {
-            return;
-        }
-        for (id, partition) in std::mem::take(&mut self.unwritten) {
-            let Some(entry) = self.groups.get_mut(&id) else { continue };
-            let changes = entry.group.changes(partition).into_iter();
-            let changes = changes.map(|change| What::Queue(partition, change));
-            turn.records.extend(changes.map(|what| Fact { group: id.clone(), what }.encode()));
-        }
-    }
-
-    /// Has dead letters written for jobs that nobody could do.
-    fn bury(&mut self, place: &Place) {
-        let (id, partition) = place;
-        let Some(entry) = self.groups.get_mut(id) else { return };
-        let to = entry.group.options().dead_letters.clone();
-        let dead: Vec<_> = match entry.group.look(*partition) {
-            Some(queue) => queue.dead().take(LETTERS_AT_ONCE).collect(),
-            None => return,
-        };
-        for lease in dead {
-            let key = (place.clone(), lease.offset);
-            if self.letters.len() >= LETTERS_AT_ONCE || !self.writing.insert(key) {
-                continue;
-            }
-            let cause = entry.causes.remove(&(*partition, lease.offset)).unwrap_or_default();
-            let written = match &to {
-                DeadLetters::Dropped => std::future::ready(()).boxed(),
-                to => self.jobs.bury(DeadLetter {
-                    group: id.clone(),
-                    partition: *partition,
-                    lease,
-                    cause,
-                    to: to.clone(),
-                }),
-            };
-            let place = place.clone();
-            self.letters.spawn(async move {
-                written.await;
-                (place, lease.offset)
-            });
-        }
-    }
-}
-
-fn unknown(group: &GroupId) -> ApiError {
-    ApiError::new(R::UnknownGroup, format!("there is no share group `{group}`"))
 }
 
 fn ended<T>(task: Result<T, JoinError>) -> T {

@@ -1,0 +1,176 @@
+//! What callers are told: those that wait for jobs and those that have settled some, once all that
+//! has happened in the turn is known.
+
+use super::{Asked, Shard, Taker, Turn, forget};
+use crate::groups::GroupId;
+use crate::share_request::{Settlement, ShareAnswer, ShareRequest};
+use crate::share_writes::{Handing, Wish};
+use crate::shares::{Fact, What};
+use ottla_proto::v1::ErrorReason as R;
+use ottla_proto::{ApiError, PartitionId};
+use std::collections::VecDeque;
+use std::sync::Arc;
+
+impl Shard {
+    pub(super) fn answer(&mut self, turn: &mut Turn, asked: Asked) {
+        let Asked { of, reply } = asked;
+        let Some((id, request)) = of else {
+            let image = Arc::clone(&self.images.borrow());
+            let all = self.groups.iter();
+            let all = all.map(|(id, entry)| entry.described(id, &image)).collect();
+            turn.answers.replies.push((reply, Ok(ShareAnswer::Described(all))));
+            return;
+        };
+        let answer = match request {
+            ShareRequest::Take { member, most, only, has_none_of } => {
+                let now = self.clock.now();
+                if let Some(entry) = self.groups.get_mut(&id)
+                    && entry.group.hear(&member, now)
+                {
+                    entry.group.give_back(&member, &has_none_of, now);
+                    entry.waiting.push_back(Taker { member, most, only, wish: Wish::Waits, reply });
+                    turn.active.insert(id);
+                    return;
+                }
+                Err(ApiError::new(R::UnknownMember, "join the group first"))
+            }
+            ShareRequest::Settle { member, settlements, take } => {
+                let now = self.clock.now();
+                turn.active.insert(id.clone());
+                match self.groups.get_mut(&id) {
+                    Some(entry) => {
+                        let settle = |one: Settlement| entry.settle(&member, one, now);
+                        let held = settlements.into_iter().map(settle).collect();
+                        if take > 0 && entry.group.hear(&member, now) {
+                            let wish = Wish::Settled(held);
+                            let taker = Taker { member, most: take, only: None, wish, reply };
+                            turn.settled.push((id, taker));
+                            return;
+                        }
+                        Ok(ShareAnswer::Settled { held, taken: Vec::new() })
+                    }
+                    None => Err(unknown(&id)),
+                }
+            }
+            request => self.answer_about(turn, &id, request),
+        };
+        turn.answers.replies.push((reply, answer));
+    }
+
+    fn answer_about(
+        &mut self,
+        turn: &mut Turn,
+        id: &GroupId,
+        request: ShareRequest,
+    ) -> Result<ShareAnswer, ApiError> {
+        let now = self.clock.now();
+        let unknown = || unknown(id);
+        turn.active.insert(id.clone());
+        match request {
+            ShareRequest::Join(member, of) => {
+                let group = &mut self.groups.entry(id.clone()).or_default().group;
+                group.join(&member, of, now);
+                Ok(ShareAnswer::Joined { lease_ms: group.options().queue.lease_ms })
+            }
+            ShareRequest::Leave(member) => {
+                if let Some(entry) = self.groups.get_mut(id) {
+                    entry.group.leave(&member, now);
+                }
+                Ok(ShareAnswer::Done)
+            }
+            ShareRequest::Alter(options, replaces) => {
+                let entry = self.groups.entry(id.clone()).or_default();
+                let fact = entry.alter(*options, replaces)?;
+                turn.records.push(Fact { group: id.clone(), what: fact }.encode());
+                Ok(ShareAnswer::Done)
+            }
+            ShareRequest::Cancel { partition, offset, all_before } => {
+                let entry = self.groups.get_mut(id).ok_or_else(unknown)?;
+                let cancelled = match entry.group.queue(partition) {
+                    Some(queue) if all_before => queue.skip(offset),
+                    Some(queue) => u64::from(queue.cancel(offset)),
+                    None => 0,
+                };
+                self.held_bytes -= entry.let_go(partition);
+                Ok(ShareAnswer::Cancelled(cancelled))
+            }
+            ShareRequest::Describe => {
+                let entry = self.groups.get(id).ok_or_else(unknown)?;
+                let image = Arc::clone(&self.images.borrow());
+                Ok(ShareAnswer::Described(vec![entry.described(id, &image)]))
+            }
+            ShareRequest::Delete => {
+                let entry = self.groups.get_mut(id).ok_or_else(unknown)?;
+                if entry.group.members().next().is_some() {
+                    let message = format!("share group `{id}` has workers");
+                    return Err(ApiError::new(R::GroupNotEmpty, message));
+                }
+                let queues: Vec<PartitionId> = entry.group.queues().map(|(id, _)| id).collect();
+                for queue in queues {
+                    turn.records.extend(forget(id, queue, &mut entry.group));
+                    self.unwritten.remove(&(id.clone(), queue));
+                    self.held_bytes -= entry.let_go(queue);
+                }
+                turn.records.push(Fact { group: id.clone(), what: What::Options(None) }.encode());
+                self.groups.remove(id);
+                Ok(ShareAnswer::Done)
+            }
+            ShareRequest::Take { .. } | ShareRequest::Settle { .. } => {
+                unreachable!("workers that take jobs are answered after all others")
+            }
+        }
+    }
+
+    /// Gives ready jobs to the workers that wait, to each about the same number.
+    pub(super) fn hand_out(&mut self, turn: &mut Turn) {
+        let now = self.clock.now();
+        for (id, taker) in turn.settled.drain(..) {
+            // Others have waited longer.
+            if let Some(entry) = self.groups.get_mut(&id) {
+                entry.waiting.push_back(taker);
+            }
+        }
+        for id in &turn.active {
+            let Some(entry) = self.groups.get_mut(id) else { continue };
+            entry.group.note_ready();
+            let mut without = VecDeque::new();
+            while let Some(taker) = entry.waiting.pop_front() {
+                let ready = entry.group.ready();
+                if ready == 0 {
+                    entry.waiting.push_front(taker);
+                    break;
+                }
+                if taker.reply.is_closed() {
+                    continue;
+                }
+                let most = ready.div_ceil(entry.waiting.len() + 1).min(taker.most);
+                let only = taker.only.as_ref();
+                let handed = entry.group.hand_out(&taker.member, most, only, now);
+                if handed.is_empty() {
+                    without.push_back(taker);
+                    continue;
+                }
+                let mut taken = Vec::with_capacity(handed.len());
+                for one in handed {
+                    let record = entry.take_record(one.partition, one.lease.offset);
+                    self.held_bytes -= record.as_ref().map_or(0, |(_, bytes)| *bytes);
+                    taken.push((one, record.map(|(record, _)| record)));
+                }
+                let (group, lease_ms) = (id.clone(), entry.group.options().queue.lease_ms);
+                let Taker { reply, wish, .. } = taker;
+                let handing = Handing { reply, group, taken, wish, lease_ms };
+                turn.answers.handed.push(handing);
+            }
+            without.append(&mut entry.waiting);
+            entry.waiting = without;
+            let waits_not = |taker: &mut Taker| matches!(taker.wish, Wish::Settled(_));
+            while let Some(Taker { wish, reply, .. }) = entry.waiting.pop_back_if(waits_not) {
+                turn.answers.replies.push((reply, Ok(wish.answer(Vec::new(), 0))));
+            }
+        }
+    }
+}
+
+fn unknown(group: &GroupId) -> ApiError {
+    ApiError::new(R::UnknownGroup, format!("there is no share group `{group}`"))
+}

@@ -1,0 +1,103 @@
+//! What follows from what has happened to queues in a turn.
+
+use super::{HELD_BYTES, Place, Shard, Turn};
+use crate::jobs::{DeadLetter, From};
+use crate::shares::{DeadLetters, Fact, Queue, What};
+use futures::FutureExt as _;
+
+/// Blocks that may differ from what is written before they are written without a request: some
+/// hundred kilobytes.
+const UNWRITTEN_BLOCKS: usize = 256;
+
+/// Dead letters that are written at the same time.
+const LETTERS_AT_ONCE: usize = 64;
+
+impl Shard {
+    /// What follows from what has happened to queues: when they have to be looked at, records that
+    /// are read, dead letters that are written, and what is to be remembered.
+    pub(super) fn follow_up(&mut self, turn: &mut Turn) {
+        let mut blocks = 0;
+        let mut with_dead = Vec::new();
+        for id in std::mem::take(&mut turn.active) {
+            let Some(entry) = self.groups.get_mut(&id) else { continue };
+            for partition in entry.group.touched() {
+                let place = (id.clone(), partition);
+                let queue = entry.group.look(partition);
+                let next = queue.and_then(Queue::next_time);
+                if let Some(before) = self.timed.remove(&place) {
+                    self.times.remove(&(before, place.clone()));
+                }
+                if let Some(at) = next {
+                    self.times.insert((at, place.clone()));
+                    self.timed.insert(place.clone(), at);
+                }
+                blocks += queue.map_or(0, Queue::changed_blocks);
+                let begin = match entry.group.options().begins_at_end {
+                    true => From::End,
+                    false => From::Start,
+                };
+                let has_room = self.held_bytes < HELD_BYTES
+                    || entry.group.options().has_priorities
+                    || queue.is_some_and(|queue| queue.ready() == 0);
+                let from = match queue {
+                    Some(queue) if queue.wants_more() && has_room => Some(From::At(queue.next())),
+                    Some(_) => None,
+                    None => Some(begin),
+                };
+                if let Some(from) = from.filter(|_| entry.group.is_wanted(partition))
+                    && self.reading.insert(place.clone())
+                {
+                    let (read, place) = (self.jobs.read(partition, from), place.clone());
+                    self.reads.spawn(async move { (place, read.await) });
+                }
+                if queue.is_some_and(|queue| queue.dead().next().is_some()) {
+                    with_dead.push(place.clone());
+                }
+                self.unwritten.insert(place);
+            }
+        }
+        with_dead.iter().for_each(|place| self.bury(place));
+        if turn.answers.is_empty() && !turn.is_urgent && blocks < UNWRITTEN_BLOCKS {
+            return;
+        }
+        for (id, partition) in std::mem::take(&mut self.unwritten) {
+            let Some(entry) = self.groups.get_mut(&id) else { continue };
+            let changes = entry.group.changes(partition).into_iter();
+            let changes = changes.map(|change| What::Queue(partition, change));
+            turn.records.extend(changes.map(|what| Fact { group: id.clone(), what }.encode()));
+        }
+    }
+
+    /// Has dead letters written for jobs that nobody could do.
+    fn bury(&mut self, place: &Place) {
+        let (id, partition) = place;
+        let Some(entry) = self.groups.get_mut(id) else { return };
+        let to = entry.group.options().dead_letters.clone();
+        let dead: Vec<_> = match entry.group.look(*partition) {
+            Some(queue) => queue.dead().take(LETTERS_AT_ONCE).collect(),
+            None => return,
+        };
+        for lease in dead {
+            let key = (place.clone(), lease.offset);
+            if self.letters.len() >= LETTERS_AT_ONCE || !self.writing.insert(key) {
+                continue;
+            }
+            let cause = entry.causes.remove(&(*partition, lease.offset)).unwrap_or_default();
+            let written = match &to {
+                DeadLetters::Dropped => std::future::ready(()).boxed(),
+                to => self.jobs.bury(DeadLetter {
+                    group: id.clone(),
+                    partition: *partition,
+                    lease,
+                    cause,
+                    to: to.clone(),
+                }),
+            };
+            let place = place.clone();
+            self.letters.spawn(async move {
+                written.await;
+                (place, lease.offset)
+            });
+        }
+    }
+}
