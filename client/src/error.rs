@@ -176,7 +176,9 @@ impl ClientError {
         self.api().and_then(|error| error.retry_after)
     }
 
-    pub(crate) fn is(&self, reason: ErrorReason) -> bool {
+    /// Whether a node has refused for this reason.
+    #[must_use]
+    pub fn is(&self, reason: ErrorReason) -> bool {
         matches!(self, Self::Api(error) if error.reason == reason)
     }
 

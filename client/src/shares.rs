@@ -77,7 +77,27 @@ impl Admin {
         replace: bool,
     ) -> Result<(), ClientError> {
         let (group, options) = (group.to_owned(), Some(options));
-        let request = v1::AlterShareGroupRequest { group, options, replace };
+        let topics = Vec::new();
+        self.alter_shares(v1::AlterShareGroupRequest { group, options, replace, topics }).await
+    }
+
+    /// Makes the records of topics jobs of a share group before a worker asks for them: they are
+    /// counted, can be cancelled, and are kept from retention. The group is created if it does not
+    /// exist.
+    ///
+    /// # Errors
+    ///
+    /// Such as UNKNOWN_TOPIC.
+    pub async fn subscribe_share_group(
+        &self,
+        group: &str,
+        topics: impl IntoIterator<Item = impl Into<String>>,
+    ) -> Result<(), ClientError> {
+        let (group, topics) = (group.to_owned(), topics.into_iter().map(Into::into).collect());
+        self.alter_shares(v1::AlterShareGroupRequest { group, topics, ..Default::default() }).await
+    }
+
+    async fn alter_shares(&self, request: v1::AlterShareGroupRequest) -> Result<(), ClientError> {
         let call = |connection: Connection, request| async move {
             connection.shares().alter_share_group(request).await
         };

@@ -54,6 +54,7 @@ pub trait JobLog: Send + Sync {
         from: From,
     ) -> BoxFuture<'static, Result<Read, ApiError>>;
 
-    /// Writes a dead letter. Ends when it is committed, or can never be.
-    fn bury(&self, letter: DeadLetter) -> BoxFuture<'static, ()>;
+    /// Writes a dead letter. True: it is committed, or its job is gone. False comes after a pause,
+    /// as an error of `read` does.
+    fn bury(&self, letter: DeadLetter) -> BoxFuture<'static, bool>;
 }

@@ -45,16 +45,22 @@ impl ShareCoordinator {
         self.0.ask(self.0.place(id)?, |reply| Asked { of, reply }).await
     }
 
+    /// The groups of each partition that this node leads, by its index. One whose task does not
+    /// answer is left out.
+    pub async fn by_partition(&self) -> Vec<(u32, Vec<v1::DescribeShareGroupResponse>)> {
+        let asked = self.0.led().into_iter().map(|id| async move {
+            match self.0.ask(id, |reply| Asked { of: None, reply }).await {
+                Ok(ShareAnswer::Described(all)) => Some((id.index, all)),
+                Ok(_) | Err(_) => None,
+            }
+        });
+        futures::future::join_all(asked).await.into_iter().flatten().collect()
+    }
+
     /// All that this node coordinates, by name.
     pub async fn list(&self) -> Vec<v1::DescribeShareGroupResponse> {
-        let asked = self.0.led().into_iter();
-        let asked = asked.map(|id| self.0.ask(id, |reply| Asked { of: None, reply }));
-        let answers: Vec<Result<ShareAnswer, ApiError>> = futures::future::join_all(asked).await;
-        let all = answers.into_iter().filter_map(|answer| match answer {
-            Ok(ShareAnswer::Described(all)) => Some(all),
-            Ok(_) | Err(_) => None,
-        });
-        let mut all: Vec<_> = all.flatten().collect();
+        let all = self.by_partition().await.into_iter();
+        let mut all: Vec<_> = all.flat_map(|(_, groups)| groups).collect();
         let name = |one: &v1::DescribeShareGroupResponse| {
             one.group.as_ref().map(|group| group.group.clone())
         };

@@ -4,6 +4,7 @@ use crate::groups::MemberId;
 use crate::shares::{Handed, Member, Verdict};
 use ottla_proto::{Offset, PartitionId, v1};
 use std::collections::BTreeSet;
+use std::ops::Range;
 
 /// A request about a share group.
 #[derive(Clone, Debug)]
@@ -35,6 +36,9 @@ pub enum ShareRequest {
     Leave(MemberId),
     /// Other options. With `true` all others get their defaults.
     Alter(Box<v1::ShareGroupOptions>, bool),
+    /// The records of these partitions are jobs, also before a worker asks for them. With the
+    /// offsets that each has now.
+    Subscribe(Vec<(PartitionId, Range<Offset>)>),
     /// Nobody is to work on a job; with `all_before` nor on any before it.
     Cancel {
         /// Where it is.
@@ -80,6 +84,8 @@ pub enum ShareAnswer {
         held: Vec<bool>,
         /// Its next ones.
         taken: Vec<Taken>,
+        /// How many milliseconds their leases are, and those that were extended.
+        lease_ms: u32,
     },
     /// So many jobs are cancelled.
     Cancelled(u64),

@@ -100,6 +100,13 @@ pub(crate) async fn run(
 /// A queue of a group.
 type Place = (GroupId, PartitionId);
 
+/// An attempt at a job's dead letter.
+struct Letter {
+    place: Place,
+    offset: Offset,
+    is_written: bool,
+}
+
 /// One leadership of the partition.
 struct Shard {
     led: Led,
@@ -117,7 +124,7 @@ struct Shard {
     held_bytes: usize,
     reads: JoinSet<(Place, Result<Read, ApiError>)>,
     reading: HashSet<Place>,
-    letters: JoinSet<(Place, Offset)>,
+    letters: JoinSet<Letter>,
     writing: HashSet<(Place, Offset)>,
     writes: Writes,
     /// Jobs whose workers stopped waiting for them just before they came.
@@ -142,7 +149,7 @@ struct Turn {
 struct Work {
     asked: Vec<Asked>,
     reads: Vec<(Place, Result<Read, ApiError>)>,
-    letters: Vec<(Place, Offset)>,
+    letters: Vec<Letter>,
     topics: bool,
     silence: bool,
 }
@@ -201,11 +208,7 @@ impl Shard {
             turn = Turn::default();
             self.take_back(&mut turn);
             work.reads.into_iter().for_each(|(place, read)| self.has_read(&mut turn, place, read));
-            for (place, offset) in work.letters {
-                self.writing.remove(&(place.clone(), offset));
-                self.queue(&mut turn, &place, |queue| queue.buried(offset));
-                turn.is_urgent = true;
-            }
+            work.letters.into_iter().for_each(|letter| self.has_tried(&mut turn, letter));
             if work.topics {
                 self.follow_topics(&mut turn);
             }
@@ -300,6 +303,7 @@ impl Shard {
             for id in gone {
                 turn.records.extend(forget(group, id, &mut entry.group));
                 self.unwritten.remove(&(group.clone(), id));
+                self.held_bytes -= entry.let_go(id);
             }
         }
     }
@@ -340,10 +344,14 @@ impl Shard {
         let jobs = records.iter().filter_map(|record| read_job(record, id, &options));
         let jobs: Vec<_> = jobs.collect();
         let Some(queue) = entry.group.queue(*partition) else { return };
-        if queue.next() < log_start {
+        let is_truncated = queue.next() < log_start;
+        if is_truncated {
             queue.truncated(log_start);
         }
         queue.read(jobs, next, now);
+        if is_truncated {
+            self.held_bytes -= entry.let_go(*partition);
+        }
         for record in records {
             if self.held_bytes < HELD_BYTES || !options.has_priorities {
                 self.held_bytes += entry.hold(*partition, record);

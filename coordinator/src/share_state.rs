@@ -132,9 +132,11 @@ impl<T> Entry<T> {
         self.records.remove(&(partition, offset))
     }
 
-    /// Forgets the records of jobs that do not wait any more. Returns their size.
+    /// Forgets the records of jobs that do not wait any more, and why those failed that are done.
+    /// Returns the size of the records.
     pub(crate) fn let_go(&mut self, partition: PartitionId) -> usize {
         let (group, mut bytes) = (&self.group, 0);
+        self.causes.retain(|(of, offset), _| group.look(*of).is_some_and(|it| it.is_open(*offset)));
         self.records.retain(|(of, offset), (_, size)| {
             let waits = |queue: &Queue| queue.is_waiting(*offset);
             let stays = *of != partition || group.look(partition).is_some_and(waits);

@@ -7,6 +7,7 @@ use crate::shares::{self, Handed, Leased, Member, Verdict};
 use ottla_proto::internal::v1 as wire;
 use ottla_proto::v1::{self, ErrorReason};
 use ottla_proto::{ApiError, PartitionId};
+use std::ops::Range;
 use wire::share_request::Request;
 use wire::share_response::Answer;
 
@@ -107,7 +108,21 @@ impl ShareRequest {
             Self::Leave(member) => Request::Leave(member.to_string()),
             Self::Alter(options, replace) => {
                 let (group, options) = (group.to_string(), Some(*options));
-                Request::Alter(v1::AlterShareGroupRequest { group, options, replace })
+                Request::Alter(v1::AlterShareGroupRequest {
+                    group,
+                    options,
+                    replace,
+                    topics: Vec::new(),
+                })
+            }
+            Self::Subscribe(all) => {
+                let one = |(id, Range { start, end })| wire::ShareOffsets {
+                    partition: partition(id),
+                    start,
+                    end,
+                };
+                let partitions = all.into_iter().map(one).collect();
+                Request::Subscribe(wire::ShareSubscribe { partitions })
             }
             Self::Cancel { partition: of, offset, all_before } => {
                 let partition = partition(of);
@@ -160,6 +175,12 @@ impl ShareRequest {
             Request::Alter(v1::AlterShareGroupRequest { options, replace, .. }) => {
                 Self::Alter(Box::new(options.unwrap_or_default()), replace)
             }
+            Request::Subscribe(wire::ShareSubscribe { partitions }) => {
+                let read = |one: wire::ShareOffsets| {
+                    Ok((read_partition(one.partition)?, one.start..one.end))
+                };
+                Self::Subscribe(partitions.into_iter().map(read).collect::<Result<_, ApiError>>()?)
+            }
             Request::Cancel(wire::ShareCancel { partition, offset, all_before }) => {
                 let partition = read_partition(partition)?;
                 Self::Cancel { partition, offset, all_before }
@@ -180,8 +201,8 @@ impl ShareAnswer {
             Self::Taken(taken, lease_ms) => {
                 Some(Answer::Taken(wire::ShareTaken { leases: leases(taken), lease_ms }))
             }
-            Self::Settled { held, taken } => {
-                Some(Answer::Settled(wire::ShareSettled { held, taken: leases(taken) }))
+            Self::Settled { held, taken, lease_ms } => {
+                Some(Answer::Settled(wire::ShareSettled { held, taken: leases(taken), lease_ms }))
             }
             Self::Cancelled(count) => Some(Answer::Cancelled(count)),
             Self::Done => None,
@@ -202,8 +223,8 @@ impl ShareAnswer {
             Answer::Taken(wire::ShareTaken { leases, lease_ms }) => {
                 Self::Taken(read_leases(leases)?, lease_ms)
             }
-            Answer::Settled(wire::ShareSettled { held, taken }) => {
-                Self::Settled { held, taken: read_leases(taken)? }
+            Answer::Settled(wire::ShareSettled { held, taken, lease_ms }) => {
+                Self::Settled { held, taken: read_leases(taken)?, lease_ms }
             }
             Answer::Cancelled(count) => Self::Cancelled(count),
             Answer::Described(one) => Self::Described(vec![one]),

@@ -43,7 +43,7 @@ impl Wish {
     pub(crate) fn answer(self, taken: Vec<Taken>, lease_ms: u32) -> ShareAnswer {
         match self {
             Self::Waits => ShareAnswer::Taken(taken, lease_ms),
-            Self::Settled(held) => ShareAnswer::Settled { held, taken },
+            Self::Settled(held) => ShareAnswer::Settled { held, taken, lease_ms },
         }
     }
 }

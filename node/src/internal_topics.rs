@@ -16,11 +16,22 @@ pub(crate) async fn existing(
     name: &str,
     deadline: Instant,
 ) -> Result<Arc<Image>, ApiError> {
+    existing_with(metadata, name, &[], deadline).await
+}
+
+/// The same. If the topic has to be created, it gets these options.
+pub(crate) async fn existing_with(
+    metadata: &Metadata,
+    name: &str,
+    options: &[(&str, String)],
+    deadline: Instant,
+) -> Result<Arc<Image>, ApiError> {
     let image = metadata.image();
     if image.topic_by_name(name).is_some() {
         return Ok(image);
     }
-    let request = v1::CreateTopicRequest { name: name.to_owned(), ..Default::default() };
+    let configs = options.iter().map(|(name, value)| (name.to_string(), value.clone())).collect();
+    let request = v1::CreateTopicRequest { name: name.to_owned(), configs, ..Default::default() };
     match metadata.administer(request, deadline).await {
         Ok(_) => {}
         Err(error) if error.reason == R::TopicAlreadyExists => {}

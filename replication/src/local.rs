@@ -10,10 +10,11 @@
 //! | `quiesce` | finishes writes before a planned change of the leader |
 //! | `opening`, `leaving` | opens logs at the start, deletes them after an assignment ends |
 //! | `watermarks` | high watermarks that survive a restart |
-//! | `disks`, `maintenance` | free space, retention, compaction |
+//! | `disks`, `maintenance`, `holds` | free space, compaction, retention and what it leaves |
 
 pub(crate) mod disks;
 pub(crate) mod follow;
+pub(crate) mod holds;
 pub(crate) mod isr_proposals;
 pub(crate) mod leaving;
 pub(crate) mod maintenance;
@@ -31,6 +32,7 @@ use crate::core::Millis;
 use crate::flow::Micros;
 use crate::local::disks::Disks;
 use crate::local::follow::Links;
+use crate::local::holds::Holds;
 use crate::local::isr_proposals::IsrProposals;
 use crate::local::leaving::Leaving;
 use crate::local::offline_replicas::OfflineReports;
@@ -85,6 +87,8 @@ pub(crate) struct Context {
     /// Bytes sent to followers, and their rate limits.
     pub(crate) traffics: Traffics,
     pub(crate) links: Links,
+    /// Records that retention leaves.
+    pub(crate) holds: RwLock<Holds>,
     pub(crate) leaving: Leaving,
     pub(crate) proposals: IsrProposals,
     pub(crate) offline: Arc<OfflineReports>,

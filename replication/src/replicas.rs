@@ -17,6 +17,7 @@ use crate::budget::{Budget, Share};
 use crate::core::ReplicaStatus;
 use crate::local::disks::{self, DiskStatus, Disks, LocalLog};
 use crate::local::follow::Links;
+use crate::local::holds::Needs;
 use crate::local::isr_proposals::{self, IsrProposals};
 use crate::local::leaving::Leaving;
 use crate::local::offline_replicas;
@@ -31,15 +32,15 @@ use bytes::Bytes;
 use confirm::Confirmations;
 use isolation::Found;
 use ottla_commitlog::format::{Record, ValidBatch, decode_records};
-use ottla_commitlog::{Held, Log, LogError, MAX_APPEND_BYTES};
+use ottla_commitlog::{Log, LogError, MAX_APPEND_BYTES};
 use ottla_host::{Brief, blocking};
 use ottla_metadata::image::Image;
 use ottla_metadata::records::FeatureLevel;
 use ottla_proto::internal::v1::replication_service_server::ReplicationServiceServer;
 use ottla_proto::v1::ErrorReason as R;
-use ottla_proto::{ApiError, MAX_GRPC_MESSAGE_BYTES, MetadataOffset, NodeId, Offset, PartitionId};
+use ottla_proto::{ApiError, MAX_GRPC_MESSAGE_BYTES, MetadataOffset, Offset, PartitionId};
 use parking_lot::RwLock;
-use std::collections::{BTreeMap, HashMap};
+use std::collections::HashMap;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 use tokio::sync::{oneshot, watch};
@@ -105,6 +106,7 @@ impl Replicas {
             sessions: Sessions::default(),
             traffics: Traffics::new(clock, catch_up, moving),
             links: Links::default(),
+            holds: RwLock::default(),
             leaving: Leaving::default(),
             proposals: IsrProposals::default(),
             offline: Arc::default(),
@@ -127,12 +129,10 @@ impl Replicas {
         Self { context, manager, produce_memory, leaving, confirmations }
     }
 
-    /// Has retention leave records that are still needed, as another node says. What it does not
-    /// name it needs no longer.
-    pub fn hold(&self, by: NodeId, needed: &BTreeMap<PartitionId, Held>) {
-        for partition in self.context.all_partitions() {
-            partition.holds.set(by, needed.get(&partition.id).copied());
-        }
+    /// Has retention leave records that these coordinators of share groups still need. What one
+    /// does not name it needs no longer.
+    pub fn hold(&self, needs: Needs) {
+        self.context.holds.write().hear(needs);
     }
 
     /// Applies new limits, to running work too. The credit per leader applies to new

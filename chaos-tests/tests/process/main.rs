@@ -41,6 +41,7 @@ mod one_node;
 mod operators;
 mod overload;
 mod plain;
+mod queue_edges;
 mod queues;
 mod quorum;
 mod raw;

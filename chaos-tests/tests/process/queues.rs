@@ -14,7 +14,7 @@ use tokio::time::Instant;
 use tokio_stream::wrappers::UnboundedReceiverStream;
 use v1::share_group_service_client::ShareGroupServiceClient;
 
-async fn client(cluster: &Cluster) -> anyhow::Result<Client> {
+pub(crate) async fn client(cluster: &Cluster) -> anyhow::Result<Client> {
     let nodes = HostPort::parse_list(&cluster.bootstrap().join(","))?;
     Ok(Client::connect(&nodes, ClientOptions::default()).await?)
 }

@@ -29,6 +29,7 @@ enum Command {
 Examples:
   ottla queue describe mails
   ottla queue describe mails --format json")]
+    #[command(visible_alias = "stats")]
     Describe(Named),
     Peek(peek::Peek),
     Set(set::Set),
@@ -150,7 +151,8 @@ async fn cancel(
     let cancelled = connection.client().await?.admin().cancel_jobs(queue, topic, one).await?;
     if one.is_some() && cancelled == 0 {
         anyhow::bail!(
-            "no such job waits: it is done, somebody works on it, or the queue has had no worker yet"
+            "no such job waits: it is done, somebody works on it, or the queue does not have \
+             this topic yet (`ottla queue set --topic`)"
         );
     }
     match connection.format {

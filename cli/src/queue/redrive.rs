@@ -2,10 +2,9 @@
 
 use crate::connection::Connection;
 use ottla_cli::output::{self, Format, count};
-use ottla_client::processing::{Failure, replay_dead_letters};
+use ottla_client::ClientError;
+use ottla_client::processing::redrive;
 use ottla_client::v1::ErrorReason;
-use ottla_client::{ClientError, Record};
-use ottla_proto::headers::failure;
 use serde_json::json;
 use std::collections::BTreeSet;
 
@@ -22,7 +21,7 @@ pub(super) struct Redrive {
     #[arg(value_name = "QUEUE")]
     queue: String,
 
-    /// Only those whose cause contains this text.
+    /// Only those whose cause contains this text. The others can follow later.
     #[arg(long, value_name = "TEXT")]
     cause: Option<String>,
 
@@ -43,20 +42,11 @@ pub(super) async fn run(args: &Redrive) -> anyhow::Result<()> {
     let client = args.connection.client().await?;
     let found = client.admin().describe_share_group(&args.queue).await?;
     let producer = client.producer();
-    let group = format!("{}-redrive", args.queue);
-    let is_ours = |record: &Record| {
-        let of = record.headers.iter().rev().find(|header| header.name == failure::GROUP);
-        of.and_then(|of| of.value.as_deref()) == Some(args.queue.as_bytes())
-    };
-    let wanted = |record: &Record, failed: &Failure| {
-        is_ours(record) && args.cause.as_ref().is_none_or(|text| failed.cause.contains(text))
-    };
+    let cause = args.cause.as_deref().unwrap_or_default();
     let mut sent = 0;
     for topic in topics(&found).iter().filter(|topic| !topic.is_empty()) {
         match client.partitions(topic).await {
-            Ok(_) => {
-                sent += replay_dead_letters(&client, &producer, &group, topic, wanted).await?;
-            }
+            Ok(_) => sent += redrive(&client, &producer, &args.queue, topic, cause).await?,
             // None has died yet.
             Err(ClientError::Api(error)) if error.reason == ErrorReason::UnknownTopic => {}
             Err(error) => return Err(error.into()),

@@ -4,7 +4,7 @@ use crate::connection::Connection;
 use clap::ValueEnum;
 use ottla_cli::flags::duration;
 use ottla_cli::output::{self, Format, printable};
-use ottla_client::v1;
+use ottla_client::v1::{self, ErrorReason as R};
 use serde_json::json;
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -17,11 +17,17 @@ use std::time::Duration;
 Examples:
   ottla queue set mails --lease 5m --max-deliveries 10
   ottla queue set payments --ordered true
+  ottla queue set archive --topic mails
   ottla queue set mails --defaults")]
 pub(super) struct Set {
     /// The queue.
     #[arg(value_name = "QUEUE")]
     queue: String,
+
+    /// A topic whose records are its jobs, also before a worker asks for them; may be repeated.
+    /// Default for a queue without one: the topic with its name, if there is one.
+    #[arg(long = "topic", value_name = "TOPIC")]
+    topics: Vec<String>,
 
     /// Time that a worker has for a job before another one gets it. Default: 30s.
     #[arg(long, value_name = "DURATION", value_parser = duration)]
@@ -100,12 +106,22 @@ pub(super) async fn run(args: Set) -> anyhow::Result<()> {
         begins_at_end: args.begin.map(|begin| begin == Begin::End),
         keep_ms: args.keep.map(|keep| u64::try_from(keep.as_millis()).unwrap_or(u64::MAX)),
     };
-    if options == v1::ShareGroupOptions::default() && !args.defaults {
+    if options == v1::ShareGroupOptions::default() && !args.defaults && args.topics.is_empty() {
         anyhow::bail!("nothing to set: see `ottla queue set --help`");
     }
     let admin = args.connection.client().await?.admin();
     admin.alter_share_group(&args.queue, options, args.defaults).await?;
+    if !args.topics.is_empty() {
+        admin.subscribe_share_group(&args.queue, args.topics).await?;
+    }
     let found = admin.describe_share_group(&args.queue).await?;
+    if found.partitions.is_empty() && found.workers.is_empty() {
+        match admin.subscribe_share_group(&args.queue, [&args.queue]).await {
+            // Its first worker says what its topics are.
+            Err(error) if error.is(R::UnknownTopic) || error.is(R::AccessDenied) => {}
+            subscribed => subscribed?,
+        }
+    }
     let options = shown(&found.options.unwrap_or_default());
     match args.connection.format {
         Format::Json => {

@@ -6,6 +6,7 @@
 //! timestamp.
 
 use super::ProcessingError;
+use super::replayed::Replayed;
 use crate::processing::now_ms;
 use crate::{
     Client, ClientError, ConsumedRecord, ConsumerError, PartitionReader, Producer, ProducerRecord,
@@ -268,15 +269,51 @@ pub async fn replay_dead_letters_to(
     producer: &Producer,
     group: &str,
     topic: &str,
+    wanted: impl FnMut(&Record, &Failure) -> bool,
+) -> Result<u64, ProcessingError> {
+    replay(to, client, producer, group, topic, "", wanted).await
+}
+
+/// Sends the dead letters that a [work queue](crate::WorkQueue) has in `topic` back, if their cause
+/// contains a text; an empty one is in all. Each goes back once, and the others can follow later.
+/// Returns how many were sent.
+///
+/// # Errors
+/// Those of [`replay_dead_letters`], and a text of several lines.
+pub async fn redrive(
+    client: &Client,
+    producer: &Producer,
+    queue: &str,
+    topic: &str,
+    cause: &str,
+) -> Result<u64, ProcessingError> {
+    if cause.contains('\n') {
+        let why = "the text of a cause has several lines, expected one";
+        return Err(ClientError::InvalidArgument(why.to_owned()).into());
+    }
+    let is_ours = |record: &Record, _: &Failure| text(record, GROUP).is_some_and(|of| of == queue);
+    replay(None, client, producer, &format!("{queue}-redrive"), topic, cause, is_ours).await
+}
+
+/// Those that are not `wanted` are passed over for good, those of another `cause` only this time.
+async fn replay(
+    to: Option<&str>,
+    client: &Client,
+    producer: &Producer,
+    group: &str,
+    topic: &str,
+    cause: &str,
     mut wanted: impl FnMut(&Record, &Failure) -> bool,
 ) -> Result<u64, ProcessingError> {
-    let committed = how_far(client, group, topic).await?;
+    let mut committed = how_far(client, group, topic).await?;
     let mut origins: BTreeMap<String, Origin> = BTreeMap::new();
     let mut replayed = 0;
     for partition in 0..client.partitions(topic).await? {
         let start = client.offset_of(topic, partition, StartPosition::Start).await?;
         let end = client.offset_of(topic, partition, StartPosition::End).await?;
-        let from = committed.get(&partition).map_or(start, |at| start.max(*at));
+        let mut gone = committed.remove(&partition).unwrap_or_default();
+        gone.advance("", start);
+        let from = gone.next(cause);
         if from >= end {
             continue;
         }
@@ -286,7 +323,9 @@ pub async fn replay_dead_letters_to(
         let mut reader = reader.map_err(ConsumerError::from)?.read_until(end);
         while let Some(batch) = reader.next_batch().await.map_err(ConsumerError::from)? {
             for record in &batch.records {
-                let failure = Failure::of(record);
+                let is_due =
+                    |it: &Failure| it.cause.contains(cause) && !gone.has(record.offset, &it.cause);
+                let failure = Failure::of(record).filter(is_due);
                 let Some(failure) = failure.filter(|failure| wanted(record, failure)) else {
                     continue;
                 };
@@ -298,25 +337,29 @@ pub async fn replay_dead_letters_to(
                 let origin = &origins[name];
                 origin.topic.send_and_wait(origin.replayed(record, &failure)).await?;
                 replayed += 1;
-                commit(client, group, &reader, &place, record.offset + 1).await?;
+                gone.advance(cause, record.offset + 1);
+                commit(client, group, &reader, &place, &gone).await?;
             }
         }
         // The last offsets may have no record, after compaction for example.
-        commit(client, group, &reader, &place, end).await?;
+        gone.advance(cause, end);
+        commit(client, group, &reader, &place, &gone).await?;
     }
     Ok(replayed)
 }
 
-/// Committed offsets by partition.
+/// What has gone back before, by partition.
 async fn how_far(
     client: &Client,
     group: &str,
     topic: &str,
-) -> Result<BTreeMap<u32, u64>, ConsumerError> {
+) -> Result<BTreeMap<u32, Replayed>, ConsumerError> {
     match client.admin().describe_group(group).await {
         Ok(found) => {
             let of_it = found.offsets.into_iter().filter(|one| one.topic == topic);
-            Ok(of_it.map(|one| (one.partition, one.offset)).collect())
+            Ok(of_it
+                .map(|one| (one.partition, Replayed::read(one.offset, &one.metadata)))
+                .collect())
         }
         Err(error) if error.is(ErrorReason::UnknownGroup) => Ok(BTreeMap::new()),
         Err(error) => Err(error.into()),
@@ -328,13 +371,14 @@ async fn commit(
     group: &str,
     reader: &PartitionReader,
     place: &TopicPartition,
-    offset: u64,
+    gone: &Replayed,
 ) -> Result<(), ConsumerError> {
     let commit = v1::OffsetCommit {
         topic: place.topic.to_string(),
         topic_id: reader.topic_id().map(|id| id.to_wire().into()).unwrap_or_default(),
         partition: place.partition,
-        offset,
+        offset: gone.all,
+        metadata: gone.metadata(),
         ..Default::default()
     };
     client.admin().commit_offsets(group, vec![commit]).await.map_err(ConsumerError::Commit)

@@ -41,6 +41,7 @@ mod open;
 mod parallel;
 mod processor;
 mod progress;
+mod replayed;
 mod request;
 mod retry;
 pub(super) fn now_ms() -> u64 {
@@ -52,7 +53,7 @@ pub(super) fn now_ms() -> u64 {
 mod tests;
 
 pub use dead_letters::{
-    Failure, FailureTopics, replay_dead_letters, replay_dead_letters_to, replayed_for,
+    Failure, FailureTopics, redrive, replay_dead_letters, replay_dead_letters_to, replayed_for,
 };
 pub use exactly_once::exactly_once;
 pub use parallel::Parallel;

@@ -12,7 +12,7 @@ use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::{mpsc, oneshot};
-use tokio::time::{Instant, interval, sleep, timeout};
+use tokio::time::{Instant, Interval, MissedTickBehavior, interval, sleep, timeout};
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::Streaming;
 use v1::Verdict;
@@ -239,8 +239,7 @@ impl Link {
         if !stream.send(first) {
             return full(&stream);
         }
-        let mut extending = interval((self.lease / 3).max(Duration::from_millis(1)));
-        extending.reset();
+        let mut extending = self.extensions();
         let mut asked = Vec::new();
         loop {
             if jobs.is_closed() && self.held.is_empty() && self.unanswered.is_empty() {
@@ -248,7 +247,13 @@ impl Link {
             }
             tokio::select! {
                 answer = stream.answers.message() => match answer {
-                    Ok(Some(answer)) => self.hear(&stream.endpoint, answer, jobs),
+                    Ok(Some(answer)) => {
+                        if answer.lease_ms > 0 {
+                            self.lease = Duration::from_millis(answer.lease_ms.into());
+                            extending = self.extensions();
+                        }
+                        self.hear(&stream.endpoint, answer, jobs);
+                    }
                     Ok(None) => return Ended::Broken(lost(&stream.endpoint, "closed by the node")),
                     Err(status) => {
                         return Ended::Broken(ClientError::from_status(&status, &stream.endpoint));
@@ -271,6 +276,18 @@ impl Link {
                 () = jobs.closed(), if !jobs.is_closed() => {}
             }
         }
+    }
+
+    /// When leases are extended. Those that the worker has already are so at once: they may be
+    /// nearly over, and are to end with this stream.
+    fn extensions(&self) -> Interval {
+        let mut times = interval((self.lease / 3).max(Duration::from_millis(1)));
+        // A worker that was idle for a day has nothing to make up for.
+        times.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        if self.held.is_empty() {
+            times.reset();
+        }
+        times
     }
 
     /// So many more jobs, if anybody wants them.

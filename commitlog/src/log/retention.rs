@@ -41,6 +41,14 @@ pub struct Held {
     pub longest_ms: u64,
 }
 
+impl Held {
+    /// All that either needs.
+    #[must_use]
+    pub fn and(self, other: Self) -> Self {
+        Self { from: self.from.min(other.from), longest_ms: self.longest_ms.max(other.longest_ms) }
+    }
+}
+
 /// What may be deleted.
 struct Plan {
     /// The first offset that stays.

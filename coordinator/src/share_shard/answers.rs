@@ -5,7 +5,7 @@ use super::{Asked, Shard, Taker, Turn, forget};
 use crate::groups::GroupId;
 use crate::share_request::{Settlement, ShareAnswer, ShareRequest};
 use crate::share_writes::{Handing, Wish};
-use crate::shares::{Fact, What};
+use crate::shares::{Fact, Queue, What};
 use ottla_proto::v1::ErrorReason as R;
 use ottla_proto::{ApiError, PartitionId};
 use std::collections::VecDeque;
@@ -47,7 +47,8 @@ impl Shard {
                             turn.settled.push((id, taker));
                             return;
                         }
-                        Ok(ShareAnswer::Settled { held, taken: Vec::new() })
+                        let lease_ms = entry.group.options().queue.lease_ms;
+                        Ok(ShareAnswer::Settled { held, taken: Vec::new(), lease_ms })
                     }
                     None => Err(unknown(&id)),
                 }
@@ -82,6 +83,17 @@ impl Shard {
                 let entry = self.groups.entry(id.clone()).or_default();
                 let fact = entry.alter(*options, replaces)?;
                 turn.records.push(Fact { group: id.clone(), what: fact }.encode());
+                Ok(ShareAnswer::Done)
+            }
+            ShareRequest::Subscribe(partitions) => {
+                let group = &mut self.groups.entry(id.clone()).or_default().group;
+                for (partition, offsets) in partitions {
+                    let options = group.options();
+                    let at = if options.begins_at_end { offsets.end } else { offsets.start };
+                    if !group.has(partition) {
+                        group.add(partition, Queue::begin(at, options.of_queues(), now));
+                    }
+                }
                 Ok(ShareAnswer::Done)
             }
             ShareRequest::Cancel { partition, offset, all_before } => {
@@ -133,6 +145,7 @@ impl Shard {
         for id in &turn.active {
             let Some(entry) = self.groups.get_mut(id) else { continue };
             entry.group.note_ready();
+            let lease_ms = entry.group.options().queue.lease_ms;
             let mut without = VecDeque::new();
             while let Some(taker) = entry.waiting.pop_front() {
                 let ready = entry.group.ready();
@@ -156,16 +169,15 @@ impl Shard {
                     self.held_bytes -= record.as_ref().map_or(0, |(_, bytes)| *bytes);
                     taken.push((one, record.map(|(record, _)| record)));
                 }
-                let (group, lease_ms) = (id.clone(), entry.group.options().queue.lease_ms);
                 let Taker { reply, wish, .. } = taker;
-                let handing = Handing { reply, group, taken, wish, lease_ms };
+                let handing = Handing { reply, group: id.clone(), taken, wish, lease_ms };
                 turn.answers.handed.push(handing);
             }
             without.append(&mut entry.waiting);
             entry.waiting = without;
             let waits_not = |taker: &mut Taker| matches!(taker.wish, Wish::Settled(_));
             while let Some(Taker { wish, reply, .. }) = entry.waiting.pop_back_if(waits_not) {
-                turn.answers.replies.push((reply, Ok(wish.answer(Vec::new(), 0))));
+                turn.answers.replies.push((reply, Ok(wish.answer(Vec::new(), lease_ms))));
             }
         }
     }

@@ -1,6 +1,6 @@
 //! What follows from what has happened to queues in a turn.
 
-use super::{HELD_BYTES, Place, Shard, Turn};
+use super::{HELD_BYTES, Letter, Place, Shard, Turn};
 use crate::jobs::{DeadLetter, From};
 use crate::shares::{DeadLetters, Fact, Queue, What};
 use futures::FutureExt as _;
@@ -9,8 +9,12 @@ use futures::FutureExt as _;
 /// hundred kilobytes.
 const UNWRITTEN_BLOCKS: usize = 256;
 
-/// Dead letters that are written at the same time.
+/// Dead letters that are written at the same time. Beyond them each queue may write one, so that
+/// a topic that takes none holds up no other queue.
 const LETTERS_AT_ONCE: usize = 64;
+
+/// In a dead letter whose workers died, took too long or gave no cause.
+const NO_CAUSE: &str = "no worker accepted it, and no cause is known";
 
 impl Shard {
     /// What follows from what has happened to queues: when they have to be looked at, records that
@@ -77,14 +81,16 @@ impl Shard {
             Some(queue) => queue.dead().take(LETTERS_AT_ONCE).collect(),
             None => return,
         };
-        for lease in dead {
+        for (number, lease) in dead.into_iter().enumerate() {
             let key = (place.clone(), lease.offset);
-            if self.letters.len() >= LETTERS_AT_ONCE || !self.writing.insert(key) {
+            let has_room = number == 0 || self.letters.len() < LETTERS_AT_ONCE;
+            if !has_room || !self.writing.insert(key) {
                 continue;
             }
-            let cause = entry.causes.remove(&(*partition, lease.offset)).unwrap_or_default();
+            let cause = entry.causes.get(&(*partition, lease.offset)).cloned();
+            let cause = cause.unwrap_or_else(|| NO_CAUSE.to_owned());
             let written = match &to {
-                DeadLetters::Dropped => std::future::ready(()).boxed(),
+                DeadLetters::Dropped => std::future::ready(true).boxed(),
                 to => self.jobs.bury(DeadLetter {
                     group: id.clone(),
                     partition: *partition,
@@ -94,10 +100,22 @@ impl Shard {
                 }),
             };
             let place = place.clone();
-            self.letters.spawn(async move {
-                written.await;
-                (place, lease.offset)
-            });
+            let offset = lease.offset;
+            self.letters.spawn(written.map(move |is_written| Letter { place, offset, is_written }));
+        }
+    }
+
+    /// A dead letter that is not written is tried again, by the options that the group has then.
+    pub(super) fn has_tried(&mut self, turn: &mut Turn, letter: Letter) {
+        let Letter { place, offset, is_written } = letter;
+        self.writing.remove(&(place.clone(), offset));
+        let (id, partition) = place;
+        let Some(entry) = self.groups.get_mut(&id) else { return };
+        turn.active.insert(id);
+        if let Some(queue) = entry.group.queue(partition).filter(|_| is_written) {
+            queue.buried(offset);
+            entry.causes.remove(&(partition, offset));
+            turn.is_urgent = true;
         }
     }
 }

@@ -9,7 +9,8 @@ use ottla_proto::PartitionId;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
 
-/// How long a worker may say nothing before it is forgotten. Its leases end by themselves.
+/// How long a worker without jobs may say nothing before it is forgotten. One with a job has the
+/// time of its lease.
 const SILENCE_MS: Millis = 60_000;
 
 /// Who works for a group.
@@ -241,7 +242,8 @@ impl Group {
 
     /// Forgets workers that have said nothing for long. Returns them.
     pub fn forget_silent(&mut self, now: Millis) -> Vec<MemberId> {
-        let is_silent = |known: &Known| known.heard + SILENCE_MS < now;
+        let works = |number| self.queues.values().any(|queue| queue.has_leased_to(number));
+        let is_silent = |known: &Known| known.heard + SILENCE_MS < now && !works(known.number);
         let silent = self.workers.iter().filter(|(_, known)| is_silent(known));
         let silent: Vec<MemberId> = silent.map(|(id, _)| id.clone()).collect();
         silent.iter().for_each(|id| self.leave(id, now));
@@ -249,6 +251,7 @@ impl Group {
     }
 
     /// Leases up to `most` jobs to a worker, of all its partitions in turn, or of some of them.
+    /// Priorities count across partitions.
     pub fn hand_out(
         &mut self,
         id: &MemberId,
@@ -265,19 +268,29 @@ impl Group {
             in_turn.take(queues).filter(|id| wanted.contains(id)).copied().collect();
         let number = known.number;
         let mut handed = Vec::new();
-        for partition in in_turn {
-            if handed.len() >= most {
-                break;
-            }
-            if let Some(queue) = self.queues.get_mut(&partition) {
-                let leased = queue.take(number, most - handed.len(), now);
-                handed.extend(leased.into_iter().map(|lease| Handed { partition, lease }));
-                self.served = Some(partition);
-                self.touched.insert(partition);
-                self.note_ready_in(partition);
-            }
+        while handed.len() < most
+            && let Some(partition) = self.next_to_serve(&in_turn)
+            && let Some(queue) = self.queues.get_mut(&partition)
+        {
+            let count = if self.options.has_priorities { 1 } else { most - handed.len() };
+            let leased = queue.take(number, count, now);
+            handed.extend(leased.into_iter().map(|lease| Handed { partition, lease }));
+            self.served = Some(partition);
+            self.touched.insert(partition);
+            self.note_ready_in(partition);
         }
         handed
+    }
+
+    /// The first of these queues that can lease a job, or the one with the most urgent job.
+    fn next_to_serve(&self, in_turn: &[PartitionId]) -> Option<PartitionId> {
+        let ranked = |id: &PartitionId| Some((self.queues.get(id)?.first_rank()?, *id));
+        let mut able = in_turn.iter().filter_map(ranked);
+        let next = match self.options.has_priorities {
+            true => able.min_by_key(|(rank, _)| *rank),
+            false => able.next(),
+        };
+        next.map(|(_, id)| id)
     }
 
     /// How many jobs wait for a worker.

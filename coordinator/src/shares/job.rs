@@ -34,16 +34,20 @@ pub fn read_job(record: &v1::ConsumedRecord, group: &str, options: &GroupOptions
         return None;
     }
     let sent = u64::try_from(record.timestamp_ms).unwrap_or(0);
+    let due = number(DELIVER_AT);
     let rank = || {
         let priority = number(PRIORITY).unwrap_or(0).min(HIGHEST_PRIORITY);
-        sent.saturating_add((HIGHEST_PRIORITY - priority) * STEP_MS)
+        let waits_since = due.map_or(sent, |due| due.max(sent));
+        waits_since.saturating_add((HIGHEST_PRIORITY - priority) * STEP_MS)
     };
     let key = record.key.as_deref().filter(|_| options.is_ordered);
+    // A dead letter that is sent back would be a repeat of itself.
+    let id = header(JOB_ID).filter(|_| header(REPLAYED_FOR).is_none());
     Some(Job {
         offset: record.offset,
         key: key.map(hash_of_key),
-        due: number(DELIVER_AT),
+        due,
         rank: if options.has_priorities { rank() } else { 0 },
-        id: header(JOB_ID).map(|id| (hash(id), sent)),
+        id: id.map(|id| (hash(id), sent)),
     })
 }

@@ -251,6 +251,18 @@ impl Queue {
         job.is_some_and(|job| matches!(job.state, State::Ready | State::Behind))
     }
 
+    /// Whether a job is read and not done.
+    #[must_use]
+    pub fn is_open(&self, offset: Offset) -> bool {
+        self.open.contains_key(&offset)
+    }
+
+    /// Whether a worker has any job.
+    #[must_use]
+    pub fn has_leased_to(&self, worker: Worker) -> bool {
+        self.leased.range((worker, 0)..=(worker, Offset::MAX)).next().is_some()
+    }
+
     /// Jobs by what becomes of them: ready (also behind another), leased, later, dead.
     #[must_use]
     pub fn counts(&self) -> [usize; 4] {
@@ -265,10 +277,21 @@ impl Queue {
         self.ready.first().map(|(_, offset)| *offset)
     }
 
+    /// The rank of that job, if it can be taken now.
+    #[must_use]
+    pub fn first_rank(&self) -> Option<Millis> {
+        let has_room = self.leased.len() < self.options.max_leased;
+        self.ready.first().map(|(rank, _)| *rank).filter(|_| has_room)
+    }
+
     /// Takes jobs in that were read from the log, up to `end`. Offsets without one, such as those of
     /// aborted transactions, are done.
     pub fn read(&mut self, jobs: impl IntoIterator<Item = Job>, end: Offset, now: Millis) {
+        // Ids grow old as the log is read, not by the clock: a repeat may have waited there for
+        // longer than the window.
+        let mut read_until = if end <= self.end { now } else { 0 };
         for Job { offset, key, due, rank, id } in jobs {
+            read_until = id.map_or(read_until, |(_, sent)| sent.min(now));
             if offset < self.end || self.is_cancelled(offset) || self.is_repeated(offset, id) {
                 continue;
             }
@@ -281,7 +304,8 @@ impl Queue {
             }
         }
         self.advance(end);
-        let forgotten = self.repeats.forget(now.saturating_sub(self.options.repeats_ms.into()));
+        let forgotten =
+            self.repeats.forget(read_until.saturating_sub(self.options.repeats_ms.into()));
         self.changed.extend(forgotten.into_iter().map(block_of));
     }
 

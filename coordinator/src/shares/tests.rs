@@ -184,6 +184,62 @@ fn a_job_that_is_sent_again_is_done_once() {
     assert_eq!(remembered.blocks().count(), 0, "old ids are forgotten");
 }
 
+/// No worker was there for an hour, and the two are not read together.
+#[test]
+fn a_repeat_is_known_however_late_it_is_read() {
+    let mut queue = empty();
+    let job = |offset, id, sent| Job { offset, id: Some((id, sent)), ..Job::default() };
+    queue.read([job(0, 9, 5_000)], 1, 3_600_000);
+    queue.read([Job { offset: 1, ..Job::default() }], 2, 3_600_000);
+    queue.read([job(2, 9, 5_999), job(3, 8, 7_000)], 4, 3_600_000);
+    assert_eq!(offsets(&queue.take(1, 9, 3_600_000)), [0, 1, 3]);
+    let Some(Change::Block { ids, .. }) = queue.changes().pop() else { panic!("no block") };
+    assert_eq!(ids, [(3, 8, 7_000)], "the log is beyond the first one's window");
+}
+
+fn partition(index: u32) -> PartitionId {
+    PartitionId { topic: ottla_proto::TopicId::from_wire(&[1; 16]).expect("16 bytes"), index }
+}
+
+fn member(of: &[PartitionId]) -> Member {
+    Member { partitions: of.iter().copied().collect(), ..Member::default() }
+}
+
+fn places(handed: Vec<Handed>) -> Vec<(u32, Offset)> {
+    handed.into_iter().map(|one| (one.partition.index, one.lease.offset)).collect()
+}
+
+#[test]
+fn a_silent_worker_has_its_job_as_long_as_its_lease_says() {
+    let (mut group, slow) = (Group::default(), "slow".into());
+    group.add(partition(0), queue(1));
+    let queue = QueueOptions { lease_ms: 600_000, ..OPTIONS };
+    group.set_options(GroupOptions { queue, ..GroupOptions::default() });
+    group.join(&slow, member(&[partition(0)]), 0);
+    group.note_ready();
+    assert_eq!(places(group.hand_out(&slow, 1, None, 0)), [(0, 0)]);
+    assert!(group.forget_silent(599_999).is_empty());
+    group.queue(partition(0)).expect("it was added").tick(600_000);
+    assert_eq!(group.forget_silent(600_000), [slow]);
+}
+
+/// A queue that has leased as many as it may is passed over.
+#[test]
+fn priorities_count_across_partitions() {
+    let (mut group, worker) = (Group::default(), "worker".into());
+    for (index, ranks) in [(0, [50, 15, 60]), (1, [10, 20, 30])] {
+        let mut queue = empty();
+        let job = |(rank, offset)| Job { offset, rank, ..Job::default() };
+        queue.read(ranks.into_iter().zip(0..).map(job), 3, 0);
+        group.add(partition(index), queue);
+    }
+    let queue = QueueOptions { max_leased: 2, ..OPTIONS };
+    group.set_options(GroupOptions { queue, has_priorities: true, ..GroupOptions::default() });
+    group.join(&worker, member(&[0, 1].map(partition)), 0);
+    group.note_ready();
+    assert_eq!(places(group.hand_out(&worker, 9, None, 0)), [(1, 0), (0, 1), (1, 1), (0, 0)]);
+}
+
 /// Headers say what a record is as a job. A higher priority is worth a minute.
 #[test]
 fn headers_describe_a_job() {
@@ -211,6 +267,8 @@ fn headers_describe_a_job() {
     assert!(
         read(&[(REPLAYED_FOR, "mail")]).is_some() && read(&[(REPLAYED_FOR, "bills")]).is_none()
     );
+    let delayed = read(&[(DELIVER_AT, "1000500")]).expect("a job");
+    assert_eq!(delayed.rank - plain.rank, 500, "it waits from when it is due");
     let unordered = read_job(&record(&[(PRIORITY, "2")]), "mail", &GroupOptions::default());
     assert_eq!(unordered, Some(Job::default()));
 }
@@ -219,15 +277,8 @@ fn headers_describe_a_job() {
 /// the others.
 #[test]
 fn a_group_shares_its_partitions_among_its_workers() {
-    let [one, two] = [1, 2].map(|index| PartitionId {
-        topic: ottla_proto::TopicId::from_wire(&[1; 16]).expect("16 bytes"),
-        index,
-    });
+    let [one, two] = [1, 2].map(partition);
     let mut group = Group::default();
-    let member = |of: &[PartitionId]| Member {
-        partitions: of.iter().copied().collect(),
-        ..Member::default()
-    };
     let (all, few): (crate::groups::MemberId, _) = ("all".into(), "few".into());
     group.join(&all, member(&[one, two]), 0);
     group.join(&few, member(&[two]), 0);
@@ -235,9 +286,6 @@ fn a_group_shares_its_partitions_among_its_workers() {
     group.add(two, queue(3));
     group.note_ready();
     assert_eq!(group.ready(), 6);
-    let places = |handed: Vec<Handed>| -> Vec<(u32, Offset)> {
-        handed.into_iter().map(|one| (one.partition.index, one.lease.offset)).collect()
-    };
     assert_eq!(places(group.hand_out(&all, 1, None, 0)), [(1, 0)]);
     assert_eq!(places(group.hand_out(&all, 1, None, 0)), [(2, 0)]);
     assert_eq!(places(group.hand_out(&few, 9, None, 0)), [(2, 1), (2, 2)]);

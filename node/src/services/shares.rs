@@ -8,17 +8,20 @@ use crate::access::{Caller, Session};
 use crate::deadline;
 use crate::ends::Ends;
 use crate::shares::{Shares, keeper, unexpected};
-use futures::future::join_all;
+use futures::future::{join_all, try_join_all};
 use ottla_access::{Operation, Resource};
 use ottla_coordinator::groups::GroupId;
 use ottla_coordinator::{ShareAnswer, ShareCoordinator, ShareRequest};
+use ottla_metadata::controller::check_topic_name;
 use ottla_metadata::image::Image;
 use ottla_proto::internal::v1 as wire;
 use ottla_proto::internal::v1::share_coordinator_service_server::ShareCoordinatorService;
 use ottla_proto::v1::share_group_service_server::ShareGroupService;
 use ottla_proto::v1::{self, ErrorReason as R};
-use ottla_proto::{ApiError, CLIENT_ID_HEADER, PartitionId};
+use ottla_proto::{ApiError, CLIENT_ID_HEADER, Offset, PartitionId};
 use ottla_replication::Replicas;
+use std::collections::BTreeSet;
+use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::Instant;
@@ -63,6 +66,41 @@ impl ShareGroups {
         deadline: Instant,
     ) -> Result<ShareAnswer, ApiError> {
         self.shares.ask(&GroupId::from(group), request, deadline).await
+    }
+
+    /// Sets options before it adds topics: they say where the group begins in them.
+    async fn alter(
+        &self,
+        request: v1::AlterShareGroupRequest,
+        deadline: Instant,
+    ) -> Result<(), ApiError> {
+        let v1::AlterShareGroupRequest { group, options, replace, topics } = request;
+        let mut partitions = Vec::new();
+        for topic in BTreeSet::from_iter(topics) {
+            partitions.extend(self.offsets(&topic, deadline).await?);
+        }
+        let alter = ShareRequest::Alter(Box::new(options.unwrap_or_default()), replace);
+        self.ask(&group, alter, deadline).await?;
+        if !partitions.is_empty() {
+            self.ask(&group, ShareRequest::Subscribe(partitions), deadline).await?;
+        }
+        Ok(())
+    }
+
+    /// Where each partition of a topic begins and ends now.
+    async fn offsets(
+        &self,
+        topic: &str,
+        deadline: Instant,
+    ) -> Result<Vec<(PartitionId, Range<Offset>)>, ApiError> {
+        let image = &self.context.metadata.current_image(deadline).await?;
+        let topic = partition_of(image, topic, 0)?.topic;
+        let looks = image.partitions_of(topic).map(|(id, _)| async move {
+            let place = self.ends.look(image, id, 0, deadline).await?;
+            let end = place.high_watermark;
+            Ok((id, place.next.map_or(end, |first| first.offset)..end))
+        });
+        try_join_all(looks).await
     }
 
     /// Adds what only the leaders of its partitions know: how much is not read yet, and how long
@@ -171,9 +209,16 @@ impl ShareGroupService for ShareGroups {
         let request = request.into_inner();
         self.check(&caller, Operation::Alter, &request.group)?;
         let change = format!("{request:?}");
-        let options = Box::new(request.options.unwrap_or_default());
-        let alter = ShareRequest::Alter(options, request.replace);
-        let altered = self.ask(&request.group, alter, deadline).await;
+        let dead_letters = request.options.as_ref().and_then(|set| set.dead_letter_topic.as_ref());
+        // The nodes write there for the caller.
+        if let Some(topic) = dead_letters.filter(|topic| !topic.is_empty()) {
+            check_topic_name(topic)?;
+            caller.may(Operation::Write, Resource::topic(topic))?;
+        }
+        for topic in &request.topics {
+            caller.may(Operation::Read, Resource::topic(topic))?;
+        }
+        let altered = self.alter(request, deadline).await;
         caller.audit(&change, &altered);
         altered?;
         Ok(Response::new(v1::AlterShareGroupResponse { header: self.context.header() }))
@@ -187,24 +232,19 @@ impl ShareGroupService for ShareGroups {
             (self.context.caller(&request), deadline::of(request.metadata(), 0));
         let request = request.into_inner();
         self.check(&caller, Operation::Read, &request.group)?;
-        let image = self.context.current_image(&tonic::metadata::MetadataMap::new()).await?;
         let all = match (request.partition, request.offset) {
             (Some(index), Some(offset)) => {
+                let image = self.context.metadata.current_image(deadline).await?;
                 let partition = partition_of(&image, &request.topic, index)?;
                 vec![ShareRequest::Cancel { partition, offset, all_before: false }]
             }
             (None, None) => {
-                let topic = partition_of(&image, &request.topic, 0)?.topic;
-                let ends = image.partitions_of(topic).map(|(id, _)| {
-                    let image = &image;
-                    async move {
-                        let offset = self.ends.look(image, id, 0, deadline).await?.high_watermark;
-                        let cancel =
-                            ShareRequest::Cancel { partition: id, offset, all_before: true };
-                        Ok::<_, ApiError>(cancel)
-                    }
-                });
-                futures::future::try_join_all(ends).await?
+                let all_of = |(partition, Range { end, .. })| ShareRequest::Cancel {
+                    partition,
+                    offset: end,
+                    all_before: true,
+                };
+                self.offsets(&request.topic, deadline).await?.into_iter().map(all_of).collect()
             }
             _ => {
                 let message = "partition and offset name one job: give both, or none for all";
@@ -262,8 +302,7 @@ impl ShareCoordinatorService for BetweenNodes {
         &self,
         request: Request<wire::HoldRequest>,
     ) -> Result<Response<wire::HoldResponse>, Status> {
-        let (by, needed) = keeper::read(request.into_inner())?;
-        self.replicas.hold(by, &needed);
+        self.replicas.hold(keeper::read(request.into_inner())?);
         Ok(Response::new(wire::HoldResponse {}))
     }
 }

@@ -8,8 +8,9 @@ use crate::partitions::Partitions;
 use futures::FutureExt as _;
 use futures::future::BoxFuture;
 use ottla_coordinator::{DeadLetter, From, JobLog, Read};
+use ottla_metadata::controller::check_topic_name;
 use ottla_proto::v1::{self, ErrorReason as R};
-use ottla_proto::{ApiError, Offset, PartitionId};
+use ottla_proto::{ApiError, MAX_BATCH_BYTES, Offset, PartitionId};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
@@ -26,9 +27,8 @@ const WITHIN: Duration = Duration::from_secs(10);
 /// Pause after a failed read: mostly another node takes over.
 const RETRY_BACKOFF: Duration = Duration::from_millis(50);
 
-/// Pauses before a dead letter is written again.
-const LETTER_BACKOFF: Duration = Duration::from_millis(100);
-const LONGEST_LETTER_BACKOFF: Duration = Duration::from_secs(10);
+/// Pauses after each attempt at a dead letter, in milliseconds. Then its coordinator decides anew.
+const LETTER_BACKOFF_MS: [u64; 4] = [100, 400, 1_500, 3_000];
 
 #[derive(Clone)]
 pub(crate) struct JobRecords {
@@ -50,17 +50,17 @@ impl JobLog for JobRecords {
         .boxed()
     }
 
-    fn bury(&self, letter: DeadLetter) -> BoxFuture<'static, ()> {
+    fn bury(&self, letter: DeadLetter) -> BoxFuture<'static, bool> {
         let this = self.clone();
         async move {
-            let mut pause = LETTER_BACKOFF;
-            while let Err(error) = this.write(&letter).await {
+            for pause in LETTER_BACKOFF_MS.map(Duration::from_millis) {
+                let Err(error) = this.write(&letter).await else { return true };
                 let DeadLetter { group, partition, lease, .. } = &letter;
                 let offset = lease.offset;
                 tracing::warn!(%group, %partition, offset, %error, "a dead letter is not written");
                 sleep(pause).await;
-                pause = (pause * 2).min(LONGEST_LETTER_BACKOFF);
             }
+            false
         }
         .boxed()
     }
@@ -139,7 +139,12 @@ impl JobRecords {
             return Ok(());
         };
         let deadline = Instant::now() + WITHIN;
-        let image = internal_topics::existing(&self.partitions.metadata, &to, deadline).await?;
+        // Options that an earlier release has taken may name a topic of the nodes.
+        check_topic_name(&to)?;
+        // A dead letter is larger than its job, and not compressed.
+        let largest = [("max.message.bytes", MAX_BATCH_BYTES.to_string())];
+        let metadata = &self.partitions.metadata;
+        let image = internal_topics::existing_with(metadata, &to, &largest, deadline).await?;
         let partitions = image.topic_by_name(&to).map_or(1, |topic| topic.partitions);
         let index = letter.partition.index % partitions.max(1);
         let records = v1::RecordSet { records: vec![dead_letter(record, letter, &from)] };

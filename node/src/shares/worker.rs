@@ -11,6 +11,7 @@ use ottla_proto::v1::{self, ErrorReason as R};
 use ottla_proto::{ApiError, PartitionId};
 use parking_lot::Mutex;
 use std::collections::BTreeSet;
+use std::sync::atomic::{AtomicU32, Ordering::Relaxed};
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
 
@@ -31,6 +32,8 @@ pub(crate) struct Worker {
     topics: BTreeSet<String>,
     /// As the coordinator was told.
     member: Mutex<Member>,
+    /// As the coordinator has said last.
+    lease_ms: AtomicU32,
 }
 
 impl Worker {
@@ -42,7 +45,20 @@ impl Worker {
         host: String,
     ) -> Self {
         let member = Mutex::new(Member { client_id, host, partitions: BTreeSet::new() });
-        Self { shares, group: group.into(), id: ottla_coordinator::member_id(), topics, member }
+        let (id, lease_ms) = (ottla_coordinator::member_id(), AtomicU32::new(0));
+        Self { shares, group: group.into(), id, topics, member, lease_ms }
+    }
+
+    /// How long a lease is, once it has joined.
+    pub(crate) fn lease_ms(&self) -> u32 {
+        self.lease_ms.load(Relaxed)
+    }
+
+    /// 0: the answer did not say.
+    fn note_lease(&self, lease_ms: u32) {
+        if lease_ms > 0 {
+            self.lease_ms.store(lease_ms, Relaxed);
+        }
     }
 
     /// The partitions of its topics, as far as they exist.
@@ -56,8 +72,8 @@ impl Worker {
         self.member.lock().partitions != self.partitions(image)
     }
 
-    /// Joins, or goes on with other partitions. Returns how long a lease is.
-    pub(crate) async fn join(&self) -> Result<u32, ApiError> {
+    /// Joins, or goes on with other partitions.
+    pub(crate) async fn join(&self) -> Result<(), ApiError> {
         let partitions = self.partitions(&self.shares.metadata.image());
         let member = {
             let mut member = self.member.lock();
@@ -65,7 +81,10 @@ impl Worker {
             member.clone()
         };
         match self.ask(ShareRequest::Join(self.id.clone(), member), WITHIN).await? {
-            ShareAnswer::Joined { lease_ms } => Ok(lease_ms),
+            ShareAnswer::Joined { lease_ms } => {
+                self.note_lease(lease_ms);
+                Ok(())
+            }
             answer => Err(unexpected(&answer)),
         }
     }
@@ -84,7 +103,8 @@ impl Worker {
                 has_none_of: BTreeSet::new(),
             };
             match self.ask(request, WAIT).await {
-                Ok(ShareAnswer::Taken(taken, _)) => {
+                Ok(ShareAnswer::Taken(taken, lease_ms)) => {
+                    self.note_lease(lease_ms);
                     let jobs = self.with_records(taken).await?;
                     if !jobs.is_empty() {
                         return Ok(jobs);
@@ -92,7 +112,7 @@ impl Worker {
                 }
                 Ok(answer) => return Err(unexpected(&answer)),
                 // Another node coordinates the group now.
-                Err(error) if error.reason == R::UnknownMember => drop(self.join().await?),
+                Err(error) if error.reason == R::UnknownMember => self.join().await?,
                 Err(error) if error.is_retriable() || error.is_indefinite() => {
                     sleep(RETRY_BACKOFF).await;
                 }
@@ -164,7 +184,10 @@ impl Worker {
         let settled =
             self.shares.ask_noting_doubt(&self.group, request, deadline, &mut in_doubt).await;
         let (held, taken) = match settled {
-            Ok(ShareAnswer::Settled { held, taken }) => (held, taken),
+            Ok(ShareAnswer::Settled { held, taken, lease_ms }) => {
+                self.note_lease(lease_ms);
+                (held, taken)
+            }
             Ok(answer) => return (vec![Err(unexpected(&answer)); count], Vec::new()),
             Err(error) => return (vec![Err(error); count], Vec::new()),
         };

@@ -158,12 +158,17 @@ def sends_dead_letters_back(browser: Browser, cluster: Cluster) -> None:
     browser.press("mails")
     browser.see("12 jobs could not be done", "0 jobs waiting")
     browser.check("queue")
+    # Those of another cause are not passed over for good.
+    browser.fill("Only with this cause", "spam")
+    browser.press("Send them back")
+    browser.see("0 jobs sent back")
     browser.fill("Only with this cause", "is <b>full</b>")
     browser.press("Send them back")
     browser.see("12 jobs sent back", "12 jobs waiting")
     # Each goes once.
     browser.press("Send them back")
     browser.see("0 jobs sent back")
+    assert cluster.run("queue", "redrive", "mails").startswith("0 jobs")
     browser.press("mails-dead")
     browser.see("hello 3")
     browser.find('//div[@class="records"]/details[1]/summary', "a dead letter").click()

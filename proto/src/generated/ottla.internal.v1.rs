@@ -2817,7 +2817,7 @@ impl OpenJobState {
 pub struct ShareRequest {
     #[prost(string, tag = "1")]
     pub group: ::prost::alloc::string::String,
-    #[prost(oneof = "share_request::Request", tags = "2, 3, 4, 5, 6, 7, 8, 9")]
+    #[prost(oneof = "share_request::Request", tags = "2, 3, 4, 5, 6, 7, 8, 9, 10")]
     pub request: ::core::option::Option<share_request::Request>,
 }
 /// Nested message and enum types in `ShareRequest`.
@@ -2841,13 +2841,21 @@ pub mod share_request {
         Describe(super::super::super::v1::DescribeShareGroupRequest),
         #[prost(message, tag = "9")]
         Delete(super::super::super::v1::DeleteShareGroupRequest),
+        #[prost(message, tag = "10")]
+        Subscribe(super::ShareSubscribe),
     }
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct HoldRequest {
-    /// The node that needs them. All that it needs: no others any more.
-    #[prost(uint64, tag = "1")]
-    pub node_id: u64,
+    #[prost(message, repeated, tag = "3")]
+    pub coordinators: ::prost::alloc::vec::Vec<HeldByCoordinator>,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct HeldByCoordinator {
+    /// Its partition of `__share_group_state`.
+    #[prost(uint32, tag = "1")]
+    pub index: u32,
+    /// All that its groups need: no others any more.
     #[prost(message, repeated, tag = "2")]
     pub partitions: ::prost::alloc::vec::Vec<HeldPartition>,
 }
@@ -2915,6 +2923,21 @@ pub struct ShareSettlement {
     #[prost(string, tag = "6")]
     pub cause: ::prost::alloc::string::String,
 }
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ShareSubscribe {
+    #[prost(message, repeated, tag = "1")]
+    pub partitions: ::prost::alloc::vec::Vec<ShareOffsets>,
+}
+/// Where a partition begins and ends now.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ShareOffsets {
+    #[prost(message, optional, tag = "1")]
+    pub partition: ::core::option::Option<SharePartitionKey>,
+    #[prost(uint64, tag = "2")]
+    pub start: u64,
+    #[prost(uint64, tag = "3")]
+    pub end: u64,
+}
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ShareCancel {
     #[prost(message, optional, tag = "1")]
@@ -2972,6 +2995,9 @@ pub struct ShareSettled {
     /// The member's next jobs.
     #[prost(message, repeated, tag = "2")]
     pub taken: ::prost::alloc::vec::Vec<ShareLease>,
+    /// Milliseconds that each may take, and each that was extended.
+    #[prost(uint32, tag = "3")]
+    pub lease_ms: u32,
 }
 /// Generated client implementations.
 pub mod share_coordinator_service_client {
@@ -3091,7 +3117,7 @@ pub mod share_coordinator_service_client {
                 );
             self.inner.unary(req, path, codec).await
         }
-        /// A coordinator tells the replicas which records its groups still need.
+        /// A coordinator tells every node which records its groups still need.
         pub async fn hold(
             &mut self,
             request: impl tonic::IntoRequest<super::HoldRequest>,
@@ -3135,7 +3161,7 @@ pub mod share_coordinator_service_server {
             &self,
             request: tonic::Request<super::ShareRequest>,
         ) -> std::result::Result<tonic::Response<super::ShareResponse>, tonic::Status>;
-        /// A coordinator tells the replicas which records its groups still need.
+        /// A coordinator tells every node which records its groups still need.
         async fn hold(
             &self,
             request: tonic::Request<super::HoldRequest>,

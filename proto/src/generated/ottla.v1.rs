@@ -4993,7 +4993,8 @@ pub struct WorkResponse {
     pub jobs: ::prost::alloc::vec::Vec<SharedJob>,
     #[prost(message, repeated, tag = "3")]
     pub settled: ::prost::alloc::vec::Vec<Settled>,
-    /// How long each job may take, in milliseconds, unless VERDICT_EXTEND comes before.
+    /// How long each job may take, in milliseconds, unless VERDICT_EXTEND comes before. In the first
+    /// answer, and when it has changed; otherwise 0.
     #[prost(uint32, tag = "4")]
     pub lease_ms: u32,
     /// The node that decides. A stream there saves a step for each job.
@@ -5163,6 +5164,10 @@ pub struct AlterShareGroupRequest {
     /// All that are absent get their defaults.
     #[prost(bool, tag = "3")]
     pub replace: bool,
+    /// The group gets the records of these topics as jobs, as if a worker had asked for them: they
+    /// are counted, can be cancelled, and are kept from retention.
+    #[prost(string, repeated, tag = "4")]
+    pub topics: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct AlterShareGroupResponse {

@@ -143,14 +143,17 @@ impl Guarded {
         Ok(())
     }
 
-    /// The topics that a user is shown.
-    async fn seen_by(&self, user: &str) -> anyhow::Result<Vec<String>> {
+    async fn admin_as(&self, user: &str) -> anyhow::Result<Admin> {
         let (login, files) =
             (Login::new(user, PASSWORD), TlsFiles { ca: self.ca.clone(), own: None });
         let bootstrap = HostPort::parse_list(&self.cluster.bootstrap().join(","))?;
         let options = ClientOptions::default();
-        let client = Client::connect_as(&login, files, &bootstrap, options).await?;
-        let topics = client.admin().list_topics().await?;
+        Ok(Client::connect_as(&login, files, &bootstrap, options).await?.admin())
+    }
+
+    /// The topics that a user is shown.
+    async fn seen_by(&self, user: &str) -> anyhow::Result<Vec<String>> {
+        let topics = self.admin_as(user).await?.list_topics().await?;
         Ok(topics.into_iter().map(|topic| topic.name).collect())
     }
 

@@ -24,6 +24,11 @@ async function before(group) {
   }
 }
 
+/** How far those have gone back whose cause contains a text: lines of `OFFSET TEXT`. */
+function byCause(metadata) {
+  return new Map([...metadata.matchAll(/(\d+) ([^\n]*)\n/g)].map(([, end, part]) => [part, Number(end)]));
+}
+
 /** The partitions of a topic, and the age at which it deletes records. */
 async function origin(name) {
   const { topic, options } = await call("DescribeTopic", { name });
@@ -59,16 +64,22 @@ export async function redrive(queue, topics, cause, signal, tell) {
     for (const place of await ends(topic, found.partitions.map((one) => one.partition))) {
       const { partition, first, last } = place;
       const far = committed.find((one) => one.topic === topic && one.partition === partition);
-      const offset = Math.max(first, far?.offset ?? 0);
+      let all = Math.max(first, far?.offset ?? 0);
+      const gone = byCause(far?.metadata ?? "");
+      const offset = Math.max(all, gone.get(cause) ?? 0);
       const commit = (next) => {
-        const offsets = [{ topic, partition, offset: next, topic_id: found.topic_id }];
+        if (cause) gone.set(cause, next);
+        else all = next;
+        const metadata = [...gone].map(([part, end]) => (end > all ? `${end} ${part}\n` : "")).join("");
+        const offsets = [{ topic, partition, offset: all, metadata, topic_id: found.topic_id }];
         return call("CommitOffsets", { group, offsets }, { leads: `group/${group}` });
       };
       if (offset >= last) continue;
       for await (const answer of stream("Search", { topic, partition, offset, until: last }, { signal })) {
         for (const record of answer.records) {
-          const isWanted = header(record, `${OURS}cause`)?.includes(cause);
-          if (header(record, `${OURS}group`) !== queue || !isWanted) continue;
+          const why = header(record, `${OURS}cause`) ?? "";
+          if (header(record, `${OURS}group`) !== queue || !why.includes(cause)) continue;
+          if ([...gone].some(([part, end]) => record.offset < end && why.includes(part))) continue;
           await sendBack(record, queue, origins);
           await commit(record.offset + 1);
           tell(++sent);

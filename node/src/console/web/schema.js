@@ -27,7 +27,7 @@ export const messages = {
   AlterAclsResponse: "header:1ResponseHeader added:2u removed:3u",
   AlterConfigRequest: "node_id:1?U set:2%s unset:3*s validate_only:4b request_id:5y",
   AlterConfigResponse: "header:1ResponseHeader options:2%s",
-  AlterShareGroupRequest: "group:1s options:2ShareGroupOptions replace:3b",
+  AlterShareGroupRequest: "group:1s options:2ShareGroupOptions replace:3b topics:4*s",
   AlterShareGroupResponse: "header:1ResponseHeader",
   AlterTopicConfigRequest: "name:1s set:2%s unset:3*s validate_only:4b request_id:5y",
   AlterTopicConfigResponse: "header:1ResponseHeader topic:2TopicMetadata",

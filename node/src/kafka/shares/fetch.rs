@@ -28,6 +28,9 @@ const MAX_WAIT: Duration = Duration::from_secs(60);
 /// Most jobs in one answer. Clients ask for 500.
 const MAX_RECORDS: i32 = 5_000;
 
+/// Bytes read from a job on. Clients allow 50 MB, and throw away what is behind their jobs.
+const READ_BYTES: usize = 128 * 1024;
+
 /// What became of the acknowledgements of each partition.
 type Acknowledged = BTreeMap<PartitionId, ErrorCode>;
 
@@ -319,7 +322,7 @@ impl Kafka {
                 topic_id: Some(id.topic),
                 partition: id.index,
                 offset: *next,
-                max_bytes: left,
+                max_bytes: left.min(READ_BYTES),
                 max_records: u64::MAX,
                 wait: Duration::ZERO,
                 format: Format::Batches,

@@ -68,7 +68,10 @@ pub(super) fn serve(
             let _gone = answers.send(Err(status)).await;
         }
         drop(answers);
-        worker.leave().await;
+        // If it is this node that goes, the worker goes on with its jobs at another.
+        if !stop.is_cancelled() {
+            worker.leave().await;
+        }
     });
     ReceiverStream::new(receiver)
 }
@@ -105,7 +108,8 @@ impl Stream<'_> {
     ) -> Result<(), Status> {
         let mut images = self.groups.context.metadata.images();
         images.mark_unchanged();
-        let lease_ms = self.worker.join().await?;
+        self.worker.join().await?;
+        let mut lease_ms = self.worker.lease_ms();
         let header = self.groups.context.header();
         let coordinator = self.coordinator();
         let hello = v1::WorkResponse { header, lease_ms, coordinator, ..Default::default() };
@@ -168,6 +172,10 @@ impl Stream<'_> {
                 }
             }
             credit = credit.saturating_sub(answer.jobs.len());
+            if lease_ms != self.worker.lease_ms() {
+                lease_ms = self.worker.lease_ms();
+                answer.lease_ms = lease_ms;
+            }
             if !self.send(answer).await {
                 return Ok(());
             }
@@ -193,8 +201,7 @@ impl Stream<'_> {
             bytes += size;
             answer.jobs.push(job);
         }
-        let is_empty = answer.jobs.is_empty() && answer.settled.is_empty();
-        is_empty || self.tell(answer).await
+        answer == v1::WorkResponse::default() || self.tell(answer).await
     }
 
     /// The node that decides, for clients that save a step.

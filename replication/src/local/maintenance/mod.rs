@@ -12,7 +12,7 @@ use crate::local::partition::{Message, Partition, wall_clock_ms};
 use crate::options::Limits;
 use ottla_commitlog::{Held, Log, LogError};
 use ottla_host::blocking;
-use ottla_proto::Offset;
+use ottla_proto::{Offset, SHARES_TOPIC};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::Instant;
@@ -24,7 +24,11 @@ const MAX_INITIAL_DELAY: Duration = Duration::from_secs(30);
 /// here touches a log after this returns.
 pub(crate) async fn run(context: Arc<Context>) {
     let flushing = every(&context, |limits| limits.flush_check, flush);
-    let retaining = every(&context, |limits| limits.retention_check, retain);
+    let retaining = every(
+        &context,
+        |limits| limits.retention_check,
+        |partition, log| retain(&context, partition, log),
+    );
     let forgetting = every(&context, |limits| limits.producer_check, forget);
     tokio::join!(flushing, retaining, forgetting, cleaner::run(Arc::clone(&context)));
 }
@@ -90,13 +94,14 @@ async fn forget(partition: Arc<Partition>, log: Arc<Log>) {
 }
 
 /// Applies `retention.ms` and `retention.bytes`.
-async fn retain(partition: Arc<Partition>, log: Arc<Log>) {
+async fn retain(context: &Context, partition: Arc<Partition>, log: Arc<Log>) {
     let Some(up_to) = partition.committed() else { return };
     if !log.config().cleanup.delete {
         return;
     }
     let before = log.bounds().start;
-    let held = partition.holds.sum();
+    let coordinators = context.image().topic_by_name(SHARES_TOPIC).map_or(0, |it| it.partitions);
+    let held = context.holds.read().of(partition.id, coordinators, context.clock.now());
     let retained = blocking({
         let log = Arc::clone(&log);
         move || retain_all(&log, up_to, held)

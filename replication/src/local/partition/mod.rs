@@ -5,7 +5,6 @@ mod actor;
 mod fit;
 mod followers;
 mod gate;
-mod holds;
 mod ops;
 mod requests;
 mod task;
@@ -24,7 +23,6 @@ use crate::local::offline_replicas::OfflineReports;
 use bytes::Bytes;
 use followers::Followers;
 use gate::Gate;
-use holds::Holds;
 use ottla_commitlog::data_dir::Place;
 use ottla_commitlog::format::ValidBatch;
 use ottla_commitlog::{Log, LogConfig, LogError};
@@ -171,8 +169,6 @@ pub(crate) struct Partition {
     offline: Arc<OfflineReports>,
     /// Counts writes in progress; closed to quiesce the partition.
     pub(crate) writes: Gate,
-    /// Records that retention leaves.
-    pub(crate) holds: Holds,
     /// Leader only: the spans of recent writes.
     pub(crate) traced: Traced,
 }
@@ -205,7 +201,6 @@ impl Partition {
             node: context.node_id,
             offline: Arc::clone(&context.offline),
             writes,
-            holds: Holds::default(),
             traced: Traced::default(),
         });
         let (of, node) = (Arc::clone(&partition), Arc::clone(context));
