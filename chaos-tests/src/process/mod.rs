@@ -61,6 +61,11 @@ pub fn build() -> anyhow::Result<escargot::CargoBuild> {
     };
     let manifest = Path::new(env!("CARGO_MANIFEST_DIR")).join("../Cargo.toml");
     let build = escargot::CargoBuild::new().manifest_path(manifest);
+    // Cargo sets them for a test, and `ring` is built anew when they change, with all that uses it.
+    let names = std::env::vars_os().filter_map(|(name, _)| name.into_string().ok());
+    let of_test =
+        names.filter(|name| name.starts_with("CARGO_PKG_") || name == "CARGO_MANIFEST_DIR");
+    let build = of_test.fold(build, escargot::CargoBuild::env_remove);
     Ok(build.arg("--workspace").arg("--profile").arg(profile))
 }
 
