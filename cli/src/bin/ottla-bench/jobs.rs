@@ -59,7 +59,7 @@ pub(crate) struct Args {
     behind: u64,
 
     /// How long a job waits for others that are sent together with it.
-    #[arg(long, value_name = "DURATION", default_value = "5ms", value_parser = ottla_cli::flags::duration)]
+    #[arg(long, value_name = "DURATION", default_value = "5ms", value_parser = ottla_cli::flags::span)]
     linger: Duration,
 
     /// Bytes of a job.
