@@ -5,8 +5,7 @@
 mod effects;
 
 use crate::core::{
-    Durability, Event, FollowRefusal, LogState, Replica, ReplicaConfig, ReplicaStatus, RoleKind,
-    View,
+    Event, FollowRefusal, LogState, Replica, ReplicaConfig, ReplicaStatus, RoleKind, View,
 };
 use crate::local::Context;
 use crate::local::partition::ops::{
@@ -267,8 +266,8 @@ impl Actor {
                     self.on_done(Done::CopyRejected { stage, reason: LogError::DiskFull { path } });
                 }
                 Some(op) => {
-                    let syncs = self.replica.durability() == Durability::Disk;
-                    let brief = Some(&self.context.brief).filter(|_| !syncs);
+                    let is_brief = op.is_brief(self.replica.durability(), self.syncing.is_some());
+                    let brief = is_brief.then_some(&self.context.brief);
                     self.running = Some(Running::begin(&self.log, op, brief));
                 }
                 None => break,

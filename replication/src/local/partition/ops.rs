@@ -1,7 +1,7 @@
 //! Operations on a partition's log. They run one at a time and in order; adjacent writes, and
 //! adjacent copies, are merged.
 
-use crate::core::{LogState, RequestId, Stage};
+use crate::core::{Durability, LogState, RequestId, Stage};
 use crate::local::follow::Credit;
 use crate::local::partition::fit::fit;
 use crate::local::partition::{Admission, is_full};
@@ -16,6 +16,10 @@ use std::time::{SystemTime, UNIX_EPOCH};
 
 /// Most bytes that are appended by the runtime's own threads: about a millisecond's worth.
 const BRIEF_BYTES: usize = 2 * 1024 * 1024;
+
+/// The same for a log that is synced, whose writes the file system holds up more often: only so few
+/// that waking another thread would cost as much as writing them.
+const BRIEF_SYNCED_BYTES: usize = 256 * 1024;
 
 pub(super) struct Write {
     pub(super) id: RequestId,
@@ -94,14 +98,17 @@ impl Op {
         }
     }
 
-    /// Whether it only appends, and not much.
-    fn is_brief(&self) -> bool {
+    /// Whether it only appends, and not much. `syncing`: it may have to wait for that sync.
+    pub(super) fn is_brief(&self, durability: Durability, syncing: bool) -> bool {
         let bytes: usize = match self {
             Self::Write(_, _, writes) => writes.iter().map(|write| write.batch.len()).sum(),
             Self::Copy(_, copies) => copies.iter().map(|copy| copy.batches.len()).sum(),
             _ => return false,
         };
-        bytes <= BRIEF_BYTES
+        match durability {
+            Durability::Memory => bytes <= BRIEF_BYTES,
+            Durability::Disk => bytes <= BRIEF_SYNCED_BYTES && !syncing,
+        }
     }
 
     /// Whether no sync may run at the same time: what a sync reports must still be in the log.
@@ -154,10 +161,9 @@ pub(super) struct Running {
 }
 
 impl Running {
-    /// `brief` does the appends. `None`: they may have to wait for a sync.
+    /// `brief` does it. `None`: a thread that may block.
     pub(super) fn begin(log: &Arc<Log>, op: Op, brief: Option<&Brief>) -> Self {
-        let (removes, brief, log) =
-            (op.removes(), brief.filter(|_| op.is_brief()), Arc::clone(log));
+        let (removes, log) = (op.removes(), Arc::clone(log));
         let work = move || carry_out(&log, op);
         let work = match brief {
             Some(brief) => brief.run(work),
