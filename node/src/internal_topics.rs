@@ -1,5 +1,6 @@
 //! Topics in which nodes keep what they decide. They are created when they are first needed.
 
+use futures::FutureExt as _;
 use ottla_metadata::Metadata;
 use ottla_metadata::image::Image;
 use ottla_proto::v1::ErrorReason as R;
@@ -32,12 +33,13 @@ pub(crate) async fn existing_with(
     }
     let configs = options.iter().map(|(name, value)| (name.to_string(), value.clone())).collect();
     let request = v1::CreateTopicRequest { name: name.to_owned(), configs, ..Default::default() };
-    match metadata.administer(request, deadline).await {
+    // Boxed: it is rare, and would nest every caller's future deeper than the compiler follows.
+    match metadata.administer(request, deadline).boxed().await {
         Ok(_) => {}
         Err(error) if error.reason == R::TopicAlreadyExists => {}
         Err(error) => return Err(error),
     }
-    let image = metadata.current_image(deadline).await?;
+    let image = metadata.current_image(deadline).boxed().await?;
     if image.topic_by_name(name).is_none() {
         let message = format!("`{name}` was created, and is not there");
         return Err(ApiError::new(R::CoordinatorNotAvailable, message));
