@@ -10,6 +10,7 @@
 
 mod answers;
 mod consequences;
+mod linger;
 
 use crate::clock::Clock;
 use crate::groups::{GroupId, MemberId};
@@ -21,6 +22,7 @@ use crate::share_request::ShareRequest;
 use crate::share_state::{Entry, State};
 use crate::share_writes::{Answers, Caller, Lost, Wish, Writes};
 use crate::shares::{Fact, Group, Handed, Millis, Queue, What, read_job};
+use linger::Linger;
 use ottla_metadata::image::Image;
 use ottla_proto::{ApiError, Offset, PartitionId, SHARES_TOPIC};
 use ottla_replication::{LocalPartition, Replicas};
@@ -127,6 +129,7 @@ struct Shard {
     letters: JoinSet<Letter>,
     writing: HashSet<(Place, Offset)>,
     writes: Writes,
+    linger: Linger,
     /// Jobs whose workers stopped waiting for them just before they came.
     returned: Vec<(GroupId, Handed)>,
 }
@@ -183,6 +186,7 @@ impl Shard {
             reading: HashSet::new(),
             letters: JoinSet::new(),
             writing: HashSet::new(),
+            linger: Linger::default(),
             returned: Vec::new(),
         }
     }
@@ -227,6 +231,7 @@ impl Shard {
         let over =
             |now: &LocalPartition| now.leading().is_none_or(|status| status.leader_epoch != epoch);
         let next = self.times.first().map(|(at, _)| self.clock.instant(*at));
+        let next = next.into_iter().chain(self.linger.until()).min();
         let mut work = Work::default();
         while self.writes.are_many() {
             tokio::select! {

@@ -64,12 +64,8 @@ impl Answers {
         self.replies.len() + self.handed.len()
     }
 
-    /// Answers all. Returns jobs whose workers have stopped waiting for them.
+    /// Answers all, first those that get jobs. Returns jobs whose workers have stopped waiting for them.
     fn give(self, written: &Result<(), ApiError>) -> Vec<(GroupId, Handed)> {
-        for (reply, answer) in self.replies {
-            // Fails when the caller has stopped waiting.
-            let _ = reply.send(written.clone().and(answer));
-        }
         let mut returned = Vec::new();
         for Handing { reply, group, taken, wish, lease_ms } in self.handed {
             let answer = written.clone().map(|()| wish.answer(taken, lease_ms));
@@ -78,6 +74,10 @@ impl Answers {
             {
                 returned.extend(taken.into_iter().map(|(handed, _)| (group.clone(), handed)));
             }
+        }
+        for (reply, answer) in self.replies {
+            // Fails when the caller has stopped waiting.
+            let _ = reply.send(written.clone().and(answer));
         }
         returned
     }

@@ -132,6 +132,29 @@ async fn a_worker_keeps_its_job_when_leases_get_shorter() -> anyhow::Result<()> 
     Ok(slow.accept().await?)
 }
 
+/// Beside an idle worker a settlement lingers. No other write comes that it could go with.
+#[tokio::test]
+async fn a_settlement_that_lingers_is_written_before_it_is_answered() -> anyhow::Result<()> {
+    let (mut cluster, client) = one_node().await?;
+    operate(&cluster.bootstrap(), &["queue", "set", JOBS, "--lease", "10m"])?;
+    send(&client, ProducerRecord::value("only")).await?;
+    let mut jobs = client.work_queue(JOBS).open();
+    let job = next(&mut jobs).await?;
+    let _idle = client.work_queue(JOBS).open();
+    wait_until("both workers have joined", async || {
+        let workers = client.admin().describe_share_group(JOBS).await?.workers;
+        anyhow::ensure!(workers.len() == 2, "{workers:?}");
+        Ok(())
+    })
+    .await?;
+    job.accept().await?;
+    cluster.node(1).kill()?;
+    cluster.node(1).start()?;
+    cluster.wait_healthy().await?;
+    assert_eq!(client.admin().describe_share_group(JOBS).await?.partitions[0].start, 1);
+    Ok(())
+}
+
 /// The node that stops does not coordinate, so it could still tell the one that does.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_worker_keeps_its_job_when_its_node_is_restarted() -> anyhow::Result<()> {

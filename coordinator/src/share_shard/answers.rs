@@ -1,10 +1,11 @@
 //! What callers are told: those that wait for jobs and those that have settled some, once all that
 //! has happened in the turn is known.
 
-use super::{Asked, Shard, Taker, Turn, forget};
+use super::{Asked, Linger, Shard, Taker, Turn, forget};
 use crate::groups::GroupId;
 use crate::share_request::{Settlement, ShareAnswer, ShareRequest};
-use crate::share_writes::{Handing, Wish};
+use crate::share_state::Entry;
+use crate::share_writes::{Answers, Handing, Wish};
 use crate::shares::{Fact, Queue, What};
 use ottla_proto::v1::ErrorReason as R;
 use ottla_proto::{ApiError, PartitionId};
@@ -41,14 +42,15 @@ impl Shard {
                     Some(entry) => {
                         let settle = |one: Settlement| entry.settle(&member, one, now);
                         let held = settlements.into_iter().map(settle).collect();
-                        if take > 0 && entry.group.hear(&member, now) {
-                            let wish = Wish::Settled(held);
-                            let taker = Taker { member, most: take, only: None, wish, reply };
-                            turn.settled.push((id, taker));
-                            return;
+                        let wish = Wish::Settled(held);
+                        let taker = Taker { member, most: take, only: None, wish, reply };
+                        match take > 0 && entry.group.hear(&taker.member, now) {
+                            true => turn.settled.push((id, taker)),
+                            false => {
+                                without_jobs(taker, entry, &mut turn.answers, &mut self.linger)
+                            }
                         }
-                        let lease_ms = entry.group.options().queue.lease_ms;
-                        Ok(ShareAnswer::Settled { held, taken: Vec::new(), lease_ms })
+                        return;
                     }
                     None => Err(unknown(&id)),
                 }
@@ -176,10 +178,21 @@ impl Shard {
             without.append(&mut entry.waiting);
             entry.waiting = without;
             let waits_not = |taker: &mut Taker| matches!(taker.wish, Wish::Settled(_));
-            while let Some(Taker { wish, reply, .. }) = entry.waiting.pop_back_if(waits_not) {
-                turn.answers.replies.push((reply, Ok(wish.answer(Vec::new(), lease_ms))));
+            while let Some(taker) = entry.waiting.pop_back_if(waits_not) {
+                without_jobs(taker, entry, &mut turn.answers, &mut self.linger);
             }
         }
+    }
+}
+
+/// Answers a worker that has settled jobs, and gets no others with that.
+fn without_jobs(taker: Taker, entry: &Entry<Taker>, answers: &mut Answers, linger: &mut Linger) {
+    let answer = Ok(taker.wish.answer(Vec::new(), entry.group.options().queue.lease_ms));
+    let waits = |other: &&Taker| matches!(other.wish, Wish::Waits) && !other.reply.is_closed();
+    let waiting = entry.waiting.iter().filter(waits).map(|other| &other.member);
+    match entry.group.can_spare(&taker.member, waiting) {
+        true => linger.add(taker.reply, answer),
+        false => answers.replies.push((taker.reply, answer)),
     }
 }
 

@@ -61,9 +61,11 @@ impl Shard {
             }
         }
         with_dead.iter().for_each(|place| self.bury(place));
-        if turn.answers.is_empty() && !turn.is_urgent && blocks < UNWRITTEN_BLOCKS {
+        let is_urgent = turn.is_urgent || self.linger.is_over();
+        if turn.answers.is_empty() && !is_urgent && blocks < UNWRITTEN_BLOCKS {
             return;
         }
+        self.linger.end(&mut turn.answers);
         for (id, partition) in std::mem::take(&mut self.unwritten) {
             let Some(entry) = self.groups.get_mut(&id) else { continue };
             let changes = entry.group.changes(partition).into_iter();

@@ -240,10 +240,25 @@ impl Group {
         }
     }
 
+    fn has_jobs(&self, worker: &Known) -> bool {
+        self.queues.values().any(|queue| queue.has_leased_to(worker.number))
+    }
+
+    /// Whether no job needs a worker just now: it has none, none is ready, and another one is among
+    /// those that are `waiting` for the next.
+    pub fn can_spare<'a>(
+        &self,
+        id: &MemberId,
+        waiting: impl IntoIterator<Item = &'a MemberId>,
+    ) -> bool {
+        self.ready.is_empty()
+            && waiting.into_iter().any(|other| other != id)
+            && self.workers.get(id).is_some_and(|known| !self.has_jobs(known))
+    }
+
     /// Forgets workers that have said nothing for long. Returns them.
     pub fn forget_silent(&mut self, now: Millis) -> Vec<MemberId> {
-        let works = |number| self.queues.values().any(|queue| queue.has_leased_to(number));
-        let is_silent = |known: &Known| known.heard + SILENCE_MS < now && !works(known.number);
+        let is_silent = |known: &Known| known.heard + SILENCE_MS < now && !self.has_jobs(known);
         let silent = self.workers.iter().filter(|(_, known)| is_silent(known));
         let silent: Vec<MemberId> = silent.map(|(id, _)| id.clone()).collect();
         silent.iter().for_each(|id| self.leave(id, now));

@@ -223,6 +223,21 @@ fn a_silent_worker_has_its_job_as_long_as_its_lease_says() {
     assert_eq!(group.forget_silent(600_000), [slow]);
 }
 
+#[test]
+fn a_worker_can_be_spared_only_if_no_job_would_wait_for_it() {
+    let (mut group, one, other) = (Group::default(), "one".into(), "other".into());
+    group.add(partition(0), queue(2));
+    group.join(&one, member(&[partition(0)]), 0);
+    group.note_ready();
+    assert!(!group.can_spare(&one, [&other]), "jobs are ready");
+    for job in group.hand_out(&one, 2, None, 0) {
+        assert!(!group.can_spare(&one, [&other]), "it has a job");
+        group.settle(&one, job, Verdict::Accept, 0).expect("it has it");
+    }
+    assert!(!group.can_spare(&one, [&one]), "nobody else takes the next job");
+    assert!(group.can_spare(&one, [&one, &other]));
+}
+
 /// A queue that has leased as many as it may is passed over.
 #[test]
 fn priorities_count_across_partitions() {
