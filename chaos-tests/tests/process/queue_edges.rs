@@ -118,6 +118,29 @@ async fn dead_letters_go_to_topics_of_users_only() -> anyhow::Result<()> {
     Ok(())
 }
 
+#[tokio::test]
+async fn a_queue_is_not_set_to_an_unknown_topic_or_its_own_dead_letters() -> anyhow::Result<()> {
+    let (cluster, _) = one_node().await?;
+    let at = cluster.bootstrap();
+    cluster.create_topic("failed", 1, &[]).await?;
+    operate(&at, &["queue", "set", "mail", "--topic", JOBS, "--dead-letters", "failed"])?;
+    operate(&at, &["queue", "set", "bills", "--topic", JOBS])?;
+    for (flags, expected) in [
+        (["mistyped", "--topic", "job"], "UNKNOWN_TOPIC"),
+        ([JOBS, "--dead-letters", JOBS], "jobs again"),
+        (["mail", "--dead-letters", JOBS], "jobs again"),
+        (["mail", "--topic", "failed"], "jobs again"),
+    ] {
+        let told = ottla(&cluster, &[&["queue", "set"], &flags[..]].concat(), b"")?;
+        let error = String::from_utf8(told.stderr)?;
+        assert!(!told.status.success() && error.contains(expected), "{flags:?}: {error}");
+    }
+    for (command, count) in [(&["queue", "stats"][..], 2), (&["queue", "stats", "mail"], 1)] {
+        assert_eq!(operate(&at, command)?["queues"].as_array().map(Vec::len), Some(count));
+    }
+    Ok(())
+}
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_worker_keeps_its_job_when_leases_get_shorter() -> anyhow::Result<()> {
     let (cluster, client) = one_node().await?;

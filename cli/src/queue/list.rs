@@ -18,11 +18,15 @@ const WATCH_INTERVAL: Duration = Duration::from_secs(2);
     after_help = "\
 Examples:
   ottla queue list
-  ottla queue list --watch
+  ottla queue stats mails --watch
   ottla queue list --format json \\
       | jq -r '.queues[] | select(.waiting > 1000).queue'"
 )]
 pub(super) struct List {
+    /// Only this queue.
+    #[arg(value_name = "QUEUE")]
+    queue: Option<String>,
+
     /// Show it again every two seconds.
     #[arg(long)]
     watch: bool,
@@ -44,9 +48,14 @@ fn oldest_seconds(queue: &v1::ListedShareGroup) -> Option<f64> {
 }
 
 pub(super) async fn run(args: &List) -> anyhow::Result<()> {
-    let client = args.connection.client().await?;
+    let admin = args.connection.client().await?.admin();
     loop {
-        let Reached { found: queues, silent } = client.admin().reachable_share_groups().await?;
+        let (queues, silent) = if let Some(queue) = &args.queue {
+            (Vec::from_iter(admin.describe_share_group(queue).await?.group), Vec::new())
+        } else {
+            let Reached { found, silent } = admin.reachable_share_groups().await?;
+            (found, silent)
+        };
         match args.connection.format {
             Format::Json => {
                 let queues: Vec<Value> = queues.iter().map(to_json).collect();

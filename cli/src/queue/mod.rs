@@ -29,7 +29,6 @@ enum Command {
 Examples:
   ottla queue describe mails
   ottla queue describe mails --format json")]
-    #[command(visible_alias = "stats")]
     Describe(Named),
     Peek(peek::Peek),
     Set(set::Set),

@@ -110,6 +110,10 @@ pub(super) async fn run(args: Set) -> anyhow::Result<()> {
         anyhow::bail!("nothing to set: see `ottla queue set --help`");
     }
     let admin = args.connection.client().await?.admin();
+    // A mistyped topic must not leave a queue behind.
+    for topic in &args.topics {
+        admin.describe_topic(topic).await?;
+    }
     admin.alter_share_group(&args.queue, options, args.defaults).await?;
     if !args.topics.is_empty() {
         admin.subscribe_share_group(&args.queue, args.topics).await?;

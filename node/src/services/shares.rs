@@ -74,6 +74,11 @@ impl ShareGroups {
         request: v1::AlterShareGroupRequest,
         deadline: Instant,
     ) -> Result<(), ApiError> {
+        let before = match self.coordinated(&request.group, deadline).await {
+            Err(error) if error.reason == R::UnknownGroup => Default::default(),
+            found => found?,
+        };
+        check_no_cycle(&before, &request)?;
         let v1::AlterShareGroupRequest { group, options, replace, topics } = request;
         let mut partitions = Vec::new();
         for topic in BTreeSet::from_iter(topics) {
@@ -138,12 +143,19 @@ impl ShareGroups {
         group: &str,
         deadline: Instant,
     ) -> Result<v1::DescribeShareGroupResponse, ApiError> {
+        let mut found = self.coordinated(group, deadline).await?;
+        self.measure(&mut found).await;
+        Ok(found)
+    }
+
+    /// What its coordinator knows of a group.
+    async fn coordinated(
+        &self,
+        group: &str,
+        deadline: Instant,
+    ) -> Result<v1::DescribeShareGroupResponse, ApiError> {
         match self.ask(group, ShareRequest::Describe, deadline).await? {
-            ShareAnswer::Described(mut found) => {
-                let mut found = found.pop().unwrap_or_default();
-                self.measure(&mut found).await;
-                Ok(found)
-            }
+            ShareAnswer::Described(mut found) => Ok(found.pop().unwrap_or_default()),
             answer => Err(unexpected(&answer)),
         }
     }
@@ -153,6 +165,27 @@ impl ShareGroups {
         let mut all = self.shares.coordinator.list().await;
         join_all(all.iter_mut().map(|one| self.measure(one))).await;
         all.into_iter().filter_map(|one| one.group).collect()
+    }
+}
+
+/// Refuses to make a group's dead letters its jobs: one that always fails would fill the disks.
+fn check_no_cycle(
+    before: &v1::DescribeShareGroupResponse,
+    change: &v1::AlterShareGroupRequest,
+) -> Result<(), ApiError> {
+    let kept = before.options.iter().filter(|_| !change.replace);
+    let dead = change.options.iter().chain(kept).find_map(|set| set.dead_letter_topic.as_ref());
+    let mut topics = before.partitions.iter().map(|queue| &queue.topic).chain(&change.topics);
+    // Until it has a topic, that with its name is meant.
+    let first = topics.next().unwrap_or(&change.group);
+    match topics.chain([first]).find(|topic| Some(*topic) == dead) {
+        Some(topic) => Err(ApiError::new(
+            R::InvalidConfig,
+            format!(
+                "dead letters in {topic:?} would be this queue's jobs again: use another topic"
+            ),
+        )),
+        None => Ok(()),
     }
 }
 

@@ -368,10 +368,11 @@ async fn a_queue_is_no_way_around_the_rights_of_a_topic() -> anyhow::Result<()> 
     let guarded = Guarded::start().await?;
     guarded.allow("alice", O::Alter, K::Group, NAME).await?;
     let alice = guarded.admin_as("alice").await?;
-    let into = v1::ShareGroupOptions { dead_letter_topic: Some(NAME.into()), ..Default::default() };
+    let into =
+        v1::ShareGroupOptions { dead_letter_topic: Some("dead".into()), ..Default::default() };
     let refused = alice.alter_share_group(NAME, into.clone(), false).await;
     assert!(refused.is_err_and(|error| error.is(R::AccessDenied)));
-    guarded.allow("alice", O::Write, K::Topic, NAME).await?;
+    guarded.allow("alice", O::Write, K::Topic, "dead").await?;
     alice.alter_share_group(NAME, into, false).await?;
     let refused = alice.subscribe_share_group(NAME, [NAME]).await;
     assert!(refused.is_err_and(|error| error.is(R::AccessDenied)));
