@@ -13,8 +13,9 @@ use serde::{Deserialize, Serialize};
 use std::fmt;
 
 /// The newest record version of each level, starting with level 1. A new record version gets a
-/// new entry, unless no release contains the last entry yet.
-const NEWEST_VERSIONS: [u8; 4] = [6, 9, 10, 12];
+/// new entry, unless no release contains the last entry yet. A level that only changes the
+/// coordinators' records repeats the previous version.
+const NEWEST_VERSIONS: [u8; 5] = [6, 9, 10, 12, 12];
 
 /// A feature level of a cluster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
@@ -31,6 +32,12 @@ impl FeatureLevel {
 
     /// From this level on there are transactions.
     pub const TRANSACTIONS: Self = Self(4);
+
+    /// From this level on the membership of classic groups is stored.
+    pub const CLASSIC_GROUPS: Self = Self(5);
+
+    /// From this level on a queue stores its topics, not only their partitions.
+    pub const QUEUE_TOPICS: Self = Self(5);
 
     /// The newest level that this release supports.
     #[expect(clippy::cast_possible_truncation, reason = "a handful")]

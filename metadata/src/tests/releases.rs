@@ -126,3 +126,26 @@ async fn an_option_that_a_release_does_not_know_is_kept() {
         assert_eq!(options.get(OPTION).as_deref(), Some("on"), "node {}", node.id);
     }
 }
+
+/// The data of each earlier level opens with this release, keeps its level, and can be upgraded.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn data_of_each_earlier_level_opens() {
+    for level in (2..FeatureLevel::NEWEST.0).map(FeatureLevel) {
+        let mut cluster = Cluster::new().await;
+        cluster.levels = FeatureLevels { min: FeatureLevel::FIRST, max: level };
+        cluster.start_all().await;
+        cluster.follower().await.create("old").await.expect("creates");
+        for id in 1..=3 {
+            cluster.kill(NodeId(id)).await;
+        }
+        cluster.levels = FeatureLevels::SUPPORTED;
+        cluster.start_all().await;
+        let registered =
+            |image: &Image| image.brokers.values().all(|broker| broker.levels == cluster.levels);
+        let image = cluster.follower().await.image_where("the new release", registered).await;
+        assert_eq!(image.feature_level, level);
+        assert!(image.topic_by_name("old").is_some(), "level {level}");
+        let raised = upgrade(&cluster, 0).await.expect("all support it");
+        assert_eq!((raised.level, raised.changed), (FeatureLevel::NEWEST.0.into(), true));
+    }
+}
