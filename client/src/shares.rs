@@ -77,8 +77,14 @@ impl Admin {
         replace: bool,
     ) -> Result<(), ClientError> {
         let (group, options) = (group.to_owned(), Some(options));
-        let topics = Vec::new();
-        self.alter_shares(v1::AlterShareGroupRequest { group, options, replace, topics }).await
+
+        self.alter_shares(v1::AlterShareGroupRequest {
+            group,
+            options,
+            replace,
+            ..Default::default()
+        })
+        .await
     }
 
     /// Makes the records of topics jobs of a share group before a worker asks for them: they are
@@ -121,6 +127,7 @@ impl Admin {
             topic: topic.to_owned(),
             partition: one.map(|(partition, _)| partition),
             offset: one.map(|(_, offset)| offset),
+            fencing_token: None,
         };
         let call = |connection: Connection, request| async move {
             connection.shares().cancel_jobs(request).await
@@ -135,7 +142,7 @@ impl Admin {
     ///
     /// Such as UNKNOWN_GROUP, GROUP_NOT_EMPTY.
     pub async fn delete_share_group(&self, group: &str) -> Result<(), ClientError> {
-        let request = v1::DeleteShareGroupRequest { group: group.to_owned() };
+        let request = v1::DeleteShareGroupRequest { group: group.to_owned(), fencing_token: None };
         let call = |connection: Connection, request| async move {
             connection.shares().delete_share_group(request).await
         };

@@ -53,6 +53,7 @@ fn settlement(one: Settlement) -> wire::ShareSettlement {
         verdict: verdict.into(),
         pause_ms,
         cause: one.cause,
+        ..Default::default()
     }
 }
 
@@ -72,6 +73,7 @@ fn leases(taken: Vec<Taken>) -> Vec<wire::ShareLease> {
         partition: partition(one.partition),
         offset: one.lease.offset,
         deliveries: one.lease.deliveries.into(),
+        lease_id: 0,
     };
     taken.into_iter().map(lease).collect()
 }
@@ -99,6 +101,7 @@ impl ShareRequest {
                 wait_ms,
                 partitions: only.map(|only| lists(&only)).unwrap_or_default(),
                 has_none_of: lists(&has_none_of),
+                metadata_offset: 0,
             }),
             Self::Settle { member, settlements, take } => Request::Settle(wire::ShareSettle {
                 member_id: member.to_string(),
@@ -112,7 +115,7 @@ impl ShareRequest {
                     group,
                     options,
                     replace,
-                    topics: Vec::new(),
+                    ..Default::default()
                 })
             }
             Self::Subscribe(all) => {
@@ -131,11 +134,16 @@ impl ShareRequest {
             Self::Describe => {
                 Request::Describe(v1::DescribeShareGroupRequest { group: group.to_string() })
             }
-            Self::Delete => {
-                Request::Delete(v1::DeleteShareGroupRequest { group: group.to_string() })
-            }
+            Self::Delete => Request::Delete(v1::DeleteShareGroupRequest {
+                group: group.to_string(),
+                fencing_token: None,
+            }),
         };
-        wire::ShareRequest { group: group.to_string(), request: Some(request) }
+        wire::ShareRequest {
+            group: group.to_string(),
+            request: Some(request),
+            ..Default::default()
+        }
     }
 
     /// The other way, with how long a worker waits for a job.

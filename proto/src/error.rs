@@ -17,6 +17,8 @@ const LEADER_EPOCH: &str = "leader_epoch";
 const LEADER_ENDPOINT: &str = "leader_endpoint";
 const INDEFINITE: &str = "indefinite";
 const RETRIABLE: &str = "retriable";
+const TOKEN_EXPIRED: &str = "token_expired";
+const FENCING_TOKEN: &str = "fencing_token";
 
 /// An error as the caller sees it: a published reason, a message for people, and hints for a
 /// retry.
@@ -57,6 +59,32 @@ impl ApiError {
             leader: None,
             retry_after: None,
         }
+    }
+
+    /// The error of a call that outlived its token. It can be repeated with a new token.
+    #[must_use]
+    pub fn token_expired() -> Self {
+        let message = "the token expired during the call: repeat it with a new token";
+        Self::new(R::AuthenticationFailed, message).with(TOKEN_EXPIRED, true)
+    }
+
+    /// Whether this is [`token_expired`](Self::token_expired).
+    #[must_use]
+    pub fn is_token_expired(&self) -> bool {
+        self.reason == R::AuthenticationFailed && self.metadata.contains_key(TOKEN_EXPIRED)
+    }
+
+    /// The error of a call whose fencing token is stale. It can be repeated with `current`.
+    #[must_use]
+    pub fn fenced(current: u64) -> Self {
+        let message = "the fencing token is stale: repeat the call with the current one";
+        Self::new(R::InvalidUpdateVersion, message).with(FENCING_TOKEN, current)
+    }
+
+    /// The current token, if this is [`fenced`](Self::fenced).
+    #[must_use]
+    pub fn fencing_token(&self) -> Option<u64> {
+        self.metadata.get(FENCING_TOKEN)?.parse().ok()
     }
 
     /// Adds an entry to [`metadata`](Self::metadata).
@@ -110,7 +138,7 @@ impl ApiError {
                 | R::NotCoordinator
                 | R::CoordinatorNotAvailable
                 | R::BrokerNotRegistered
-        )
+        ) || self.is_token_expired()
     }
 
     /// Whether the write may have been applied. If this is false, it certainly was not.

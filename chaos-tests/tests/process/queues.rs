@@ -197,7 +197,7 @@ async fn the_next_job_comes_with_what_became_of_the_last() -> anyhow::Result<()>
                 assert_eq!(one.error, None);
                 settled.push(one.correlation_id);
             }
-            for v1::SharedJob { topic, partition, deliveries, record } in answer.jobs {
+            for v1::SharedJob { topic, partition, deliveries, record, .. } in answer.jobs {
                 let offset = record.context("a record")?.offset;
                 offsets.push(offset);
                 let done = v1::Settlement {

@@ -34,6 +34,7 @@ pub(super) struct Key {
     pub(super) partition: u32,
     pub(super) offset: u64,
     pub(super) deliveries: u32,
+    lease_id: u32,
 }
 
 /// What a worker says of a job.
@@ -57,6 +58,7 @@ impl Key {
             partition: self.partition,
             offset: self.offset,
             deliveries: self.deliveries,
+            lease_id: self.lease_id,
             verdict: verdict.into(),
             pause_ms: None,
             cause: String::new(),
@@ -318,9 +320,10 @@ impl Link {
             let _ = said.reply.send(error.map_or(Ok(()), Err));
         }
         for job in answer.jobs {
-            let v1::SharedJob { topic, partition, deliveries, record } = job;
+            let v1::SharedJob { topic, partition, deliveries, record, lease_id } = job;
             let record = record.unwrap_or_default();
-            let key = Key { topic: topic.into(), partition, offset: record.offset, deliveries };
+            let key =
+                Key { topic: topic.into(), partition, offset: record.offset, deliveries, lease_id };
             self.held.insert(key.clone());
             // There is room: no more come than there is credit for. Without a reader the job is
             // dropped, and so released.

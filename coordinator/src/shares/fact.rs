@@ -60,6 +60,7 @@ fn job(kept: &Kept) -> wire::OpenJob {
         rank: kept.rank,
         state: state.into(),
         due_ms,
+        lease_id: 0,
     }
 }
 
@@ -129,6 +130,7 @@ impl Fact {
                 let options = value.map(v1::ShareGroupOptions::decode).transpose()?;
                 What::Options(options.map(Box::new))
             }
+            Of::TopicOf(_) => return Err(UnreadableFact::Unknown),
             Of::QueueOf(id) => {
                 let id = read_partition(Some(id))?;
                 match value {

@@ -79,7 +79,7 @@ impl ShareGroups {
             found => found?,
         };
         check_no_cycle(&before, &request)?;
-        let v1::AlterShareGroupRequest { group, options, replace, topics } = request;
+        let v1::AlterShareGroupRequest { group, options, replace, topics, .. } = request;
         let mut partitions = Vec::new();
         for topic in BTreeSet::from_iter(topics) {
             partitions.extend(self.offsets(&topic, deadline).await?);

@@ -87,6 +87,7 @@ fn request(needs: &Needs) -> wire::HoldRequest {
     let of_one = |(index, all): (&u32, &All)| wire::HeldByCoordinator {
         index: *index,
         partitions: all.iter().map(held).collect(),
+        ..Default::default()
     };
     wire::HoldRequest { coordinators: needs.iter().map(of_one).collect() }
 }

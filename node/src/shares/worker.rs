@@ -139,6 +139,7 @@ impl Worker {
                     partition: handed.partition.index,
                     deliveries: handed.lease.deliveries.into(),
                     record: Some(record),
+                    lease_id: 0,
                 }))
             }
         });

@@ -48,14 +48,27 @@ pub struct HeartbeatRequest {
     /// Logs that it had before its process started are still to be opened.
     #[prost(bool, tag = "6")]
     pub starting: bool,
+    /// How much longer than the session timeout to wait for this broker, because it lacks CPU.
+    #[prost(uint64, tag = "7")]
+    pub grace_ms: u64,
 }
-#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct HeartbeatResponse {
     #[prost(bool, tag = "1")]
     pub fenced: bool,
     /// The broker leads nothing any more and may stop.
     #[prost(bool, tag = "2")]
     pub should_shutdown: bool,
+    /// Of all brokers that request one.
+    #[prost(message, repeated, tag = "3")]
+    pub graces: ::prost::alloc::vec::Vec<BrokerGrace>,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct BrokerGrace {
+    #[prost(uint64, tag = "1")]
+    pub node_id: u64,
+    #[prost(uint64, tag = "2")]
+    pub grace_ms: u64,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct AlterPartitionRequest {
@@ -179,6 +192,10 @@ pub struct AdministerRequest {
         tags = "1, 2, 3, 4, 10, 20, 21, 22, 23, 24, 25, 11, 12, 13, 30, 31, 32"
     )]
     pub call: ::core::option::Option<administer_request::Call>,
+    /// The metadata from which the node derived the call. The controller rejects the call if that has
+    /// changed.
+    #[prost(oneof = "administer_request::Precondition", tags = "100, 101")]
+    pub precondition: ::core::option::Option<administer_request::Precondition>,
 }
 /// Nested message and enum types in `AdministerRequest`.
 pub mod administer_request {
@@ -219,6 +236,17 @@ pub mod administer_request {
         DeleteUser(super::super::super::v1::DeleteUserRequest),
         #[prost(message, tag = "32")]
         AlterAcls(super::super::super::v1::AlterAclsRequest),
+    }
+    /// The metadata from which the node derived the call. The controller rejects the call if that has
+    /// changed.
+    #[derive(Clone, PartialEq, Eq, Hash, ::prost::Oneof)]
+    pub enum Precondition {
+        /// This topic exists. 16 bytes.
+        #[prost(bytes, tag = "100")]
+        TopicId(::prost::bytes::Bytes),
+        /// The cluster's `client_quotas` has this value; empty if it is not set.
+        #[prost(string, tag = "101")]
+        ClientQuotas(::prost::alloc::string::String),
     }
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -1235,6 +1263,9 @@ pub struct PendingValue {
     pub producer_epoch: i32,
     #[prost(message, repeated, tag = "2")]
     pub offsets: ::prost::alloc::vec::Vec<PendingOffset>,
+    /// Markers from an older transaction coordinator are ignored. From feature level 5 on.
+    #[prost(uint32, tag = "3")]
+    pub coordinator_epoch: u32,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct PendingOffset {
@@ -2697,7 +2728,7 @@ pub mod replication_service_server {
 pub struct ShareRecordKey {
     #[prost(string, tag = "1")]
     pub group: ::prost::alloc::string::String,
-    #[prost(oneof = "share_record_key::Fact", tags = "2, 3, 4")]
+    #[prost(oneof = "share_record_key::Fact", tags = "2, 3, 4, 5")]
     pub fact: ::core::option::Option<share_record_key::Fact>,
 }
 /// Nested message and enum types in `ShareRecordKey`.
@@ -2713,6 +2744,9 @@ pub mod share_record_key {
         /// ShareBlockValue.
         #[prost(message, tag = "4")]
         BlockOf(super::ShareBlockKey),
+        /// ShareTopicValue, by the topic's name. From feature level 5.
+        #[prost(string, tag = "5")]
+        TopicOf(::prost::alloc::string::String),
     }
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -2732,6 +2766,14 @@ pub struct ShareBlockKey {
     /// Of the first one, divided by 64.
     #[prost(uint64, tag = "2")]
     pub number: u64,
+}
+/// A topic at the time when the group subscribed to it.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ShareTopicValue {
+    #[prost(bytes = "bytes", tag = "1")]
+    pub topic_id: ::prost::bytes::Bytes,
+    #[prost(uint32, tag = "2")]
+    pub partitions: u32,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ShareQueueValue {
@@ -2766,6 +2808,9 @@ pub struct OpenJob {
     /// With OPEN_JOB_STATE_LATER, in milliseconds since the Unix epoch.
     #[prost(uint64, tag = "6")]
     pub due_ms: u64,
+    /// With OPEN_JOB_STATE_LEASED, from feature level 5; 0: unknown.
+    #[prost(fixed32, tag = "7")]
+    pub lease_id: u32,
 }
 /// The id of a job, to know one that is sent again.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -2817,6 +2862,12 @@ impl OpenJobState {
 pub struct ShareRequest {
     #[prost(string, tag = "1")]
     pub group: ::prost::alloc::string::String,
+    /// With `leave`: the member's leases stay valid.
+    #[prost(bool, tag = "11")]
+    pub keeps_leases: bool,
+    /// With `alter`, `cancel` and `delete`: see ottla.v1.AlterShareGroupRequest.
+    #[prost(fixed64, optional, tag = "12")]
+    pub fencing_token: ::core::option::Option<u64>,
     #[prost(oneof = "share_request::Request", tags = "2, 3, 4, 5, 6, 7, 8, 9, 10")]
     pub request: ::core::option::Option<share_request::Request>,
 }
@@ -2858,6 +2909,12 @@ pub struct HeldByCoordinator {
     /// All that its groups need: no others any more.
     #[prost(message, repeated, tag = "2")]
     pub partitions: ::prost::alloc::vec::Vec<HeldPartition>,
+    /// Leader epoch and high watermark of the coordinator's partition, which order its reports.
+    /// Earlier releases send neither.
+    #[prost(uint32, optional, tag = "3")]
+    pub leader_epoch: ::core::option::Option<u32>,
+    #[prost(uint64, tag = "4")]
+    pub high_watermark: u64,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct HeldPartition {
@@ -2897,6 +2954,9 @@ pub struct ShareTake {
     /// The member has no jobs of these, whatever was leased to it.
     #[prost(message, repeated, tag = "5")]
     pub has_none_of: ::prost::alloc::vec::Vec<PartitionList>,
+    /// Version of the metadata in which the sender leads `partitions`; 0: unknown.
+    #[prost(uint64, tag = "6")]
+    pub metadata_offset: u64,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ShareSettle {
@@ -2922,6 +2982,12 @@ pub struct ShareSettlement {
     pub pause_ms: ::core::option::Option<u64>,
     #[prost(string, tag = "6")]
     pub cause: ::prost::alloc::string::String,
+    /// 0: unknown.
+    #[prost(fixed32, tag = "7")]
+    pub lease_id: u32,
+    /// With VERDICT_EXTEND: the member does not take the lease over from another one.
+    #[prost(bool, tag = "8")]
+    pub keeps_owner: bool,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ShareSubscribe {
@@ -2986,6 +3052,8 @@ pub struct ShareLease {
     pub offset: u64,
     #[prost(uint32, tag = "3")]
     pub deliveries: u32,
+    #[prost(fixed32, tag = "4")]
+    pub lease_id: u32,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ShareSettled {
@@ -3545,6 +3613,9 @@ pub struct PartitionsAdded {
     /// For the end of the transaction before.
     #[prost(bool, tag = "1")]
     pub waited: bool,
+    /// Leader epoch of the coordinator that responds.
+    #[prost(uint32, tag = "2")]
+    pub coordinator_epoch: u32,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct WriteMarkerRequest {

@@ -2862,7 +2862,8 @@ pub enum ErrorReason {
     /// may be done again.
     JobNotLeased = 112,
     /// Access control.
-    /// The user, its password or its token is wrong.
+    /// The user, its password or its token is wrong. Retriable with metadata `token_expired`: the
+    /// token expired during the call, which can be repeated with a new one.
     AuthenticationFailed = 120,
     /// The user may not do this: metadata `user`, `operation`, `resource`.
     AccessDenied = 121,
@@ -4961,7 +4962,7 @@ pub struct WorkStart {
     #[prost(string, repeated, tag = "2")]
     pub topics: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
-/// Topic, partition, offset and deliveries name a lease. It holds across streams and nodes.
+/// Topic, partition, offset, deliveries and lease id name a lease. It holds across streams and nodes.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Settlement {
     /// Chosen by the caller, returned in the answer.
@@ -4984,6 +4985,10 @@ pub struct Settlement {
     /// Why it failed, for people: it stands in the dead letter.
     #[prost(string, tag = "8")]
     pub cause: ::prost::alloc::string::String,
+    /// As it came with the job. 0: the lease that this stream delivered or, if it delivered none,
+    /// any lease with these `deliveries`.
+    #[prost(fixed32, tag = "9")]
+    pub lease_id: u32,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct WorkResponse {
@@ -5012,6 +5017,10 @@ pub struct SharedJob {
     pub deliveries: u32,
     #[prost(message, optional, tag = "4")]
     pub record: ::core::option::Option<ConsumedRecord>,
+    /// Distinguishes leases with the same offset and `deliveries`: after VERDICT_RETURN, or after
+    /// the topic or the group was re-created.
+    #[prost(fixed32, tag = "5")]
+    pub lease_id: u32,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Settled {
@@ -5168,6 +5177,11 @@ pub struct AlterShareGroupRequest {
     /// are counted, can be cancelled, and are kept from retention.
     #[prost(string, repeated, tag = "4")]
     pub topics: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// Keeps an abandoned attempt from taking effect after its retry. Send 0 first: the call fails
+    /// with INVALID_UPDATE_VERSION and changes nothing. Repeat it with the `fencing_token` from that
+    /// error's metadata, as often as the error occurs. Absent: the call is not fenced.
+    #[prost(fixed64, optional, tag = "5")]
+    pub fencing_token: ::core::option::Option<u64>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct AlterShareGroupResponse {
@@ -5185,6 +5199,9 @@ pub struct CancelJobsRequest {
     pub partition: ::core::option::Option<u32>,
     #[prost(uint64, optional, tag = "4")]
     pub offset: ::core::option::Option<u64>,
+    /// As in AlterShareGroupRequest.
+    #[prost(fixed64, optional, tag = "5")]
+    pub fencing_token: ::core::option::Option<u64>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct CancelJobsResponse {
@@ -5198,6 +5215,9 @@ pub struct CancelJobsResponse {
 pub struct DeleteShareGroupRequest {
     #[prost(string, tag = "1")]
     pub group: ::prost::alloc::string::String,
+    /// As in AlterShareGroupRequest.
+    #[prost(fixed64, optional, tag = "2")]
+    pub fencing_token: ::core::option::Option<u64>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct DeleteShareGroupResponse {

@@ -233,7 +233,7 @@ fn table() -> Vec<(&'static str, Bytes, Needs)> {
         ),
         (
             "ottla.v1.ShareGroupService/DeleteShareGroup",
-            body(v1::DeleteShareGroupRequest { group: name() }),
+            body(v1::DeleteShareGroupRequest { group: name(), ..Default::default() }),
             group(O::Delete),
         ),
         ("ottla.v1.AccessService/AlterUser", nothing(), cluster(O::Alter)),
