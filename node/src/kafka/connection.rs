@@ -1,15 +1,17 @@
 //! Connections: frames in, answers out.
 
+use super::abandoned::OnClose;
 use super::cluster::{api_versions, api_versions_for};
 use super::errors::code;
 use super::produce::Refused;
 use super::sasl::{Sasl, mechanisms};
 use super::shares::SharedSessions;
+use super::socket::Socket;
 use super::{Call, Kafka};
 use crate::access::{Caller, Principal};
 use crate::limits::{Admitted, Bounded, Connection, Connections, Held};
 use crate::metrics::Kind;
-use bytes::{Buf, Bytes, BytesMut};
+use bytes::Bytes;
 use futures::{FutureExt as _, StreamExt as _};
 use ottla_host::Listener;
 use ottla_kafka::messages::*;
@@ -17,13 +19,10 @@ use ottla_kafka::{
     AnyRequest, ErrorCode, Malformed, Request, RequestHeader, encode_response, header,
 };
 use ottla_proto::{ApiError, MAX_GRPC_MESSAGE_BYTES};
-use std::collections::VecDeque;
-use std::io::{self, IoSlice};
+use std::io;
 use std::sync::Arc;
-use std::time::Duration;
 use thiserror::Error;
-use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
-use tokio::time::{Instant, timeout};
+use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use tonic::transport::server::Connected as _;
 
@@ -36,17 +35,6 @@ const MAX_QUESTION_BYTES: usize = 1024 * 1024;
 
 /// The same before a login, as in Kafka.
 const MAX_BYTES_OF_STRANGERS: usize = 512 * 1024;
-
-/// Room is made for so much of a request at first, and then for as much as has come: a length
-/// alone costs nothing.
-const FIRST_BYTES: usize = 16 * 1024;
-
-/// A connection that says nothing for so long is closed. Clients close theirs after nine
-/// minutes.
-const IDLE: Duration = Duration::from_secs(600);
-
-/// How long a client may take to send the rest of a request, or to read an answer.
-const SLOW: Duration = Duration::from_secs(60);
 
 /// Why a connection ends, beside the client's wish.
 #[derive(Debug, Error)]
@@ -61,8 +49,6 @@ enum Ended {
     Refused,
     #[error("an answer that is too long")]
     TooLong,
-    #[error("a client that does not go on")]
-    Slow,
     #[error("a login that failed, or is over")]
     NoLogin,
 }
@@ -116,23 +102,23 @@ struct Dialogue {
 }
 
 impl Dialogue {
-    async fn run(mut self, mut stream: Admitted) -> Result<(), Ended> {
+    async fn run(mut self, stream: Admitted) -> Result<(), Ended> {
         let connection = stream.connect_info();
         let client_host = stream.peer().ip().to_string();
         let control = Arc::clone(&self.kafka.context.control);
         self.who = connection.session().principal(&control);
-        while let Some(length) = next_length(&mut stream).await? {
-            if length > MAX_BYTES_OF_STRANGERS && control.is_on() && self.who.is_anonymous() {
-                return Err(Ended::TooLarge(i32::try_from(length).unwrap_or(i32::MAX)));
-            }
+        let mut socket = Socket::new(stream);
+        while let Some(announced) = socket.next_length().await? {
+            let is_stranger = control.is_on() && self.who.is_anonymous();
+            let limit = if is_stranger { MAX_BYTES_OF_STRANGERS } else { MAX_REQUEST_BYTES };
+            let length = usize::try_from(announced).ok().filter(|length| *length <= limit);
+            let length = length.ok_or(Ended::TooLarge(announced))?;
             let _held: Held = connection.requests_room().hold(length).await;
-            let frame = timeout(SLOW, read(&mut stream, length)).await;
-            let frame = frame.map_err(|_| Ended::Slow)??;
+            let frame = socket.frame(length).await?;
             if self.sasl.is_raw() {
                 let token = self.log_in(&connection, &frame).await.map_err(|_| Ended::NoLogin)?;
                 let length = (token.len() as u32).to_be_bytes();
-                let sent = timeout(SLOW, stream.write_all(&[&length[..], &token].concat())).await;
-                sent.map_err(|_| Ended::Slow)??;
+                socket.send(vec![[&length[..], &token].concat().into()]).await?;
                 continue;
             }
             let (header, body) = header(frame)?;
@@ -143,7 +129,7 @@ impl Dialogue {
             }
             let is_large = matches!(header.api_key, 0 | 11 | 14);
             if length > MAX_QUESTION_BYTES && !is_large {
-                return Err(Ended::TooLarge(i32::try_from(length).unwrap_or(i32::MAX)));
+                return Err(Ended::TooLarge(announced));
             }
             let client_id = header.client_id.clone().unwrap_or_default();
             let call = Call {
@@ -154,10 +140,18 @@ impl Dialogue {
                 connection: Arc::clone(&connection),
                 shares: Arc::clone(&self.shares),
             };
-            if let Some(pieces) = self.answer(&header, body, call).await? {
-                let mut answer = Pieces(pieces.into());
-                let sent = timeout(SLOW, stream.write_all_buf(&mut answer)).await;
-                sent.map_err(|_| Ended::Slow)??;
+            let request = AnyRequest::decode(&header, body);
+            let on_close = request.as_ref().map_or(OnClose::Execute, OnClose::of);
+            if on_close == OnClose::Skip && socket.closed().now_or_never().is_some() {
+                continue;
+            }
+            let response = tokio::select! {
+                biased;
+                () = socket.closed(), if on_close == OnClose::Cancel => continue,
+                response = self.answer(&header, request, call) => response?,
+            };
+            if let Some(pieces) = response {
+                socket.send(pieces).await?;
             }
             if self.has_failed {
                 return Err(Ended::NoLogin);
@@ -225,11 +219,11 @@ impl Dialogue {
     async fn answer(
         &mut self,
         header: &RequestHeader,
-        body: Bytes,
+        request: Result<AnyRequest, Malformed>,
         call: Call,
     ) -> Result<Option<Vec<Bytes>>, Ended> {
         let (kafka, version, id) = (self.kafka.clone(), header.version, header.correlation_id);
-        let request = match AnyRequest::decode(header, body) {
+        let request = match request {
             // The client is told which versions are known, in the first of them.
             Err(Malformed::Unknown { api_key, .. }) if api_key == ApiVersionsRequest::API.key => {
                 return Ok(encode_response::<ApiVersionsRequest>(id, 0, &api_versions(false)));
@@ -351,63 +345,5 @@ fn kind(api_key: i16) -> Option<Kind> {
         }
         2 | 3 | 10 | 22 | 23 | 60 => Some(Kind::Metadata),
         _ => Some(Kind::Admin),
-    }
-}
-
-/// The length of the next request; `None` when the client has ended the connection, or has been
-/// silent for long.
-async fn next_length(stream: &mut Admitted) -> Result<Option<usize>, Ended> {
-    let mut bytes = [0; 4];
-    match timeout(IDLE, stream.read_exact(&mut bytes)).await {
-        Err(_) => return Ok(None),
-        Ok(Err(error)) if error.kind() == io::ErrorKind::UnexpectedEof => return Ok(None),
-        Ok(read) => read?,
-    };
-    let length = i32::from_be_bytes(bytes);
-    let allowed = usize::try_from(length).ok().filter(|length| *length <= MAX_REQUEST_BYTES);
-    allowed.map(Some).ok_or(Ended::TooLarge(length))
-}
-
-async fn read(stream: &mut Admitted, length: usize) -> io::Result<Bytes> {
-    let mut frame = BytesMut::with_capacity(length.min(FIRST_BYTES));
-    let mut rest = stream.take(length as u64);
-    while frame.len() < length {
-        if frame.len() == frame.capacity() {
-            frame.reserve(frame.len().min(length - frame.len()));
-        }
-        if rest.read_buf(&mut frame).await? == 0 {
-            return Err(io::ErrorKind::UnexpectedEof.into());
-        }
-    }
-    Ok(frame.freeze())
-}
-
-/// An answer in pieces, written with as few calls as the system allows.
-struct Pieces(VecDeque<Bytes>);
-
-impl Buf for Pieces {
-    fn remaining(&self) -> usize {
-        self.0.iter().map(Bytes::len).sum()
-    }
-
-    fn chunk(&self) -> &[u8] {
-        self.0.front().map_or(&[], |piece| piece)
-    }
-
-    fn chunks_vectored<'a>(&'a self, into: &mut [IoSlice<'a>]) -> usize {
-        let pieces = self.0.iter().filter(|piece| !piece.is_empty());
-        into.iter_mut().zip(pieces).map(|(slot, piece)| *slot = IoSlice::new(piece)).count()
-    }
-
-    fn advance(&mut self, mut count: usize) {
-        while let Some(first) = self.0.front_mut() {
-            let taken = count.min(first.len());
-            first.advance(taken);
-            count -= taken;
-            if !first.is_empty() {
-                break;
-            }
-            self.0.pop_front();
-        }
     }
 }

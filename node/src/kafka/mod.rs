@@ -10,6 +10,7 @@
 //! Not its job: the bytes of messages (`ottla_kafka`), and classic groups
 //! (`ottla_coordinator::classic`).
 
+mod abandoned;
 mod acls;
 mod cluster;
 mod committed;
@@ -28,6 +29,7 @@ mod records;
 mod replicas;
 mod sasl;
 mod shares;
+mod socket;
 mod topics;
 mod transactions;
 mod users;

@@ -1,0 +1,50 @@
+//! What happens to a request whose client has closed the connection.
+//!
+//! A Kafka client that times out closes its connection and retries on a new one. If the node was
+//! frozen, it reads the first copy later, when the client may be in its next transaction or may
+//! have committed newer offsets. Many requests carry nothing that would reveal this.
+
+use ottla_kafka::AnyRequest;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum OnClose {
+    /// Execute it: it changes nothing, is deduplicated, or is sent without awaiting a response.
+    Execute,
+    /// Do not start it. Once started it runs to completion, so that it is audited.
+    Skip,
+    /// Do not start it, and stop waiting for its coordinator.
+    Cancel,
+}
+
+impl OnClose {
+    pub(super) fn of(request: &AnyRequest) -> Self {
+        use AnyRequest::*;
+        match request {
+            InitProducerIdRequest(_)
+            | AddPartitionsToTxnRequest(_)
+            | AddOffsetsToTxnRequest(_)
+            | TxnOffsetCommitRequest(_)
+            | EndTxnRequest(_)
+            | OffsetCommitRequest(_)
+            | JoinGroupRequest(_)
+            | SyncGroupRequest(_) => Self::Cancel,
+            // With a negative epoch the member leaves.
+            ConsumerGroupHeartbeatRequest(beat) if beat.member_epoch >= 0 => Self::Cancel,
+            CreateTopicsRequest(_)
+            | DeleteTopicsRequest(_)
+            | CreatePartitionsRequest(_)
+            | DeleteRecordsRequest(_)
+            | DeleteGroupsRequest(_)
+            | OffsetDeleteRequest(_)
+            | AlterConfigsRequest(_)
+            | IncrementalAlterConfigsRequest(_)
+            | ElectLeadersRequest(_)
+            | AlterPartitionReassignmentsRequest(_)
+            | AlterClientQuotasRequest(_)
+            | CreateAclsRequest(_)
+            | DeleteAclsRequest(_)
+            | AlterUserScramCredentialsRequest(_) => Self::Skip,
+            _ => Self::Execute,
+        }
+    }
+}
