@@ -329,18 +329,23 @@ impl Shard {
 
     /// Applies facts, and adds them to what this turn writes.
     fn decide(&mut self, turn: &mut Turn, facts: &[Fact]) {
-        self.remember(turn, facts, facts.iter().map(Fact::encode).collect());
+        self.remember(turn, facts, self.encode(facts));
     }
 
     /// The same for a request, unless its facts are too large.
     fn grant(&mut self, turn: &mut Turn, facts: &[Fact]) -> Result<(), GroupError> {
-        let records: Vec<FactRecord> = facts.iter().map(Fact::encode).collect();
+        let records = self.encode(facts);
         let (got, limit) = (bytes(&records), REQUEST_BYTES);
         if got > limit {
             return Err(GroupError::TooLarge { got, limit });
         }
         self.remember(turn, facts, records);
         Ok(())
+    }
+
+    fn encode(&self, facts: &[Fact]) -> Vec<FactRecord> {
+        let level = self.images.borrow().feature_level;
+        facts.iter().map(|fact| fact.encode_at(level)).collect()
     }
 
     fn remember(&mut self, turn: &mut Turn, facts: &[Fact], records: Vec<FactRecord>) {
@@ -402,7 +407,8 @@ impl Shard {
             }
             Request::EndTransaction(marker) => {
                 self.ended.note(marker.producer.id, Instant::now());
-                let of = InTransaction { producer_id: marker.producer.id, epoch: marker.epoch };
+                let Marker { producer, epoch, coordinator_epoch, .. } = marker;
+                let of = InTransaction { producer_id: producer.id, epoch, coordinator_epoch };
                 for facts in self.groups.end_transaction(of, marker.commit, now) {
                     if turn.bytes > TURN_BYTES {
                         let message = "too many offsets end with this transaction: more follow";

@@ -20,7 +20,7 @@ use crate::transactions::{
 };
 use futures::FutureExt as _;
 use ottla_proto::v1::ErrorReason as R;
-use ottla_proto::{ApiError, MAX_BATCH_BYTES, PartitionId, TRANSACTIONS_TOPIC};
+use ottla_proto::{ApiError, LeaderEpoch, MAX_BATCH_BYTES, PartitionId, TRANSACTIONS_TOPIC};
 use ottla_replication::{LocalPartition, Replicas};
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -67,7 +67,7 @@ pub enum TransactionAnswer {
     /// What the producer is from now on.
     Producer(Producer),
     /// The partitions belong to the transaction. Whether it had to wait for the one before.
-    Added { waited: bool },
+    Added { waited: bool, coordinator_epoch: LeaderEpoch },
     /// The change was made, and there is no more to say.
     Done,
     /// The one that was asked for.
@@ -193,7 +193,8 @@ impl Shard {
             };
             let mut turn = Turn::default();
             if !work.told.is_empty() {
-                work.asked.append(&mut self.waiting);
+                // In arrival order: an earlier Init must not fence the producer of a later one.
+                work.asked.splice(..0, self.waiting.drain(..));
             }
             for (id, marker) in work.told {
                 let complete = self.transactions.complete(&id, marker, wall_ms());
@@ -269,8 +270,8 @@ impl Shard {
                     Err(TransactionError::Concurrent) => {
                         return self.waiting.push(Asked { has_waited: true, ..asked });
                     }
-                    Ok(TransactionAnswer::Added { .. }) => {
-                        Ok(TransactionAnswer::Added { waited: asked.has_waited })
+                    Ok(TransactionAnswer::Added { coordinator_epoch, .. }) => {
+                        Ok(TransactionAnswer::Added { waited: asked.has_waited, coordinator_epoch })
                     }
                     answer => answer.map_err(TransactionRefusal::Transaction),
                 }
@@ -302,12 +303,12 @@ impl Shard {
             TransactionRequest::Add(producer, partitions) => {
                 let added = self.transactions.add(id, producer, &partitions, now_ms)?;
                 self.decide(turn, added);
-                Ok(TransactionAnswer::Added { waited: false })
+                Ok(TransactionAnswer::Added { waited: false, coordinator_epoch: self.led.epoch })
             }
             TransactionRequest::Check(producer, partitions) => {
                 let check = |id_of| self.transactions.check(id, producer, id_of);
                 partitions.into_iter().try_for_each(check)?;
-                Ok(TransactionAnswer::Added { waited: false })
+                Ok(TransactionAnswer::Added { waited: false, coordinator_epoch: self.led.epoch })
             }
             TransactionRequest::End(end, fresh) => {
                 let (producer, fact) = self.transactions.end(id, end, fresh, now_ms)?;

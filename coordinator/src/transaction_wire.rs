@@ -73,7 +73,9 @@ impl TransactionAnswer {
     pub fn encode(self) -> wire::CoordinateResponse {
         let answer = match self {
             Self::Producer(of) => Some(Answer::Producer(producer(of))),
-            Self::Added { waited } => Some(Answer::Added(wire::PartitionsAdded { waited })),
+            Self::Added { waited, coordinator_epoch: LeaderEpoch(coordinator_epoch) } => {
+                Some(Answer::Added(wire::PartitionsAdded { waited, coordinator_epoch }))
+            }
             Self::Transaction(found) => Some(Answer::Transaction(value(&found))),
             // Nobody asks another node for all.
             Self::Done | Self::Transactions(_) => None,
@@ -89,7 +91,9 @@ impl TransactionAnswer {
         let Some(answer) = told.answer else { return Ok(Self::Done) };
         let answer = match answer {
             Answer::Producer(of) => read_producer(Some(of)).map(Self::Producer),
-            Answer::Added(wire::PartitionsAdded { waited }) => Ok(Self::Added { waited }),
+            Answer::Added(wire::PartitionsAdded { waited, coordinator_epoch }) => {
+                Ok(Self::Added { waited, coordinator_epoch: LeaderEpoch(coordinator_epoch) })
+            }
             Answer::Transaction(found) => {
                 read_transaction(found).map(|found| Self::Transaction(Box::new(found)))
             }

@@ -12,8 +12,9 @@ use ottla_coordinator::{
     TransactionAnswer, TransactionCoordinator, TransactionRefusal, TransactionRequest,
 };
 use ottla_metadata::Metadata;
+use ottla_metadata::image::Image;
 use ottla_proto::v1::ErrorReason as R;
-use ottla_proto::{ApiError, Leader, PartitionId, TRANSACTIONS_TOPIC};
+use ottla_proto::{ApiError, Leader, LeaderEpoch, PartitionId, TRANSACTIONS_TOPIC};
 use ottla_replication::Replicas;
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -52,8 +53,9 @@ impl Membership {
 }
 
 impl Transactions {
-    /// Asks the coordinator of a transactional id. Every request may be repeated, so this asks
-    /// until it has an answer.
+    /// Sends a request to the coordinator of a transactional id, and retries until the deadline.
+    /// Only for requests that are harmless when late: they read, or their producer epoch belongs
+    /// to a single transaction.
     ///
     /// # Errors
     /// The transaction's refusal, or at the deadline why there was no answer.
@@ -81,7 +83,26 @@ impl Transactions {
         }
     }
 
-    /// The same, if this node is the coordinator.
+    /// [`ask`](Self::ask) for a request that fences whichever producer is current.
+    ///
+    /// If such a request waited while this node was frozen, the client's cancellation is queued
+    /// right behind it. A read-only round trip lets that cancellation take effect first.
+    ///
+    /// # Errors
+    /// As above.
+    pub(crate) async fn fence(
+        &self,
+        id: &TransactionalId,
+        request: TransactionRequest,
+        deadline: Instant,
+    ) -> Result<TransactionAnswer, ApiError> {
+        match self.ask(id, TransactionRequest::Get, deadline).await {
+            Err(error) if error.reason != R::UnknownTransactionalId => Err(error),
+            _ => self.ask(id, request, deadline).await,
+        }
+    }
+
+    /// Decides a request once, if this node is the coordinator.
     ///
     /// # Errors
     /// As above, and NOT_COORDINATOR.
@@ -92,6 +113,11 @@ impl Transactions {
         deadline: Instant,
     ) -> Result<TransactionAnswer, ApiError> {
         loop {
+            // `timeout_at` polls once, however late it is.
+            if Instant::now() >= deadline {
+                let message = "the request expired before it reached the coordinator";
+                return Err(ApiError::new(R::RequestTimedOut, message));
+            }
             let answer = timeout_at(deadline, self.coordinator.ask(id, request.clone())).await;
             let refusal = match answer {
                 Ok(Ok(answer)) => return Ok(answer),
@@ -122,7 +148,21 @@ impl Transactions {
     ) -> Result<TransactionAnswer, ApiError> {
         let mut request = tonic::Request::new(request.encode(id));
         request.set_timeout(deadline.saturating_duration_since(Instant::now()));
-        let answer = self.leaders.transactions(coordinator)?.coordinate(request).await;
+        let mut client = self.leaders.transactions(coordinator)?;
+        let mut images = self.replicas.images();
+        let is_replaced = |image: &Arc<Image>| {
+            let place = TransactionCoordinator::partition_of(image, id);
+            let leader = place.and_then(|place| image.partitions.get(&place)?.leader);
+            leader != Some(coordinator.node_id)
+        };
+        // A frozen coordinator would keep the caller waiting until the deadline.
+        let answer = tokio::select! {
+            biased;
+            answer = client.coordinate(request) => answer,
+            _ = images.wait_for(is_replaced) => {
+                return Err(ApiError::new(R::LeadershipLost, "the coordinator was replaced"));
+            }
+        };
         let answer = answer.map_err(|status| match ApiError::from_status(&status) {
             // The connection broke.
             ApiError { reason: R::Internal, message, .. } => {
@@ -159,7 +199,8 @@ impl Transactions {
         Ok(batch.only_if(premise))
     }
 
-    /// Adds a partition in which a group keeps its offsets. Returns when that was asked.
+    /// Adds a partition in which a group keeps its offsets. Returns when that was requested, and
+    /// the epoch of the coordinator that responded.
     ///
     /// # Errors
     /// As [`ask`](Self::ask).
@@ -169,12 +210,15 @@ impl Transactions {
         producer: Producer,
         of: &Membership,
         deadline: Instant,
-    ) -> Result<Instant, ApiError> {
+    ) -> Result<(Instant, LeaderEpoch), ApiError> {
         loop {
             let asked_at = Instant::now();
             match self.ask(&of.id, of.question(producer, id), deadline).await? {
-                TransactionAnswer::Added { waited: true } => {}
-                _ => return Ok(asked_at),
+                TransactionAnswer::Added { waited: true, .. } => {}
+                TransactionAnswer::Added { coordinator_epoch, .. } => {
+                    return Ok((asked_at, coordinator_epoch));
+                }
+                other => return Err(unexpected(&other)),
             }
         }
     }
@@ -199,6 +243,11 @@ where
         }
     }
     Ok(premise)
+}
+
+/// The coordinator returned a response of the wrong kind.
+pub(crate) fn unexpected(answer: &TransactionAnswer) -> ApiError {
+    ApiError::new(R::Internal, format!("unexpected response from the coordinator: {answer:?}"))
 }
 
 fn refused(refusal: &TransactionError) -> ApiError {
@@ -232,7 +281,7 @@ mod tests {
         let look = || ready(Ok((id, *looks.borrow_mut().next().expect("it agreed before"))));
         let ask = |_| {
             asked.set(asked.get() + 1);
-            ready(Ok(TransactionAnswer::Added { waited: false }))
+            ready(Ok(TransactionAnswer::Added { waited: false, coordinator_epoch: LeaderEpoch(0) }))
         };
         let premise = agreed(look, ask).await.expect("allowed");
         assert!(looks.into_inner().next().is_none(), "each look counts");

@@ -6,9 +6,10 @@
 use super::assign::Assignor;
 use crate::groups::ids::{GroupId, MemberId};
 use crate::records::{FactRecord, UnreadableFact, lists, partitions, topic_id};
+use ottla_metadata::records::FeatureLevel;
 use ottla_proto::internal::v1 as wire;
 use ottla_proto::internal::v1::group_record_key::Fact as Key;
-use ottla_proto::{Offset, PartitionId, TopicId};
+use ottla_proto::{LeaderEpoch, Offset, PartitionId, TopicId};
 use prost::Message as _;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::LazyLock;
@@ -97,6 +98,8 @@ pub struct OffsetFact {
 pub struct PendingFact {
     /// The producer's epoch in that transaction.
     pub epoch: i16,
+    /// Epoch of the newest transaction coordinator that knew the transaction as open.
+    pub coordinator_epoch: LeaderEpoch,
     /// What counts once it is committed.
     pub offsets: BTreeMap<PartitionId, OffsetFact>,
 }
@@ -137,6 +140,19 @@ impl Fact {
             | Self::Pending(group, ..) => group,
             Self::Silent(_) => &NO_GROUP,
         }
+    }
+
+    /// Its record in a cluster at `level`. Fields of later levels exist only in memory until then.
+    #[must_use]
+    pub fn encode_at(&self, level: FeatureLevel) -> FactRecord {
+        if level >= FeatureLevel::CLASSIC_GROUPS {
+            return self.encode();
+        }
+        let mut older = self.clone();
+        if let Self::Pending(_, _, Some(pending)) = &mut older {
+            pending.coordinator_epoch = LeaderEpoch(0);
+        }
+        older.encode()
     }
 
     /// Key and value of its record.
@@ -345,7 +361,8 @@ fn encode_pending(fact: &PendingFact) -> Vec<u8> {
         offset: Some(offset_value(fact)),
     };
     let offsets = fact.offsets.iter().map(offset).collect();
-    wire::PendingValue { producer_epoch: fact.epoch.into(), offsets }.encode_to_vec()
+    let (producer_epoch, coordinator_epoch) = (fact.epoch.into(), fact.coordinator_epoch.0);
+    wire::PendingValue { producer_epoch, offsets, coordinator_epoch }.encode_to_vec()
 }
 
 fn decode_pending(value: &[u8]) -> Result<PendingFact, UnreadableFact> {
@@ -356,6 +373,7 @@ fn decode_pending(value: &[u8]) -> Result<PendingFact, UnreadableFact> {
     };
     Ok(PendingFact {
         epoch: i16::try_from(value.producer_epoch).map_err(|_| UnreadableFact::Unknown)?,
+        coordinator_epoch: LeaderEpoch(value.coordinator_epoch),
         offsets: value.offsets.into_iter().map(offset).collect::<Result<_, UnreadableFact>>()?,
     })
 }

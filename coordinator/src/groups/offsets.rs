@@ -62,7 +62,7 @@ impl Groups {
         check_committer(group, committer)?;
         check_metadata(&commits)?;
         let fact = |commit: Commit| {
-            let (partition, fact) = offset_fact(commit, now);
+            let (partition, fact) = offset_fact(group, commit, now);
             Fact::Offset(id.clone(), partition, Some(fact))
         };
         let mut facts: Vec<_> = commits.into_iter().map(fact).collect();
@@ -85,12 +85,17 @@ impl Groups {
         self.groups.iter().flat_map(of)
     }
 
-    /// Deletes the offsets that there are, whoever reads these partitions.
+    /// Deletes the committed and pending offsets of these partitions, whoever reads them.
     #[must_use]
     pub fn delete_offsets(&self, id: &GroupId, partitions: &BTreeSet<PartitionId>) -> Vec<Fact> {
-        let offsets = self.groups.get(id).into_iter().flat_map(|group| group.offsets.keys());
-        let offsets = offsets.filter(|of| partitions.contains(of));
-        offsets.map(|of| Fact::Offset(id.clone(), *of, None)).collect()
+        let Some(group) = self.groups.get(id) else { return Vec::new() };
+        let offsets = group.offsets.keys().filter(|of| partitions.contains(of));
+        let pending = group.pending.iter().filter_map(|(producer_id, pending)| {
+            let mut rest = pending.clone();
+            rest.offsets.retain(|of, _| !partitions.contains(of));
+            (rest != *pending).then(|| Fact::Pending(id.clone(), *producer_id, Some(rest)))
+        });
+        offsets.map(|of| Fact::Offset(id.clone(), *of, None)).chain(pending).collect()
     }
 
     /// Deletes a group without members, and its offsets.
@@ -152,15 +157,20 @@ impl Group {
         }
         let is_old = |(of, fact): &(&PartitionId, &OffsetFact)| {
             !self.fact.topics.contains_key(&of.topic)
+                && !self.is_pending(**of)
                 && fact.committed_at_ms.saturating_add(retention_ms) <= now_ms
         };
         self.offsets.iter().filter(is_old).map(|(of, _)| *of).collect()
     }
 }
 
-pub(super) fn offset_fact(commit: Commit, now: Now) -> (PartitionId, OffsetFact) {
+pub(super) fn offset_fact(group: &Group, commit: Commit, now: Now) -> (PartitionId, OffsetFact) {
     let Commit { partition, offset, leader_epoch, metadata } = commit;
-    let committed_at_ms = now.wall_ms;
+    // Keeps timestamps in write order: see `pending`.
+    let pending = group.pending.values().filter_map(|pending| pending.offsets.get(&partition));
+    let after_pending = pending.map(|fact| fact.committed_at_ms.saturating_add(1));
+    let current = group.offsets.get(&partition).map(|fact| fact.committed_at_ms);
+    let committed_at_ms = after_pending.chain(current).fold(now.wall_ms, u64::max);
     (partition, OffsetFact { offset, leader_epoch, metadata, committed_at_ms })
 }
 

@@ -1,5 +1,8 @@
 //! Offsets that are committed in a producer's transaction: they count once that is committed
 //! (KIP-98). Until then they wait beside those that count.
+//!
+//! **The offset written last wins**, not the one whose transaction ends last. Commit timestamps
+//! record that order: each exceeds those still pending for its partition, whatever the clock says.
 
 use super::error::GroupError;
 use super::facts::{Fact, GroupFact, OffsetFact};
@@ -7,7 +10,7 @@ use super::group::Group;
 use super::offsets::{check_committer, check_metadata, offset_fact};
 use super::{Commit, Committer, Groups, Now};
 use crate::groups::ids::GroupId;
-use ottla_proto::PartitionId;
+use ottla_proto::{LeaderEpoch, PartitionId};
 
 /// Most offsets of one transaction for one group. They are written at once when it ends.
 const MAX_PENDING: usize = 10_000;
@@ -19,6 +22,9 @@ pub struct InTransaction {
     pub producer_id: i64,
     /// Its epoch.
     pub epoch: i16,
+    /// Epoch of the transaction coordinator that admits or ends it. For producers that keep their
+    /// epoch, only this tells a replaced coordinator's marker from a current one.
+    pub coordinator_epoch: LeaderEpoch,
 }
 
 impl Groups {
@@ -41,7 +47,8 @@ impl Groups {
         let known = group.pending.get(&of.producer_id).filter(|known| known.epoch == of.epoch);
         let mut pending = known.cloned().unwrap_or_default();
         pending.epoch = of.epoch;
-        pending.offsets.extend(commits.into_iter().map(|commit| offset_fact(commit, now)));
+        pending.coordinator_epoch = pending.coordinator_epoch.max(of.coordinator_epoch);
+        pending.offsets.extend(commits.into_iter().map(|commit| offset_fact(group, commit, now)));
         if pending.offsets.len() > MAX_PENDING {
             let message = format!("a transaction commits at most {MAX_PENDING} offsets of a group");
             return Err(GroupError::Invalid(message));
@@ -54,12 +61,16 @@ impl Groups {
     pub fn end_transaction(&self, of: InTransaction, commit: bool, now: Now) -> Vec<Vec<Fact>> {
         let pending = self.groups.iter().filter_map(|(id, group)| {
             let pending = group.pending.get(&of.producer_id)?;
-            (pending.epoch <= of.epoch).then_some((id, group, pending))
+            let is_fenced = of.coordinator_epoch < pending.coordinator_epoch;
+            (pending.epoch <= of.epoch && !is_fenced).then_some((id, group, pending))
         });
         let ended = pending.map(|(id, group, pending)| {
             let mut facts = vec![Fact::Pending(id.clone(), of.producer_id, None)];
             if commit {
-                let offsets = pending.offsets.iter();
+                let offsets = pending.offsets.iter().filter(|(of, fact)| {
+                    let current = group.offsets.get(of);
+                    current.is_none_or(|current| current.committed_at_ms <= fact.committed_at_ms)
+                });
                 let fact = |(of, fact): (&PartitionId, &OffsetFact)| {
                     Fact::Offset(id.clone(), *of, Some(fact.clone()))
                 };

@@ -173,8 +173,10 @@ impl Groups {
         commits: Vec<Commit>,
         deadline: Instant,
     ) -> Result<TransactionalCommit, ApiError> {
-        let asked_at = self.transactions.admit_offsets(id, producer, &of, deadline).await?;
-        let transaction = InTransaction { producer_id: producer.id, epoch: producer.epoch };
+        let (asked_at, coordinator_epoch) =
+            self.transactions.admit_offsets(id, producer, &of, deadline).await?;
+        let transaction =
+            InTransaction { producer_id: producer.id, epoch: producer.epoch, coordinator_epoch };
         Ok(TransactionalCommit { group: Arc::clone(group), by, transaction, asked_at, commits })
     }
 

@@ -3,7 +3,7 @@
 use super::Context;
 use crate::access::Caller;
 use crate::deadline;
-use crate::transactions::Transactions;
+use crate::transactions::{Transactions, unexpected};
 use ottla_access::{Operation, Resource};
 use ottla_coordinator::transactions::{End, Init, Producer, State, Transaction, TransactionalId};
 use ottla_coordinator::{TransactionAnswer, TransactionCoordinator, TransactionRequest};
@@ -30,11 +30,6 @@ pub(crate) fn producer(named: Option<v1::ProducerIdentity>) -> Result<Producer, 
 
 pub(crate) fn identity(producer: Producer) -> v1::ProducerIdentity {
     v1::ProducerIdentity { producer_id: producer.id, producer_epoch: producer.epoch.into() }
-}
-
-/// The coordinator returned an answer of the wrong kind.
-pub(crate) fn unexpected(answer: &TransactionAnswer) -> ApiError {
-    ApiError::new(R::Internal, format!("a coordinator gave another answer: {answer:?}"))
 }
 
 /// Refuses callers that may not write in the name of a transactional id.
@@ -96,7 +91,7 @@ impl TransactionService for TransactionCalls {
         let timeout_ms = if timeout_ms == 0 { DEFAULT_TIMEOUT_MS } else { timeout_ms };
         let expected = expected.map(|expected| producer(Some(expected))).transpose()?;
         let request = TransactionRequest::Init(Init { timeout_ms, expected }, None);
-        match self.transactions.ask(&transactional_id.into(), request, deadline).await? {
+        match self.transactions.fence(&transactional_id.into(), request, deadline).await? {
             TransactionAnswer::Producer(first) => Ok(Response::new(v1::InitTransactionsResponse {
                 header: self.context.header(),
                 producer: Some(identity(first)),
@@ -174,7 +169,7 @@ impl TransactionService for TransactionCalls {
         caller.may(Operation::Alter, Resource::CLUSTER)?;
         let request = request.into_inner();
         let id: TransactionalId = request.transactional_id.as_str().into();
-        let aborted = self.transactions.ask(&id, TransactionRequest::Abort, deadline).await;
+        let aborted = self.transactions.fence(&id, TransactionRequest::Abort, deadline).await;
         caller.audit(&format!("{request:?}"), &aborted);
         aborted?;
         Ok(Response::new(v1::AbortTransactionResponse { header: self.context.header() }))

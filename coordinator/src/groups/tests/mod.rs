@@ -2,6 +2,7 @@
 
 mod late;
 mod pace;
+mod pending;
 mod property;
 mod stories;
 mod world;

@@ -4,7 +4,7 @@ use super::world::{GROUP, World};
 use crate::groups::{
     Commit, Committer, Departure, GroupError, GroupOptions, GroupState, Heartbeat, InTransaction,
 };
-use ottla_proto::PartitionId;
+use ottla_proto::{LeaderEpoch, PartitionId};
 
 fn world() -> World {
     let mut world = World::new(GroupOptions::default());
@@ -269,7 +269,7 @@ fn offsets_of_a_transaction_wait_for_its_end() {
     let [first, second] = [0, 1].map(|index| PartitionId { topic, index });
     world.commit(&Committer::Anybody, first, 1).expect("nobody is in it");
     for (epoch, commit, offset) in [(3, true, 5), (4, false, 9)] {
-        let of = InTransaction { producer_id: 7, epoch };
+        let of = InTransaction { producer_id: 7, epoch, coordinator_epoch: LeaderEpoch(0) };
         for partition in [first, second] {
             let metadata = String::new();
             let commit = Commit { partition, offset, leader_epoch: None, metadata };
