@@ -48,7 +48,8 @@ impl Refused {
         let (producer, epoch, sequence) = place;
         let key = (producer, topic.to_owned(), partition);
         match outcome.as_ref().map_err(|error| error.reason) {
-            Ok(_) => {
+            // A batch that its transaction rejects is never resent, so none may wait for it.
+            Ok(_) | Err(R::InvalidTransactionState) => {
                 if !self.0.is_empty() {
                     self.0.remove(&key);
                 }
