@@ -39,12 +39,17 @@ fn told(error: ApiError) -> ErrorCode {
 }
 
 impl Kafka {
+    /// Decides a request on this node, once, or rejects it. It is never forwarded: the client may
+    /// have retried it elsewhere long ago, and it would take effect in the next transaction.
     async fn coordinate(
         &self,
         id: &str,
         request: TransactionRequest,
     ) -> Result<TransactionAnswer, ErrorCode> {
-        let answer = self.transactions.ask(&id.into(), request, Instant::now() + WITHIN).await;
+        let deadline = Instant::now() + WITHIN;
+        let topic = internal_topics::existing(&self.context.metadata, TRANSACTIONS_TOPIC, deadline);
+        topic.await.map_err(told)?;
+        let answer = self.transactions.ask_here(&id.into(), request, deadline).await;
         answer.map_err(told)
     }
 
