@@ -48,6 +48,7 @@ codes! {
     UnknownMemberId = 25,
     InvalidSessionTimeout = 26,
     RebalanceInProgress = 27,
+    InvalidCommitOffsetSize = 28,
     TopicAuthorizationFailed = 29,
     GroupAuthorizationFailed = 30,
     ClusterAuthorizationFailed = 31,
@@ -68,10 +69,12 @@ codes! {
     InvalidTxnState = 48,
     InvalidProducerIdMapping = 49,
     InvalidTransactionTimeout = 50,
+    ConcurrentTransactions = 51,
     TransactionalIdAuthorizationFailed = 53,
     OperationNotAttempted = 55,
     StorageError = 56,
     SaslAuthenticationFailed = 58,
+    UnknownProducerId = 59,
     NonEmptyGroup = 68,
     GroupIdNotFound = 69,
     FetchSessionIdNotFound = 70,
@@ -102,6 +105,7 @@ codes! {
     StaleMemberEpoch = 113,
     MismatchedEndpointType = 114,
     UnsupportedEndpointType = 115,
+    TransactionAbortable = 120,
     InvalidRecordState = 121,
     ShareSessionNotFound = 122,
     InvalidShareSessionEpoch = 123,
@@ -118,5 +122,9 @@ impl Wire for ErrorCode {
 
     fn write(&self, to: &mut Writer) {
         (*self as i16).write(to);
+    }
+
+    fn map_errors(&mut self, map: &dyn Fn(ErrorCode) -> ErrorCode) {
+        *self = map(*self);
     }
 }

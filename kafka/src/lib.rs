@@ -14,6 +14,7 @@
 //! Not its job: what a request means, and batches of records (`ottla_commitlog::format`).
 
 mod api;
+mod client_errors;
 mod error_code;
 mod frame;
 #[macro_use]
@@ -26,6 +27,7 @@ mod write;
 
 pub use api::{APIS, AnyRequest, Api, Request};
 pub use assignment::{AssignedTopic, ConsumerAssignment, ConsumerSubscription};
+pub use client_errors::{Handling, handling};
 pub use error_code::ErrorCode;
 pub use frame::{RequestHeader, decode, encode_request, encode_response, header, read_response};
 pub use primitives::{Double, OrNull};
@@ -48,4 +50,7 @@ pub trait Wire: Sized {
 
     /// Writes the value.
     fn write(&self, to: &mut Writer);
+
+    /// Replaces each error code in the value.
+    fn map_errors(&mut self, _map: &dyn Fn(ErrorCode) -> ErrorCode) {}
 }

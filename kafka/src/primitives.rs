@@ -1,6 +1,6 @@
 //! Numbers, texts, bytes and arrays.
 
-use crate::{Malformed, Reader, Wire, Writer};
+use crate::{ErrorCode, Malformed, Reader, Wire, Writer};
 use bytes::Bytes;
 
 macro_rules! numbers {
@@ -74,6 +74,7 @@ impl Wire for [u8; 16] {
 trait Nullable: Sized {
     fn read(from: &mut Reader) -> Result<Option<Self>, Malformed>;
     fn write(this: Option<&Self>, to: &mut Writer);
+    fn map_errors(_this: &mut Self, _map: &dyn Fn(ErrorCode) -> ErrorCode) {}
 }
 
 impl<T: Nullable> Wire for Option<T> {
@@ -86,6 +87,10 @@ impl<T: Nullable> Wire for Option<T> {
     fn write(&self, to: &mut Writer) {
         T::write(self.as_ref(), to);
     }
+
+    fn map_errors(&mut self, map: &dyn Fn(ErrorCode) -> ErrorCode) {
+        self.iter_mut().for_each(|value| T::map_errors(value, map));
+    }
 }
 
 impl<T: Nullable> Wire for T {
@@ -97,6 +102,10 @@ impl<T: Nullable> Wire for T {
 
     fn write(&self, to: &mut Writer) {
         <T as Nullable>::write(Some(self), to);
+    }
+
+    fn map_errors(&mut self, map: &dyn Fn(ErrorCode) -> ErrorCode) {
+        <T as Nullable>::map_errors(self, map);
     }
 }
 
@@ -140,6 +149,10 @@ impl<T: Wire> Nullable for Vec<T> {
 
     fn write(this: Option<&Self>, to: &mut Writer) {
         to.elements(this.map(Vec::as_slice));
+    }
+
+    fn map_errors(this: &mut Self, map: &dyn Fn(ErrorCode) -> ErrorCode) {
+        this.iter_mut().for_each(|element| element.map_errors(map));
     }
 }
 

@@ -35,6 +35,10 @@ macro_rules! structures {
                 })*
                 to.no_tags();
             }
+
+            fn map_errors(&mut self, _map: &dyn Fn($crate::ErrorCode) -> $crate::ErrorCode) {
+                $($crate::Wire::map_errors(&mut self.$field, _map);)*
+            }
         }
 
         #[cfg(test)]
