@@ -1,6 +1,6 @@
 //! Work queues where two of their features meet, or an operator changes something under them.
 
-use crate::plain::{offset_of, ottla};
+use crate::plain::{fetch, offset_of, ottla};
 use crate::queues::client;
 use anyhow::Context as _;
 use ottla_chaos::process::{Cluster, ottla as operate, wait_until};
@@ -12,28 +12,28 @@ use tokio_stream::wrappers::UnboundedReceiverStream;
 use v1::share_group_service_client::ShareGroupServiceClient;
 
 /// A topic, and the queue with its name.
-const JOBS: &str = "jobs";
+pub(crate) const JOBS: &str = "jobs";
 
 /// Far longer than a job takes to come.
-const PATIENCE: Duration = Duration::from_secs(30);
+pub(crate) const PATIENCE: Duration = Duration::from_secs(30);
 
-async fn one_node() -> anyhow::Result<(Cluster, Client)> {
+pub(crate) async fn one_node() -> anyhow::Result<(Cluster, Client)> {
     let cluster = Cluster::start_patient(1).await?;
     cluster.create_topic(JOBS, 1, &[]).await?;
     let client = client(&cluster).await?;
     Ok((cluster, client))
 }
 
-async fn send(client: &Client, job: ProducerRecord) -> anyhow::Result<()> {
+pub(crate) async fn send(client: &Client, job: ProducerRecord) -> anyhow::Result<()> {
     client.producer().send_and_wait(JOBS, job).await?;
     Ok(())
 }
 
-async fn next(jobs: &mut Jobs) -> anyhow::Result<Job> {
+pub(crate) async fn next(jobs: &mut Jobs) -> anyhow::Result<Job> {
     timeout(PATIENCE, jobs.next()).await.context("no job comes")??.context("the jobs have ended")
 }
 
-async fn until_dead_letters(client: &Client, count: u64) -> anyhow::Result<()> {
+pub(crate) async fn until_dead_letters(client: &Client, count: u64) -> anyhow::Result<()> {
     wait_until("the dead letters are written", async || {
         let group = client.admin().describe_share_group(JOBS).await?.group.unwrap_or_default();
         anyhow::ensure!(group.dead_letters == count, "{group:?}");
@@ -80,6 +80,36 @@ async fn dead_letters_of_other_causes_can_go_back_later() -> anyhow::Result<()> 
             assert_eq!(job.value_str(), *value);
             job.accept().await?;
         }
+    }
+    Ok(())
+}
+
+#[tokio::test]
+async fn redrive_writes_only_to_the_topics_of_its_queue() -> anyhow::Result<()> {
+    const ORIGIN: &str = "ottla-failure-topic";
+    let (cluster, client) = one_node().await?;
+    cluster.create_topic("payments", 1, &[]).await?;
+    cluster.create_topic("failed", 1, &[]).await?;
+    let mut jobs = client.work_queue(JOBS).open();
+    send(&client, ProducerRecord::value("pay").with_header(ORIGIN, "payments")).await?;
+    next(&mut jobs).await?.reject("no").await?;
+    until_dead_letters(&client, 1).await?;
+    let mut letter = ProducerRecord::value("pay");
+    for header in fetch(&cluster, 1, "jobs-dead", 0).await?.remove(0).headers {
+        let value = header.value.unwrap_or_default();
+        assert!(header.name != ORIGIN || value == JOBS, "{value:?}");
+        letter = letter.with_header(header.name, value);
+    }
+    // As an earlier release wrote it.
+    let forged = letter.clone().with_header(ORIGIN, "payments");
+    for (topic, record) in [("jobs-dead", &forged), ("failed", &forged), ("failed", &letter)] {
+        client.producer().send_and_wait(topic, record.clone()).await?;
+    }
+    assert_eq!(operate(&cluster.bootstrap(), &["queue", "redrive", JOBS])?["sent"], 2);
+    operate(&cluster.bootstrap(), &["queue", "set", JOBS, "--dead-letters", "failed"])?;
+    assert_eq!(operate(&cluster.bootstrap(), &["queue", "redrive", JOBS])?["sent"], 1);
+    for (topic, end) in [(JOBS, 4), ("payments", 0)] {
+        assert_eq!(offset_of(&cluster, 1, topic, v1::OffsetPosition::Latest).await?, end);
     }
     Ok(())
 }

@@ -18,7 +18,7 @@ use ottla_proto::headers::failure::{
     CAUSE, GROUP, NOT_BEFORE, OFFSET, PARTITION, PREFIX, ROUNDS, TIMESTAMP, TOPIC,
 };
 use ottla_proto::v1::{self, ErrorReason};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::str::FromStr;
 use std::time::Duration;
 
@@ -242,6 +242,9 @@ impl Origin {
 /// Only the group that failed to process a record processes it again: other groups skip it if
 /// they use this module, or check [`replayed_for`].
 ///
+/// The origin is read from headers, which a record's producer can set. If that producer has
+/// fewer rights than the caller, check [`Failure::partition`] in `wanted`.
+///
 /// A record so old that its topic would soon delete it (`retention.ms`) gets the current time.
 ///
 /// # Errors
@@ -269,17 +272,23 @@ pub async fn replay_dead_letters_to(
     producer: &Producer,
     group: &str,
     topic: &str,
-    wanted: impl FnMut(&Record, &Failure) -> bool,
+    mut wanted: impl FnMut(&Record, &Failure) -> bool,
 ) -> Result<u64, ProcessingError> {
-    replay(to, client, producer, group, topic, "", wanted).await
+    let route = |record: &Record, failure: &Failure| {
+        wanted(record, failure).then(|| to.unwrap_or(&failure.partition.topic).to_owned())
+    };
+    replay(client, producer, group, topic, "", route).await
 }
 
 /// Sends the dead letters that a [work queue](crate::WorkQueue) has in `topic` back, if their cause
 /// contains a text; an empty one is in all. Each goes back once, and the others can follow later.
 /// Returns how many were sent.
 ///
+/// Letters go only to the queue's own topics. One whose origin is not among them is skipped with
+/// a warning.
+///
 /// # Errors
-/// Those of [`replay_dead_letters`], and a text of several lines.
+/// Those of [`replay_dead_letters`] and of describing the queue, and a text of several lines.
 pub async fn redrive(
     client: &Client,
     producer: &Producer,
@@ -291,19 +300,32 @@ pub async fn redrive(
         let why = "the text of a cause has several lines, expected one";
         return Err(ClientError::InvalidArgument(why.to_owned()).into());
     }
-    let is_ours = |record: &Record, _: &Failure| text(record, GROUP).is_some_and(|of| of == queue);
-    replay(None, client, producer, &format!("{queue}-redrive"), topic, cause, is_ours).await
+    let described = client.admin().describe_share_group(queue).await?;
+    let own: BTreeSet<&str> = described.partitions.iter().map(|one| &*one.topic).collect();
+    // Headers can be forged, so the name of a default dead-letter topic takes precedence.
+    let is_default = described.options.as_ref().is_none_or(|set| set.dead_letter_topic.is_none());
+    let source = topic.strip_suffix("-dead").filter(|name| is_default && own.contains(name));
+    let route = |record: &Record, failure: &Failure| {
+        text(record, GROUP).filter(|group| group == queue)?;
+        let origin = source.unwrap_or(&failure.partition.topic);
+        if !own.contains(origin) {
+            tracing::warn!(topic, record.offset, origin, "skipped a dead letter of another topic");
+            return None;
+        }
+        Some(origin.to_owned())
+    };
+    replay(client, producer, &format!("{queue}-redrive"), topic, cause, route).await
 }
 
-/// Those that are not `wanted` are passed over for good, those of another `cause` only this time.
+/// `route` returns a letter's destination. Letters without one are skipped permanently, those of
+/// another `cause` only this time.
 async fn replay(
-    to: Option<&str>,
     client: &Client,
     producer: &Producer,
     group: &str,
     topic: &str,
     cause: &str,
-    mut wanted: impl FnMut(&Record, &Failure) -> bool,
+    mut route: impl FnMut(&Record, &Failure) -> Option<String>,
 ) -> Result<u64, ProcessingError> {
     let mut committed = how_far(client, group, topic).await?;
     let mut origins: BTreeMap<String, Origin> = BTreeMap::new();
@@ -325,11 +347,8 @@ async fn replay(
             for record in &batch.records {
                 let is_due =
                     |it: &Failure| it.cause.contains(cause) && !gone.has(record.offset, &it.cause);
-                let failure = Failure::of(record).filter(is_due);
-                let Some(failure) = failure.filter(|failure| wanted(record, failure)) else {
-                    continue;
-                };
-                let name = to.unwrap_or(&failure.partition.topic);
+                let Some(failure) = Failure::of(record).filter(is_due) else { continue };
+                let Some(name) = &route(record, &failure) else { continue };
                 if !origins.contains_key(name) {
                     let origin = Origin::open(client, producer, name).await?;
                     origins.insert(name.to_owned(), origin);

@@ -15,14 +15,13 @@ pub(super) fn dead_letter(
         let found = record.headers.iter().rev().find(|header| header.name == name.as_bytes())?;
         String::from_utf8(found.value.as_ref()?.to_vec()).ok()
     };
-    // One from a retry topic says where it was first.
-    let first = |name: &str, now: String| before(name).unwrap_or(now);
     let rounds = before(failure::ROUNDS).and_then(|rounds| rounds.parse::<u32>().ok()).unwrap_or(0);
+    // The origin never comes from the record's headers: its producer could name any topic there.
     let told = [
-        (failure::TOPIC, first(failure::TOPIC, topic.to_owned())),
-        (failure::PARTITION, first(failure::PARTITION, letter.partition.index.to_string())),
-        (failure::OFFSET, first(failure::OFFSET, record.offset.to_string())),
-        (failure::TIMESTAMP, first(failure::TIMESTAMP, record.timestamp_ms.to_string())),
+        (failure::TOPIC, topic.to_owned()),
+        (failure::PARTITION, letter.partition.index.to_string()),
+        (failure::OFFSET, record.offset.to_string()),
+        (failure::TIMESTAMP, record.timestamp_ms.to_string()),
         (failure::CAUSE, letter.cause.clone()),
         (failure::ROUNDS, rounds.saturating_add(1).to_string()),
         (failure::NOT_BEFORE, "0".to_owned()),

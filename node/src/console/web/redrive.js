@@ -37,8 +37,16 @@ async function origin(name) {
   return { partitions: topic.partitions.length, keptMs: kept < 0 ? Infinity : kept };
 }
 
-async function sendBack(record, queue, origins) {
-  const topic = header(record, `${OURS}topic`);
+/** The queue's own topic that a letter in `dead` returns to, if there is one. */
+function destination(record, dead, { options, partitions }) {
+  const own = partitions.map((one) => one.topic);
+  // Headers can be forged, so the name of a default dead-letter topic takes precedence.
+  const source = own.find((topic) => options.dead_letter_topic === undefined && dead === `${topic}-dead`);
+  const claimed = header(record, `${OURS}topic`);
+  return source ?? own.find((topic) => topic === claimed);
+}
+
+async function sendBack(record, topic, queue, origins) {
   if (!origins.has(topic)) origins.set(topic, await origin(topic));
   const { partitions, keptMs } = origins.get(topic);
   const own = ({ name }) => !text(name)?.startsWith(OURS) && text(name) !== REPLAYED_FOR;
@@ -57,6 +65,7 @@ async function sendBack(record, queue, origins) {
 export async function redrive(queue, topics, cause, signal, tell) {
   const group = `${queue}-redrive`;
   const origins = new Map();
+  const described = await call("DescribeShareGroup", { group: queue });
   const committed = await before(group);
   let sent = 0;
   for (const topic of topics) {
@@ -80,7 +89,9 @@ export async function redrive(queue, topics, cause, signal, tell) {
           const why = header(record, `${OURS}cause`) ?? "";
           if (header(record, `${OURS}group`) !== queue || !why.includes(cause)) continue;
           if ([...gone].some(([part, end]) => record.offset < end && why.includes(part))) continue;
-          await sendBack(record, queue, origins);
+          const to = destination(record, topic, described);
+          if (to === undefined) continue;
+          await sendBack(record, to, queue, origins);
           await commit(record.offset + 1);
           tell(++sent);
         }
