@@ -7,7 +7,7 @@ use ottla_proto::internal::v1::transaction_service_client::TransactionServiceCli
 use ottla_proto::v1::ErrorReason;
 use ottla_proto::v1::group_service_client::GroupServiceClient;
 use ottla_proto::v1::log_service_client::LogServiceClient;
-use ottla_proto::{ApiError, Leader, NodeId};
+use ottla_proto::{ApiError, Leader, MAX_GRPC_MESSAGE_BYTES, NodeId};
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -30,12 +30,14 @@ impl Leaders {
 
     /// The partitions that a node leads.
     pub(crate) fn log(&self, leader: &Leader) -> Result<LogServiceClient<Channel>, ApiError> {
-        self.channel(leader).map(LogServiceClient::new)
+        let client = LogServiceClient::new(self.channel(leader)?);
+        Ok(client.max_decoding_message_size(MAX_GRPC_MESSAGE_BYTES))
     }
 
     /// The groups that a node coordinates.
     pub(crate) fn groups(&self, leader: &Leader) -> Result<GroupServiceClient<Channel>, ApiError> {
-        self.channel(leader).map(GroupServiceClient::new)
+        let client = GroupServiceClient::new(self.channel(leader)?);
+        Ok(client.max_decoding_message_size(MAX_GRPC_MESSAGE_BYTES))
     }
 
     /// The transactions that a node coordinates, and those that wrote to partitions that it leads.
@@ -43,7 +45,8 @@ impl Leaders {
         &self,
         leader: &Leader,
     ) -> Result<TransactionServiceClient<Channel>, ApiError> {
-        self.channel(leader).map(TransactionServiceClient::new)
+        let client = TransactionServiceClient::new(self.channel(leader)?);
+        Ok(client.max_decoding_message_size(MAX_GRPC_MESSAGE_BYTES))
     }
 
     /// The share groups that a node coordinates.
@@ -51,7 +54,8 @@ impl Leaders {
         &self,
         leader: &Leader,
     ) -> Result<ShareCoordinatorServiceClient<Channel>, ApiError> {
-        self.channel(leader).map(ShareCoordinatorServiceClient::new)
+        let client = ShareCoordinatorServiceClient::new(self.channel(leader)?);
+        Ok(client.max_decoding_message_size(MAX_GRPC_MESSAGE_BYTES))
     }
 
     /// The connection to a node.

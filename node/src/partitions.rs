@@ -5,6 +5,8 @@
 use crate::leaders::Leaders;
 use crate::payload;
 use crate::unpacking::Unpacking;
+use bytes::Bytes;
+use ottla_commitlog::AbortedTxn;
 use ottla_metadata::Metadata;
 use ottla_metadata::image::Image;
 use ottla_proto::v1::produce_request::Payload;
@@ -88,8 +90,12 @@ impl Partitions {
             allow_follower: true,
             isolation: Isolation::ReadCommitted,
         };
-        let found = match self.replicas.fetch(options, async { Ok(()) }).await {
-            Ok(found) => found,
+        let (batches, aborted, log_start) = match self
+            .replicas
+            .fetch(options, async { Ok(()) })
+            .await
+        {
+            Ok(found) => (found.batches, found.aborted, found.log_start),
             Err(ApiError { reason: R::NotLeader, leader: Some(leader), .. }) => {
                 let mut request = Request::new(v1::FetchRequest {
                     topic: topic.to_owned(),
@@ -98,23 +104,28 @@ impl Partitions {
                     max_bytes,
                     max_wait_ms: u32::try_from(wait.as_millis()).unwrap_or(u32::MAX),
                     isolation: v1::IsolationLevel::ReadCommitted.into(),
+                    // A stored batch always fits in a response; its decoded records may not.
+                    format: v1::PayloadFormat::RecordBatches.into(),
                     ..Default::default()
                 });
                 request.set_timeout(wait + ANSWER);
                 let found = self.leaders.log(&leader)?.fetch(request).await;
                 let found = found.map_err(|status| ApiError::from_status(&status))?.into_inner();
-                let (next, log_start) = (found.next_offset, found.log_start_offset);
-                let records = match found.payload {
-                    Some(fetch_response::Payload::Records(set)) => set.records,
-                    _ => Vec::new(),
+                let batches = match found.payload {
+                    Some(fetch_response::Payload::RecordBatches(batches)) => batches,
+                    _ => Bytes::new(),
                 };
-                return Ok(Found { records, next, log_start });
+                (batches, found.aborted.iter().map(aborted_txn).collect(), found.log_start_offset)
             }
             Err(error) => return Err(error),
         };
-        let log_start = found.log_start;
-        let (records, next) =
-            self.unpacking.records((found.batches, found.aborted), offset, u64::MAX).await?;
+        let (records, next) = self.unpacking.records((batches, aborted), offset, u64::MAX).await?;
         Ok(Found { records, next, log_start })
     }
+}
+
+fn aborted_txn(aborted: &v1::AbortedTransaction) -> AbortedTxn {
+    let v1::AbortedTransaction { producer_id, first_offset, last_offset } = *aborted;
+    // Only the log's index uses the last stable offset.
+    AbortedTxn { producer_id, first_offset, last_offset, last_stable_offset: 0 }
 }

@@ -118,10 +118,13 @@ impl Services {
                 transactions,
                 markers: node.markers.clone(),
             }))
-            .add_service(ShareCoordinatorServiceServer::new(BetweenNodes {
-                shares: shares.shares.clone(),
-                replicas: node.replicas.clone(),
-            }))
+            .add_service(
+                ShareCoordinatorServiceServer::new(BetweenNodes {
+                    shares: shares.shares.clone(),
+                    replicas: node.replicas.clone(),
+                })
+                .max_decoding_message_size(MAX_GRPC_MESSAGE_BYTES),
+            )
             .add_service(
                 ShareGroupServiceServer::new(shares)
                     .max_encoding_message_size(MAX_GRPC_MESSAGE_BYTES),

@@ -2,17 +2,22 @@
 //! nodes and workers are killed.
 
 use crate::plain::{ottla, succeeded};
+use crate::queue_edges::next;
 use anyhow::Context as _;
 use ottla_chaos::crew::{self, Crew};
 use ottla_chaos::process::{Cluster, ottla as operate, wait_until};
 use ottla_client::processing::Failure;
-use ottla_client::{Client, ClientOptions, HostPort, Job, ProducerRecord, v1};
+use ottla_client::{
+    Client, ClientOptions, Compression, HostPort, Job, Producer, ProducerOptions, ProducerRecord,
+    v1,
+};
 use std::collections::BTreeSet;
 use std::time::Duration;
 use tokio::sync::mpsc;
 use tokio::time::Instant;
 use tokio_stream::wrappers::UnboundedReceiverStream;
 use v1::share_group_service_client::ShareGroupServiceClient;
+use v1::topic_service_client::TopicServiceClient;
 
 pub(crate) async fn client(cluster: &Cluster) -> anyhow::Result<Client> {
     let nodes = HostPort::parse_list(&cluster.bootstrap().join(","))?;
@@ -220,4 +225,38 @@ async fn the_next_job_comes_with_what_became_of_the_last() -> anyhow::Result<()>
         }
     }
     anyhow::bail!("one node coordinates all groups, or none")
+}
+
+/// Both jobs exceed gRPC's default message limit, the second only once it is decompressed.
+#[tokio::test]
+async fn a_coordinator_without_a_replica_reads_large_and_compressed_jobs() -> anyhow::Result<()> {
+    const BYTES: usize = 5_000_000;
+    let mut cluster = Cluster::start_patient(3).await?;
+    let client = client(&cluster).await?;
+    client
+        .admin()
+        .alter_share_group(
+            "jobs",
+            v1::ShareGroupOptions { max_deliveries: Some(1), ..Default::default() },
+            false,
+        )
+        .await?;
+    let other = client.admin().describe_share_group("jobs").await?.coordinator_id % 3 + 1;
+    let topic = v1::CreateTopicRequest {
+        name: "jobs".to_owned(),
+        assignments: vec![v1::PartitionReplicas { partition: 0, replicas: vec![other] }],
+        configs: [("max.message.bytes".to_owned(), "8000000".to_owned())].into(),
+        ..Default::default()
+    };
+    TopicServiceClient::new(cluster.node(other).channel()?).create_topic(topic).await?;
+    let mut jobs = client.work_queue("jobs").open();
+    for compression in [Compression::None, Compression::Zstd] {
+        let producer =
+            Producer::new(&client, ProducerOptions { compression, ..Default::default() });
+        producer.send_and_wait("jobs", ProducerRecord::value(vec![b'x'; BYTES])).await?;
+        let job = next(&mut jobs).await?;
+        assert_eq!(job.value_str().len(), BYTES);
+        job.accept().await?;
+    }
+    Ok(())
 }

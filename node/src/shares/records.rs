@@ -11,6 +11,7 @@ use ottla_coordinator::{DeadLetter, From, JobLog, Read};
 use ottla_metadata::controller::check_topic_name;
 use ottla_proto::v1::{self, ErrorReason as R};
 use ottla_proto::{ApiError, MAX_BATCH_BYTES, Offset, PartitionId};
+use parking_lot::Mutex;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
@@ -27,6 +28,9 @@ const WITHIN: Duration = Duration::from_secs(10);
 /// Pause after a failed read: mostly another node takes over.
 const RETRY_BACKOFF: Duration = Duration::from_millis(50);
 
+/// Shortest time between two warnings about failed reads.
+const WARNING_INTERVAL: Duration = Duration::from_secs(10);
+
 /// Pauses after each attempt at a dead letter, in milliseconds. Then its coordinator decides anew.
 const LETTER_BACKOFF_MS: [u64; 4] = [100, 400, 1_500, 3_000];
 
@@ -35,6 +39,7 @@ pub(crate) struct JobRecords {
     pub(crate) partitions: Partitions,
     ends: Arc<Ends>,
     recent: Arc<Recent>,
+    last_warning: Arc<Mutex<Option<Instant>>>,
 }
 
 impl JobLog for JobRecords {
@@ -42,7 +47,8 @@ impl JobLog for JobRecords {
         let this = self.clone();
         async move {
             let read = this.read_from(id, from).await;
-            if read.is_err() {
+            if let Err(error) = &read {
+                this.warn_of(id, error);
                 sleep(RETRY_BACKOFF).await;
             }
             read
@@ -68,7 +74,17 @@ impl JobLog for JobRecords {
 
 impl JobRecords {
     pub(crate) fn new(partitions: Partitions, ends: Arc<Ends>) -> Self {
-        Self { partitions, ends, recent: Arc::default() }
+        Self { partitions, ends, recent: Arc::default(), last_warning: Arc::default() }
+    }
+
+    fn warn_of(&self, partition: PartitionId, error: &ApiError) {
+        // Expected when a leader changes or a topic is deleted.
+        let is_routine = matches!(error.reason, R::NotLeader | R::ShuttingDown | R::UnknownTopic);
+        let mut last = self.last_warning.lock();
+        if !is_routine && last.is_none_or(|at| at.elapsed() >= WARNING_INTERVAL) {
+            *last = Some(Instant::now());
+            tracing::warn!(%partition, %error, "cannot read jobs, retrying");
+        }
     }
 
     fn topic(&self, id: PartitionId) -> Result<String, ApiError> {
