@@ -1,7 +1,7 @@
 //! The task that owns the share groups of one partition of `__share_group_state` while this node
 //! leads it.
 //!
-//! It decides what has come meanwhile, writes all changes in one batch, and answers when that is
+//! It decides what has come meanwhile, writes all changes in batches, and answers when they are
 //! committed (`share_writes`). So a worker has a job only once its lease is remembered, and
 //! nobody gets a job from a node that does not coordinate any more.
 //!
@@ -16,11 +16,10 @@ use crate::clock::Clock;
 use crate::groups::{GroupId, MemberId};
 use crate::jobs::{JobLog, Read};
 use crate::log::Led;
-use crate::records::FactRecord;
 use crate::shards::until_led;
 use crate::share_request::ShareRequest;
 use crate::share_state::{Entry, State};
-use crate::share_writes::{Answers, Caller, Lost, Wish, Writes};
+use crate::share_writes::{Answers, Batches, Caller, Lost, Wish, Writes};
 use crate::shares::{Fact, Group, Handed, Millis, Queue, What, read_job};
 use linger::Linger;
 use ottla_metadata::image::Image;
@@ -137,7 +136,7 @@ struct Shard {
 /// What one turn has decided, not yet written.
 #[derive(Default)]
 struct Turn {
-    records: Vec<FactRecord>,
+    records: Batches,
     answers: Answers,
     /// Workers that have settled jobs and take others.
     settled: Vec<(GroupId, Taker)>,
@@ -306,7 +305,7 @@ impl Shard {
             let gone: Vec<PartitionId> =
                 queues.filter(|id| !image.topics.contains_key(&id.topic)).collect();
             for id in gone {
-                turn.records.extend(forget(group, id, &mut entry.group));
+                forget(&mut turn.records, group, id, &mut entry.group);
                 self.unwritten.remove(&(group.clone(), id));
                 self.held_bytes -= entry.let_go(id);
             }
@@ -369,10 +368,10 @@ fn ended<T>(task: Result<T, JoinError>) -> T {
     task.expect("reading and writing do not panic")
 }
 
-/// The facts that take back all that is remembered of a queue.
-fn forget(group: &GroupId, id: PartitionId, of: &mut Group) -> Vec<FactRecord> {
+/// Adds the facts that take back all that is remembered of a queue.
+fn forget(records: &mut Batches, group: &GroupId, id: PartitionId, of: &mut Group) {
     let blocks = of.remove(id).map(Queue::forget).unwrap_or_default();
     let blocks = blocks.into_iter().map(|change| What::Queue(id, change));
     let all = blocks.chain([What::Forgotten(id)]);
-    all.map(|what| Fact { group: group.clone(), what }.encode()).collect()
+    all.for_each(|what| records.add(group, [what]));
 }

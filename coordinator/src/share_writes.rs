@@ -7,9 +7,10 @@ use crate::records::FactRecord;
 use crate::refusal::not_coordinator;
 use crate::shards;
 use crate::share_request::{ShareAnswer, Taken};
-use crate::shares::Handed;
+use crate::shares::{Fact, Handed, What};
 use ottla_proto::ApiError;
 use ottla_proto::v1::ErrorReason as R;
+use ottla_replication::ProduceTicket;
 use std::collections::VecDeque;
 use tokio_util::task::AbortOnDropHandle;
 
@@ -19,6 +20,40 @@ const AT_ONCE: usize = 2;
 /// With so many answers in a turn the next one waits for it, and has more in it: under load fewer
 /// writes are worth more than early ones.
 const MANY_ANSWERS: usize = 16;
+
+/// Target size of a batch of facts, well below the largest batch that the log accepts.
+const BATCH_BYTES: usize = 1024 * 1024;
+
+/// The facts of a turn, in batches of a bounded size.
+#[derive(Default)]
+pub(crate) struct Batches {
+    full: Vec<Vec<FactRecord>>,
+    last: Vec<FactRecord>,
+    last_bytes: usize,
+}
+
+impl Batches {
+    /// Adds one or more facts that must be written atomically.
+    pub(crate) fn add(&mut self, group: &GroupId, facts: impl IntoIterator<Item = What>) {
+        if self.last_bytes >= BATCH_BYTES {
+            self.full.push(std::mem::take(&mut self.last));
+            self.last_bytes = 0;
+        }
+        for what in facts {
+            let (key, value) = Fact { group: group.clone(), what }.encode();
+            self.last_bytes += key.len() + value.as_ref().map_or(0, Vec::len);
+            self.last.push((key, value));
+        }
+    }
+
+    /// Each batch is committed before the next is appended, so a failure leaves a prefix.
+    async fn append(self, led: &Led) -> Result<ProduceTicket, ApiError> {
+        for batch in self.full {
+            led.write(batch).await?;
+        }
+        led.append(self.last).await
+    }
+}
 
 pub(crate) type Caller = shards::Caller<ShareAnswer, ApiError>;
 
@@ -116,14 +151,10 @@ impl Writes {
     }
 
     /// Writes a turn's facts behind those of the turns before it.
-    pub(crate) async fn add(
-        &mut self,
-        facts: Vec<FactRecord>,
-        answers: Answers,
-    ) -> Result<(), Lost> {
-        let has_changes = !facts.is_empty();
+    pub(crate) async fn add(&mut self, facts: Batches, answers: Answers) -> Result<(), Lost> {
+        let has_changes = !facts.last.is_empty();
         let written = if has_changes {
-            match self.led.append(facts).await {
+            match facts.append(&self.led).await {
                 Ok(ticket) => tokio::spawn(async move { ticket.wait().await.map(drop) }),
                 Err(error) => {
                     answers.give(&Err(self.told(error)));

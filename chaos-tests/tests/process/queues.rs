@@ -1,6 +1,8 @@
 //! Work queues of real processes: each job is done once it was accepted, and not before, whichever
 //! nodes and workers are killed.
 
+mod limits;
+
 use crate::plain::{ottla, succeeded};
 use crate::queue_edges::next;
 use anyhow::Context as _;

@@ -6,7 +6,7 @@ use crate::groups::GroupId;
 use crate::share_request::{Settlement, ShareAnswer, ShareRequest};
 use crate::share_state::Entry;
 use crate::share_writes::{Answers, Handing, Wish};
-use crate::shares::{Fact, Queue, What};
+use crate::shares::{Queue, What};
 use ottla_proto::v1::ErrorReason as R;
 use ottla_proto::{ApiError, PartitionId};
 use std::collections::VecDeque;
@@ -84,7 +84,7 @@ impl Shard {
             ShareRequest::Alter(options, replaces) => {
                 let entry = self.groups.entry(id.clone()).or_default();
                 let fact = entry.alter(*options, replaces)?;
-                turn.records.push(Fact { group: id.clone(), what: fact }.encode());
+                turn.records.add(id, [fact]);
                 Ok(ShareAnswer::Done)
             }
             ShareRequest::Subscribe(partitions) => {
@@ -121,11 +121,11 @@ impl Shard {
                 }
                 let queues: Vec<PartitionId> = entry.group.queues().map(|(id, _)| id).collect();
                 for queue in queues {
-                    turn.records.extend(forget(id, queue, &mut entry.group));
+                    forget(&mut turn.records, id, queue, &mut entry.group);
                     self.unwritten.remove(&(id.clone(), queue));
                     self.held_bytes -= entry.let_go(queue);
                 }
-                turn.records.push(Fact { group: id.clone(), what: What::Options(None) }.encode());
+                turn.records.add(id, [What::Options(None)]);
                 self.groups.remove(id);
                 Ok(ShareAnswer::Done)
             }

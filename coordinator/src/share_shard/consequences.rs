@@ -2,7 +2,7 @@
 
 use super::{HELD_BYTES, Letter, Place, Shard, Turn};
 use crate::jobs::{DeadLetter, From};
-use crate::shares::{DeadLetters, Fact, Queue, What};
+use crate::shares::{DeadLetters, Queue, What};
 use futures::FutureExt as _;
 
 /// Blocks that may differ from what is written before they are written without a request: some
@@ -68,9 +68,12 @@ impl Shard {
         self.linger.end(&mut turn.answers);
         for (id, partition) in std::mem::take(&mut self.unwritten) {
             let Some(entry) = self.groups.get_mut(&id) else { continue };
-            let changes = entry.group.changes(partition).into_iter();
-            let changes = changes.map(|change| What::Queue(partition, change));
-            turn.records.extend(changes.map(|what| Fact { group: id.clone(), what }.encode()));
+            while let changes = entry.group.changes(partition)
+                && !changes.is_empty()
+            {
+                turn.records
+                    .add(&id, changes.into_iter().map(|change| What::Queue(partition, change)));
+            }
         }
     }
 

@@ -139,7 +139,7 @@ impl Group {
         self.wanted.contains_key(&id)
     }
 
-    /// What is another in a queue than was written.
+    /// See [`Queue::changes`].
     pub fn changes(&mut self, id: PartitionId) -> Vec<Change> {
         self.queues.get_mut(&id).map(Queue::changes).unwrap_or_default()
     }

@@ -7,6 +7,9 @@ use super::{KeyHash, Millis, QueueOptions, Worker};
 use ottla_proto::Offset;
 use std::collections::{BTreeMap, BTreeSet};
 
+/// Blocks in one call of [`Queue::changes`]: less than 1 MiB when encoded.
+const BLOCKS_PER_WRITE: usize = 128;
+
 /// A record that is to be worked on.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Job {
@@ -168,15 +171,21 @@ impl Queue {
         self.options = options;
     }
 
-    /// What is another than was written. The caller writes all of it, or forgets the queue.
+    /// The next unwritten changes; empty once there are none. The caller writes each result
+    /// atomically and in order, or forgets the queue. A successor can resume after any of them.
     pub fn changes(&mut self) -> Vec<Change> {
         let mut changes = Vec::new();
-        let head = Head { end: self.end, dead_letters: self.dead_letters };
+        let blocks = std::iter::from_fn(|| self.changed.pop_first());
+        let blocks: Vec<u64> = blocks.take(BLOCKS_PER_WRITE).collect();
+        // The stored end must not pass an unwritten block: its jobs would count as done.
+        let unwritten = self.changed.first().map_or(Offset::MAX, |block| offsets_of(*block).start);
+        let end = unwritten.max(self.written.map_or(0, |head| head.end)).min(self.end);
+        let head = Head { end, dead_letters: self.dead_letters };
         if self.written != Some(head) {
             self.written = Some(head);
             changes.push(Change::Head(head));
         }
-        for number in std::mem::take(&mut self.changed) {
+        for number in blocks {
             let offsets = offsets_of(number);
             let kept = |(offset, job): (&Offset, &Open)| Kept {
                 offset: *offset,
@@ -213,7 +222,7 @@ impl Queue {
         numbers.into_iter().map(none).collect()
     }
 
-    /// How many blocks [`changes`](Self::changes) has.
+    /// How many blocks are unwritten.
     #[must_use]
     pub fn changed_blocks(&self) -> usize {
         self.changed.len()
@@ -513,7 +522,9 @@ impl Queue {
     fn becomes(&mut self, offset: Offset, state: State) {
         let Some(job) = self.open.get_mut(&offset) else { return };
         let (rank, before) = (job.rank, std::mem::replace(&mut job.state, state));
-        if before.kept() != state.kept() {
+        // A successor sees from the stored time that the job is due.
+        let fell_due = matches!(before, State::Later(_)) && state.kept() == KeptState::Waiting;
+        if before.kept() != state.kept() && !fell_due {
             self.changed.insert(block_of(offset));
         }
         match before {

@@ -126,6 +126,25 @@ fn a_job_that_is_due_later_holds_nothing_up() {
     assert_eq!(queue.take(1, 9, 3_600_000), [at(0, 1)]);
 }
 
+#[test]
+fn a_successor_resumes_after_any_part_of_a_large_write() {
+    const COUNT: Offset = 20_000;
+    let job =
+        |offset| Job { offset, due: Some(1_000), id: Some((offset.into(), 0)), ..Job::default() };
+    let (mut queue, mut remembered, mut parts) = (empty(), Remembered::default(), 0);
+    queue.read((0..COUNT).map(job), COUNT, 0);
+    while queue.changed_blocks() > 0 {
+        let mut successor = next_of(&mut queue, &mut remembered, 0);
+        successor.read((successor.next()..COUNT).map(job), COUNT, 0);
+        successor.tick(1_000);
+        assert_eq!(successor.counts(), [COUNT as usize, 0, 0, 0]);
+        parts += 1;
+    }
+    assert_eq!(parts, 3);
+    queue.tick(1_000);
+    assert!(queue.changes().is_empty(), "jobs fall due without a write");
+}
+
 /// A change of coordinator ends no lease. Only its time does.
 #[test]
 fn a_worker_keeps_its_job_when_the_coordinator_changes() {
