@@ -2,6 +2,8 @@
 //! nodes and workers are killed.
 
 mod limits;
+mod quotas;
+pub(crate) mod workers;
 
 use crate::plain::{ottla, succeeded};
 use crate::queue_edges::next;

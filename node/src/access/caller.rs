@@ -5,6 +5,7 @@ use crate::quotas::Account;
 use ottla_access::{Operation, Resource, ResourceKind, Rights};
 use ottla_proto::{ApiError, reason_name};
 use std::sync::Arc;
+use tokio::time::sleep;
 use tonic::Request;
 
 /// Who calls, with the client id whose quotas apply.
@@ -32,7 +33,35 @@ impl Caller {
         self.control.check(&self.who, operation, on)
     }
 
-    /// The same without a refusal that is noted: for lists, and where another right will do.
+    /// Repeats [`may`](Self::may) later in a call. In `observe` mode nothing is counted twice.
+    pub(crate) fn still_may(&self, operation: Operation, on: Resource<'_>) -> Result<(), ApiError> {
+        if self.control.is_on() { self.may(operation, on) } else { Ok(()) }
+    }
+
+    /// Fails if the login has ended since the call began.
+    pub(crate) fn check_login(&self) -> Result<(), ApiError> {
+        self.control.check_login(&self.who)
+    }
+
+    /// Completes when `check` fails. It runs when the metadata changes and when the token expires.
+    pub(crate) async fn revoked(&self, check: impl Fn() -> Result<(), ApiError>) -> ApiError {
+        let mut images = self.control.metadata.images();
+        while self.control.is_on() {
+            if let Err(error) = check() {
+                return error;
+            }
+            let lasts = self.who.lasts();
+            tokio::select! {
+                Ok(()) = images.changed() => {}
+                () = sleep(lasts.unwrap_or_default()), if lasts.is_some() => {}
+                else => break,
+            }
+        }
+        std::future::pending().await
+    }
+
+    /// [`may`](Self::may) without a refusal that is noted: for lists, and where another right
+    /// will do.
     pub(crate) fn has(&self, operation: Operation, on: Resource<'_>) -> bool {
         self.control.allows(&self.who, operation, on)
     }

@@ -7,6 +7,7 @@
 //! - **Nodes** are known by their certificates. They may do everything, and alone may call the
 //!   services between nodes. So an operator on a node's host can always create a user.
 //! - **A login is over** when its user is deleted or has another password, or its token ends.
+//!   Calls that wait check again afterwards, and streams end ([`Caller::revoked`]).
 //! - **`observe`** refuses nothing and logs what would be refused: the way to turn access
 //!   control on for a cluster that has clients.
 //!
@@ -143,12 +144,26 @@ impl Control {
         if self.allows(who, operation, on) { Ok(()) } else { self.refuse(who, operation, on) }
     }
 
+    /// Fails if the login has ended since the call began.
+    fn check_login(&self, who: &Principal) -> Result<(), ApiError> {
+        if !self.is_on() || !self.is_over(who) {
+            return Ok(());
+        }
+        // Tokens expire routinely, so that is not audited.
+        if who.lasts().is_some() {
+            return Err(ApiError::token_expired());
+        }
+        self.refused_login(who);
+        Err(wrong_login())
+    }
+
     fn refuse(
         &self,
         who: &Principal,
         operation: Operation,
         on: Resource<'_>,
     ) -> Result<(), ApiError> {
+        self.check_login(who)?;
         let (what, name) = (format!("{operation} {on}"), who.name());
         let message = match who.is_anonymous() {
             true => format!("without a login nobody may {what}"),

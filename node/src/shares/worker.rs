@@ -2,14 +2,18 @@
 //! what became of them.
 
 use super::{Shares, unexpected};
-use futures::future::try_join_all;
+use crate::access::Caller;
+use futures::stream::{FuturesOrdered, TryStreamExt as _};
+use ottla_access::{Operation, Resource};
 use ottla_coordinator::groups::{GroupId, MemberId};
 use ottla_coordinator::shares::{Handed, Member, Verdict};
 use ottla_coordinator::{Settlement, ShareAnswer, ShareRequest, Taken};
 use ottla_metadata::image::Image;
+use ottla_metadata::records::Quota;
 use ottla_proto::v1::{self, ErrorReason as R};
 use ottla_proto::{ApiError, PartitionId};
 use parking_lot::Mutex;
+use prost::Message as _;
 use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicU32, Ordering::Relaxed};
 use std::time::Duration;
@@ -27,18 +31,22 @@ const RETRY_BACKOFF: Duration = Duration::from_millis(100);
 
 pub(crate) struct Worker {
     shares: Shares,
+    pub(crate) caller: Caller,
     group: GroupId,
     id: MemberId,
-    topics: BTreeSet<String>,
+    pub(crate) topics: BTreeSet<String>,
     /// As the coordinator was told.
     member: Mutex<Member>,
     /// As the coordinator has said last.
     lease_ms: AtomicU32,
+    /// Leases of the take in progress, which the client has not received.
+    undelivered: Mutex<Vec<Handed>>,
 }
 
 impl Worker {
     pub(crate) fn new(
         shares: Shares,
+        caller: Caller,
         group: &str,
         topics: BTreeSet<String>,
         client_id: String,
@@ -46,7 +54,41 @@ impl Worker {
     ) -> Self {
         let member = Mutex::new(Member { client_id, host, partitions: BTreeSet::new() });
         let (id, lease_ms) = (ottla_coordinator::member_id(), AtomicU32::new(0));
-        Self { shares, group: group.into(), id, topics, member, lease_ms }
+        let (group, undelivered) = (group.into(), Mutex::default());
+        Self { shares, caller, group, id, topics, member, lease_ms, undelivered }
+    }
+
+    /// Fails once the caller has lost its login, or its right to the group or to a topic.
+    pub(crate) fn authorize(&self) -> Result<(), ApiError> {
+        let may_read = |resource| self.caller.still_may(Operation::Read, resource);
+        may_read(Resource::group(&self.group))?;
+        self.topics.iter().try_for_each(|topic| may_read(Resource::topic(topic)))
+    }
+
+    /// Whether the caller is above its quota.
+    pub(crate) fn is_throttled(&self) -> bool {
+        self.caller.quota.took(Quota::ConsumerBytes, 0).ms() > 0
+    }
+
+    /// The jobs of the last take are being sent to the client.
+    pub(crate) fn mark_delivered(&self) {
+        self.undelivered.lock().clear();
+    }
+
+    fn note_taken(&self, taken: &[Taken]) {
+        self.undelivered.lock().extend(taken.iter().map(|(handed, _)| *handed));
+    }
+
+    /// Returns the undelivered leases after the first `keep`, without counting a delivery.
+    pub(crate) async fn return_undelivered(&self, keep: usize) {
+        let returned =
+            |of: &Handed| Settlement { of: *of, verdict: Verdict::Return, cause: String::new() };
+        let surplus: Vec<_> = self.undelivered.lock().iter().skip(keep).map(returned).collect();
+        self.undelivered.lock().truncate(keep);
+        if !surplus.is_empty() {
+            // If this fails, the leases expire.
+            self.settle(surplus, 0).await;
+        }
     }
 
     /// How long a lease is, once it has joined.
@@ -96,6 +138,8 @@ impl Worker {
     /// Takes up to `most` jobs, once there is one.
     pub(crate) async fn take(&self, most: usize) -> Result<Vec<v1::SharedJob>, ApiError> {
         loop {
+            // Before jobs are leased, so that other workers can take them meanwhile.
+            self.caller.quota.may_read().await;
             let request = ShareRequest::Take {
                 member: self.id.clone(),
                 most,
@@ -105,6 +149,7 @@ impl Worker {
             match self.ask(request, WAIT).await {
                 Ok(ShareAnswer::Taken(taken, lease_ms)) => {
                     self.note_lease(lease_ms);
+                    self.note_taken(&taken);
                     let jobs = self.with_records(taken).await?;
                     if !jobs.is_empty() {
                         return Ok(jobs);
@@ -121,6 +166,7 @@ impl Worker {
         }
     }
 
+    /// Reads the records of as many jobs as the quota allows at once, and returns the other leases.
     pub(crate) async fn with_records(
         &self,
         taken: Vec<Taken>,
@@ -143,7 +189,23 @@ impl Worker {
                 }))
             }
         });
-        Ok(try_join_all(jobs).await?.into_iter().flatten().collect())
+        let mut reads: FuturesOrdered<_> = jobs.collect();
+        let limit = self.caller.quota.at_once(usize::MAX);
+        let (mut jobs, mut count, mut bytes) = (Vec::new(), 0, 0);
+        while bytes < limit
+            && let Some(job) = reads.try_next().await?
+        {
+            count += 1;
+            bytes += job.as_ref().map_or(0, v1::SharedJob::encoded_len);
+            jobs.extend(job);
+        }
+        drop(reads);
+        self.caller.quota.took(Quota::ConsumerBytes, bytes);
+        self.return_undelivered(count).await;
+        if jobs.is_empty() {
+            self.undelivered.lock().clear();
+        }
+        Ok(jobs)
     }
 
     /// The record of a job. One that retention has removed is done.
@@ -161,7 +223,10 @@ impl Worker {
                     done.into_iter().collect::<Result<(), _>>()?;
                     return Ok(None);
                 }
-                Err(error) if error.is_retriable() && Instant::now() < deadline => {
+                Err(error)
+                    if (error.is_retriable() || error.is_indefinite())
+                        && Instant::now() < deadline =>
+                {
                     sleep(RETRY_BACKOFF).await;
                 }
                 Err(error) => return Err(error),
@@ -187,6 +252,7 @@ impl Worker {
         let (held, taken) = match settled {
             Ok(ShareAnswer::Settled { held, taken, lease_ms }) => {
                 self.note_lease(lease_ms);
+                self.note_taken(&taken);
                 (held, taken)
             }
             Ok(answer) => return (vec![Err(unexpected(&answer)); count], Vec::new()),

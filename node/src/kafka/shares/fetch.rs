@@ -1,6 +1,6 @@
 //! Jobs that a member fetches, and what it says of them.
 
-use super::{Session, Sessions, SharedSessions, by_topic, index_number, leader};
+use super::{Session, Sessions, SharedSessions, by_topic, check_read, index_number, leader};
 use crate::kafka::errors::code;
 use crate::kafka::{Call, Kafka, WITHIN, offset_number};
 use crate::payload::{self, Format};
@@ -14,13 +14,14 @@ use ottla_coordinator::{Settlement, ShareAnswer, ShareRequest};
 use ottla_kafka::ErrorCode;
 use ottla_kafka::messages::*;
 use ottla_metadata::image::Image;
+use ottla_metadata::records::Quota;
 use ottla_proto::v1::ErrorReason as R;
 use ottla_proto::v1::fetch_response::Payload;
 use ottla_proto::{ApiError, MAX_BATCH_BYTES, PartitionId, TopicId};
 use ottla_replication::Isolation;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
-use tokio::time::Instant;
+use tokio::time::{Instant, timeout_at};
 
 /// Longest wait for jobs, whatever the client says.
 const MAX_WAIT: Duration = Duration::from_secs(60);
@@ -43,7 +44,8 @@ impl Kafka {
     /// Says what became of jobs, and gives the rest back if the session ends.
     async fn acknowledge(
         &self,
-        (group, member): &(GroupId, MemberId),
+        call: &Call,
+        key: &(GroupId, MemberId),
         session: &mut Session,
         topics: &[ShareFetchTopic],
         ends: bool,
@@ -54,6 +56,10 @@ impl Kafka {
             .flat_map(|topic| topic.partitions.iter().map(|one| (topic.topic_id, one)));
         for (topic, one) in all.filter(|(_, one)| !one.acknowledgement_batches.is_empty()) {
             let Some(id) = partition(topic, one.partition_index) else { continue };
+            if let Err(error_code) = check_read(call, &self.image(), id) {
+                outcomes.insert(id, error_code);
+                continue;
+            }
             match session.settlements(id, &one.acknowledgement_batches) {
                 Some(of_partition) => {
                     outcomes.insert(id, ErrorCode::None);
@@ -65,30 +71,38 @@ impl Kafka {
         if ends {
             settlements.extend(session.rest());
         }
+        for (id, error) in self.settle_shares(key, settlements).await {
+            outcomes.entry(id).and_modify(|outcome| *outcome = error);
+        }
+        outcomes
+    }
+
+    /// Returns the partitions in which a settlement failed.
+    async fn settle_shares(
+        &self,
+        (group, member): &(GroupId, MemberId),
+        settlements: Vec<Settlement>,
+    ) -> Vec<(PartitionId, ErrorCode)> {
         if settlements.is_empty() {
-            return outcomes;
+            return Vec::new();
         }
         let of: Vec<PartitionId> = settlements.iter().map(|one| one.of.partition).collect();
         let request = ShareRequest::Settle { member: member.clone(), settlements, take: 0 };
-        let failed = match self.ask_shares(group, request, Instant::now() + WITHIN).await {
+        match self.ask_shares(group, request, Instant::now() + WITHIN).await {
             Ok(ShareAnswer::Settled { held, .. }) => {
                 let lost = of.into_iter().zip(held).filter(|(_, held)| !held);
                 lost.map(|(id, _)| (id, ErrorCode::InvalidRecordState)).collect()
             }
             Ok(answer) => vec![(of[0], code(&unexpected(&answer)))],
             Err(error) => of.into_iter().map(|id| (id, code(&error))).collect(),
-        };
-        for (id, error) in failed {
-            outcomes.entry(id).and_modify(|outcome| *outcome = error);
         }
-        outcomes
     }
 
     /// Gives back what the members of a connection that has ended still have.
     pub(in crate::kafka) async fn end_share_sessions(&self, sessions: SharedSessions) {
         let mut sessions = std::mem::take(&mut *sessions.lock().await);
         for (key, session) in &mut sessions.open {
-            self.acknowledge(key, session, &[], true).await;
+            self.settle_shares(key, session.rest()).await;
         }
     }
 
@@ -105,7 +119,8 @@ impl Kafka {
                 return Err(ErrorCode::InvalidShareSessionEpoch);
             }
             let session = sessions.session(&key, epoch)?;
-            let acknowledged = self.acknowledge(&key, session, &request.topics, epoch < 0).await;
+            let acknowledged =
+                self.acknowledge(call, &key, session, &request.topics, epoch < 0).await;
             if epoch < 0 {
                 sessions.open.remove(&key);
             }
@@ -144,7 +159,9 @@ impl Kafka {
             Err(error_code) => return ShareFetchResponse { error_code, ..Default::default() },
         };
         let topic = |(topic_id, partitions)| ShareFetchedTopic { topic_id, partitions };
+        let throttle_ms = call.caller.quota.took(Quota::ConsumerBytes, 0).ms();
         ShareFetchResponse {
+            throttle_time_ms: i32::try_from(throttle_ms).unwrap_or(i32::MAX),
             acquisition_lock_timeout_ms: lease_ms,
             responses: by_topic(found.into_iter()).into_iter().map(topic).collect(),
             ..ShareFetchResponse::default()
@@ -162,7 +179,7 @@ impl Kafka {
         if epoch == 0
             && let Some(mut before) = sessions.open.remove(&key)
         {
-            self.acknowledge(&key, &mut before, &[], true).await;
+            self.settle_shares(&key, before.rest()).await;
         }
         let session = sessions.session(&key, epoch)?;
         let image = self.image();
@@ -170,23 +187,15 @@ impl Kafka {
         for topic in &request.topics {
             for one in &topic.partitions {
                 let Some(id) = partition(topic.topic_id, one.partition_index) else { continue };
-                let refused = match image.topics.get(&id.topic) {
-                    None => Some(ErrorCode::UnknownTopicId),
-                    Some(topic) => {
-                        let allowed =
-                            call.caller.may(Operation::Read, Resource::topic(&topic.name));
-                        allowed.err().map(|error| code(&error))
-                    }
-                };
-                match refused {
-                    None => _ = session.partitions.insert(id),
-                    Some(error_code) => {
+                match check_read(call, &image, id) {
+                    Ok(()) => _ = session.partitions.insert(id),
+                    Err(error_code) => {
                         found.entry(id).or_default().error_code = error_code;
                     }
                 }
             }
         }
-        let acknowledged = self.acknowledge(&key, session, &request.topics, epoch < 0).await;
+        let acknowledged = self.acknowledge(call, &key, session, &request.topics, epoch < 0).await;
         for (id, outcome) in acknowledged {
             found.entry(id).or_default().acknowledge_error_code = outcome;
         }
@@ -214,7 +223,7 @@ impl Kafka {
     async fn take_for(
         &self,
         call: &Call,
-        (group, member): &(GroupId, MemberId),
+        key @ (group, member): &(GroupId, MemberId),
         session: &mut Session,
         request: &ShareFetchRequest,
         found: &mut BTreeMap<PartitionId, ShareFetchedPartition>,
@@ -223,13 +232,14 @@ impl Kafka {
         let is_led = |id: &PartitionId| {
             image.partitions.get(id).is_some_and(|partition| partition.leader == Some(here))
         };
-        let (led, elsewhere): (BTreeSet<PartitionId>, BTreeSet<PartitionId>) =
-            session.partitions.iter().partition(|id| is_led(id));
-        for id in elsewhere {
-            found.entry(id).or_default().error_code = match image.topics.contains_key(&id.topic) {
-                true => ErrorCode::NotLeaderOrFollower,
-                false => ErrorCode::UnknownTopicId,
-            };
+        let mut led = BTreeSet::new();
+        // Requests name only the partitions that changed, so rights are checked for the session.
+        for id in &session.partitions {
+            match check_read(call, &image, *id) {
+                Ok(()) if is_led(id) => _ = led.insert(*id),
+                Ok(()) => found.entry(*id).or_default().error_code = ErrorCode::NotLeaderOrFollower,
+                Err(error_code) => found.entry(*id).or_default().error_code = error_code,
+            }
         }
         let wait = Duration::from_millis(u64::try_from(request.max_wait_ms).unwrap_or(0));
         let until = Instant::now() + wait.min(MAX_WAIT);
@@ -237,6 +247,13 @@ impl Kafka {
             tokio::time::sleep_until(until).await;
             return Ok(0);
         }
+        // Java's share consumer ignores `throttle_time_ms`, so the node waits. It does so after the
+        // acknowledgements and before it leases jobs, so that no lease expires meanwhile.
+        let quota = &call.caller.quota;
+        if timeout_at(until, quota.may_read()).await.is_err() {
+            return Ok(0);
+        }
+        quota.took(Quota::Requests, 1);
         let client = (call.client_id.clone(), call.client_host.clone());
         let joins = Member { client_id: client.0, host: client.1, partitions: led.clone() };
         let take = ShareRequest::Take {
@@ -269,7 +286,10 @@ impl Kafka {
         for (Handed { partition, lease }, _) in taken {
             by_partition.entry(partition).or_default().insert(lease.offset, lease.deliveries);
         }
-        let mut room = usize::try_from(request.max_bytes).unwrap_or(0).min(MAX_BATCH_BYTES);
+        let limit = usize::try_from(request.max_bytes).unwrap_or(0).clamp(1, MAX_BATCH_BYTES);
+        // If the right ended during the wait, all jobs are returned, and the next request fails.
+        let allowed = call.caller.still_may(Operation::Read, Resource::group(group));
+        let mut room = if allowed.is_ok() { quota.at_once(limit) } else { 0 };
         let mut returned = Vec::new();
         for (id, leases) in by_partition {
             let batches = self.batches_of(call, &image, id, &leases, room).await;
@@ -290,12 +310,8 @@ impl Kafka {
             one.records = records;
             session.held.extend(read.into_iter().map(|(offset, of)| ((id, offset), of)));
         }
-        if !returned.is_empty() {
-            // Without an answer their leases end by themselves.
-            let (member, settlements) = (member.clone(), returned);
-            let settle = ShareRequest::Settle { member, settlements, take: 0 };
-            drop(self.ask_shares(group, settle, Instant::now() + WITHIN).await);
-        }
+        // If this fails, the leases expire.
+        self.settle_shares(key, returned).await;
         Ok(i32::try_from(lease_ms).unwrap_or(i32::MAX))
     }
 
@@ -310,7 +326,7 @@ impl Kafka {
     ) -> Result<(Bytes, u64), ApiError> {
         let unknown = || ApiError::new(R::UnknownTopic, "the topic was deleted");
         let topic = image.topics.get(&id.topic).ok_or_else(unknown)?.name.clone();
-        let (mut pieces, mut end, mut left) = (Vec::new(), 0, room.max(1));
+        let (mut pieces, mut end, mut left) = (Vec::new(), 0, room);
         while let Some((next, _)) = leases.range(end..).next()
             && left > 0
         {

@@ -131,8 +131,11 @@ impl Kafka {
         }
         let epoch = known.epoch;
         let client = (call.client_id.clone(), call.client_host.clone());
-        let member_of = Member { client_id: client.0, host: client.1, partitions };
-        let told = is_news.then(|| member_of.partitions.clone());
+        let told = is_news.then(|| partitions.clone());
+        // Describe is enough for an assignment, as in Kafka, but not to add a topic to the queue.
+        let readable = partitions.into_iter().filter(|id| check_read(call, &image, *id).is_ok());
+        let member_of =
+            Member { client_id: client.0, host: client.1, partitions: readable.collect() };
         self.ask_shares(&group, ShareRequest::Join(member, member_of), deadline).await?;
         Ok((epoch, told))
     }
@@ -146,6 +149,7 @@ impl Kafka {
         let (Some(group), Some(member)) = (group, member) else {
             return Err(ErrorCode::InvalidRequest);
         };
+        crate::services::check_group(&group).map_err(|error| code(&error))?;
         let allowed = call.caller.may(Operation::Read, Resource::group(&group));
         allowed.map_err(|error| code(&error))?;
         Ok((group.into(), member.into()))
@@ -161,6 +165,12 @@ fn coordinator_code(error: &ApiError) -> ErrorCode {
         | ErrorCode::RequestTimedOut => ErrorCode::CoordinatorNotAvailable,
         other => other,
     }
+}
+
+/// Checks that a partition's topic exists, and that the caller may read it.
+fn check_read(call: &Call, image: &Image, id: PartitionId) -> Result<(), ErrorCode> {
+    let topic = image.topics.get(&id.topic).ok_or(ErrorCode::UnknownTopicId)?;
+    call.caller.may(Operation::Read, Resource::topic(&topic.name)).map_err(|error| code(&error))
 }
 
 fn id_of(topic: TopicId) -> [u8; 16] {

@@ -15,6 +15,7 @@ use ottla_proto::v1::{self, ErrorReason as R};
 use ottla_proto::{ApiError, MAX_BATCH_BYTES};
 use prost::Message as _;
 use std::collections::BTreeSet;
+use std::pin::pin;
 use std::sync::Arc;
 use tokio::sync::mpsc;
 use tokio::task::{JoinError, JoinSet};
@@ -46,7 +47,8 @@ pub(super) fn serve(
         let begun = async {
             let Some(first) = requests.message().await? else { return Ok(None) };
             let (group, topics) = start(&groups, &caller, first.start.as_ref())?;
-            let worker = Worker::new(groups.shares.clone(), &group, topics, client_id, host);
+            let worker =
+                Worker::new(groups.shares.clone(), caller, &group, topics, client_id, host);
             Ok::<_, Status>(Some((first, group, Arc::new(worker))))
         };
         let (first, group, worker) = match begun.await {
@@ -64,14 +66,29 @@ pub(super) fn serve(
             }
             () = answers.closed() => Ok(()),
         };
-        if let Err(status) = ended {
-            let _gone = answers.send(Err(status)).await;
-        }
-        drop(answers);
-        // If it is this node that goes, the worker goes on with its jobs at another.
-        if !stop.is_cancelled() {
-            worker.leave().await;
-        }
+        let expired = worker.caller.check_login().err().filter(ApiError::is_token_expired);
+        let ended = match &expired {
+            // Without details, because workers of earlier releases reconnect after this status,
+            // but not after AUTHENTICATION_FAILED.
+            Some(error) => ended.map_err(|_| Status::unavailable(&error.message)),
+            None => ended,
+        };
+        let report = async move {
+            if let Err(status) = ended {
+                let _gone = answers.send(Err(status)).await;
+            }
+        };
+        // If this node stops or the token expired, the worker keeps its jobs for its next stream.
+        let leave = async {
+            if !stop.is_cancelled() {
+                worker.return_undelivered(0).await;
+                if expired.is_none() {
+                    worker.leave().await;
+                }
+            }
+        };
+        // A client that does not read must not delay the release of its jobs.
+        tokio::join!(report, leave);
     });
     ReceiverStream::new(receiver)
 }
@@ -124,12 +141,15 @@ impl Stream<'_> {
         let mut next = Some(first);
         // A worker that has closed its side still hears what became of its last jobs.
         let mut open = true;
+        let mut revoked = pin!(self.worker.caller.revoked(|| self.worker.authorize()));
         loop {
             if let Some(request) = next.take() {
                 credit = MAX_CREDIT.min(credit + request.add_credit as usize);
                 if !request.settlements.is_empty() {
                     let image = self.groups.context.metadata.image();
-                    let take = if taking.is_empty() && !settling_takes { credit } else { 0 };
+                    let may_take =
+                        taking.is_empty() && !settling_takes && !self.worker.is_throttled();
+                    let take = if may_take { credit } else { 0 };
                     settling_takes |= take > 0;
                     let settle = settle(Arc::clone(self.worker), image, request.settlements, take);
                     // Boxed: the runtime moves a future of kilobytes several times.
@@ -145,6 +165,7 @@ impl Stream<'_> {
             }
             let (mut answer, mut outcomes) = (v1::WorkResponse::default(), Vec::new());
             tokio::select! {
+                error = &mut revoked => return self.reject(error, taking, settling, outcomes).await,
                 Some(taken) = taking.join_next() => answer.jobs = ended(taken)?,
                 Some(settled) = settling.join_next() => outcomes.push(ended(settled)),
                 request = requests.message(), if open && settling.len() < MAX_SETTLING => {
@@ -157,6 +178,10 @@ impl Stream<'_> {
                         self.worker.join().await?;
                     }
                 }
+            }
+            // Jobs or a request may be ready in the same instant as the revocation.
+            if let Err(error) = self.worker.authorize() {
+                return self.reject(error, taking, settling, outcomes).await;
             }
             outcomes.extend(std::iter::from_fn(|| settling.try_join_next()).map(ended));
             for Outcome { settled, taken } in outcomes {
@@ -171,6 +196,9 @@ impl Stream<'_> {
                     None => _ = taking.spawn(reading),
                 }
             }
+            if !answer.jobs.is_empty() {
+                self.worker.mark_delivered();
+            }
             credit = credit.saturating_sub(answer.jobs.len());
             if lease_ms != self.worker.lease_ms() {
                 lease_ms = self.worker.lease_ms();
@@ -180,6 +208,21 @@ impl Stream<'_> {
                 return Ok(());
             }
         }
+    }
+
+    /// Ends the stream with `error`, after the responses to the settlements in flight.
+    async fn reject(
+        &self,
+        error: ApiError,
+        mut taking: JoinSet<Result<Vec<v1::SharedJob>, ApiError>>,
+        settling: JoinSet<Outcome>,
+        mut outcomes: Vec<Outcome>,
+    ) -> Result<(), Status> {
+        taking.shutdown().await;
+        outcomes.extend(settling.join_all().await);
+        let settled = outcomes.into_iter().flat_map(|outcome| outcome.settled).collect();
+        self.send(v1::WorkResponse { settled, ..Default::default() }).await;
+        Err(error.into())
     }
 
     /// False: the worker is gone.
@@ -233,7 +276,7 @@ async fn settle(
     let (mut ids, mut all, mut settled) = (Vec::new(), Vec::new(), Vec::new());
     for one in asked {
         let correlation_id = one.correlation_id;
-        match read(&image, one) {
+        match read(&worker, &image, one) {
             Ok(one) => {
                 ids.push(correlation_id);
                 all.push(one);
@@ -251,7 +294,11 @@ async fn settle(
     Outcome { settled, taken: (take > 0).then_some(taken) }
 }
 
-fn read(image: &Image, one: v1::Settlement) -> Result<Settlement, ApiError> {
+fn read(worker: &Worker, image: &Image, one: v1::Settlement) -> Result<Settlement, ApiError> {
+    // The stream checks its own topics, but a settlement can name any topic of the group.
+    if !worker.topics.contains(&one.topic) {
+        worker.caller.may(Operation::Read, Resource::topic(&one.topic))?;
+    }
     let partition = partition_of(image, &one.topic, one.partition)?;
     let deliveries = u16::try_from(one.deliveries).unwrap_or(u16::MAX);
     let lease = Leased { offset: one.offset, deliveries };
