@@ -157,8 +157,11 @@ async fn run(
 ) {
     let mut unanswered: HashMap<u64, Reply> = HashMap::new();
     let mut next_id = 0u64;
+    let mut rejected = None;
     let why = loop {
         tokio::select! {
+            // The status that ended the stream says more than a failure to send on it.
+            biased;
             answer = answers.message() => match answer {
                 Ok(Some(answer)) => {
                     if let Some(reply) = unanswered.remove(&answer.correlation_id) {
@@ -167,7 +170,13 @@ async fn run(
                     }
                 }
                 Ok(None) => break "closed by the node".to_owned(),
-                Err(status) => break ClientError::from_status(&status, &endpoint).to_string(),
+                Err(status) => {
+                    let error = ClientError::from_status(&status, &endpoint);
+                    let why = error.to_string();
+                    // The login has ended. The node first responded to all that it accepted.
+                    rejected = error.is(v1::ErrorReason::AuthenticationFailed).then_some(error);
+                    break why;
+                }
             },
             submission = submissions.recv(), if unanswered.len() < MAX_UNANSWERED => {
                 // All handles are dropped, so no request waits for an answer.
@@ -189,10 +198,11 @@ async fn run(
     tracing::debug!(%endpoint, why, unanswered = unanswered.len(), "produce stream ended");
     submissions.close();
     for reply in unanswered.into_values() {
-        let _ = reply.send(Err(lost(&endpoint, &why)));
+        let _ = reply.send(Err(rejected.clone().unwrap_or_else(|| lost(&endpoint, &why))));
     }
     while let Some(submission) = submissions.recv().await {
-        let _ = submission.reply.send(Err(never_sent(&endpoint)));
+        let error = rejected.clone().unwrap_or_else(|| never_sent(&endpoint));
+        let _ = submission.reply.send(Err(error));
     }
 }
 

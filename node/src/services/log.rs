@@ -277,6 +277,7 @@ impl Log {
         wanted.caller.may(Operation::Read, Resource::topic(&wanted.topic))?;
         self.check_same(wanted)?;
         let found = self.find(wanted).await;
+        wanted.caller.still_may(Operation::Read, Resource::topic(&wanted.topic))?;
         // Topic ids are never reused: if the id matched before and after, it matched in between.
         // An error, too, may be about another topic, whose log ends before this offset.
         self.check_same(wanted)?;

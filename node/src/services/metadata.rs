@@ -143,6 +143,10 @@ impl MetadataService for MetadataWatch {
             loop {
                 let header = service.context.header();
                 let picture = service.picture(&caller, &topics).await;
+                // Without a login every topic is hidden, which clients would take for a deletion.
+                if let Err(error) = caller.check_login() {
+                    return drop(answers.send(Err(error.into())).await);
+                }
                 if last.as_ref() != Some(&picture) {
                     last = Some(picture.clone());
                     let answer = v1::WatchMetadataResponse { header, metadata: Some(picture) };
@@ -153,6 +157,7 @@ impl MetadataService for MetadataWatch {
                 let changed = tokio::select! {
                     changed = images.changed() => changed,
                     changed = quorum.changed() => changed,
+                    _ = caller.revoked(|| caller.check_login()) => Ok(()),
                     () = stop.cancelled() => return,
                     () = answers.closed() => return,
                 };

@@ -10,7 +10,7 @@ use ottla_kafka::{APIS, ErrorCode, Request};
 use std::fmt::Debug;
 
 /// A connection that has logged in with PLAIN.
-async fn log_in(
+pub(super) async fn log_in(
     network: &dyn Network,
     address: &str,
     user: &str,

@@ -3,6 +3,7 @@
 
 mod grpc;
 mod kafka;
+mod revocation;
 mod secrets;
 
 use anyhow::Context as _;
@@ -90,8 +91,7 @@ impl Guarded {
 
     /// The same with more options.
     async fn start_with(options: &str) -> anyhow::Result<Self> {
-        let options = format!("{KAFKA_LISTEN}{options}");
-        let mut cluster = Cluster::start_patient_with(1, &options).await?;
+        let mut cluster = Cluster::start_patient_with(1, KAFKA_LISTEN).await?;
         cluster.create_topic(NAME, 1, &[]).await?;
         let certs = cluster.dir().join("certs");
         certificates(&certs)?;
@@ -99,6 +99,7 @@ impl Guarded {
         let ca = certs.join("ca.pem");
         let text = std::fs::read_to_string(cluster.nodes()[0].config_file())?;
         let mut table: toml::Table = text.parse()?;
+        table.extend(options.parse::<toml::Table>()?);
         for (option, value) in [
             ("tls", "require".into()),
             ("access_control", "on".into()),

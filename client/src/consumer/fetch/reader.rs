@@ -15,7 +15,7 @@ use crate::metadata::FoundLeader;
 use crate::{Client, ClientError};
 use futures::stream::{self, Stream, TryStreamExt};
 use ottla_commitlog::format::Record;
-use ottla_proto::{TopicId, v1};
+use ottla_proto::{ApiError, TopicId, v1};
 use std::time::Duration;
 use tokio::time::Instant;
 use v1::fetch_response::Payload;
@@ -242,8 +242,10 @@ impl PartitionReader {
     /// Opens a new stream at the current position. `lost` is the error that ended the last
     /// one.
     async fn recover(&mut self, mut lost: Option<ClientError>) -> Result<(), ClientError> {
+        // Not a failure of the node: the next stream carries a new token.
+        let expired = lost.take_if(|error| error.api().is_some_and(ApiError::is_token_expired));
         if let Some(stream) = self.stream.take() {
-            if stream.delivered || stream.age() >= STABLE_AFTER {
+            if stream.delivered || expired.is_some() || stream.age() >= STABLE_AFTER {
                 self.trouble = None;
                 self.has_begun = true;
             }

@@ -7,6 +7,7 @@ use crate::payload::Format;
 use crate::services::group_wire::topic_id;
 use crate::services::log::produce_stream::shutting_down;
 use crate::services::log::{Log, Wanted, isolation};
+use ottla_access::{Operation, Resource};
 use ottla_proto::ApiError;
 use ottla_proto::v1::{self, ErrorReason, consume_response, fetch_response};
 use std::sync::Arc;
@@ -80,7 +81,22 @@ async fn run(
     let mut credit = Credit { records: 0, bytes: 0 };
     let Some(first) = requests.message().await? else { return Ok(()) };
     credit.add(&first);
-    let mut wanted = start(first, connection, caller)?;
+    let wanted = start(first, connection, caller.clone())?;
+    let topic = wanted.topic.clone();
+    let revoked = caller.revoked(|| caller.may(Operation::Read, Resource::topic(&topic)));
+    tokio::select! {
+        ended = deliver(log, wanted, credit, requests, answers) => ended,
+        error = revoked => Err(error.into()),
+    }
+}
+
+async fn deliver(
+    log: &Log,
+    mut wanted: Wanted,
+    mut credit: Credit,
+    mut requests: Streaming<v1::ConsumeRequest>,
+    answers: &Sender,
+) -> Result<(), Status> {
     // A client that has closed its side still gets what its credit allows.
     let mut open = true;
     loop {

@@ -79,11 +79,30 @@ async fn read(
                     drop(permit);
                 });
             }
+            // Only a new stream can log in again. Requests in flight get their responses first, so
+            // the client knows that all others were not written.
+            Err(error) if error.reason == ErrorReason::AuthenticationFailed => {
+                drop(permit);
+                drain(&in_flight, requests).await;
+                return Err(error.into());
+            }
             Err(error) => refuse(&log, id, error, answers).await?,
         }
     }
     // The client has sent its last request; those in flight are still answered.
     Ok(())
+}
+
+/// Waits until no request is in flight, and discards new ones meanwhile.
+async fn drain(in_flight: &Semaphore, mut requests: Messages<v1::ProduceStreamRequest>) {
+    let discard = async {
+        while let Ok(Some(_)) = requests.message().await {}
+        std::future::pending().await
+    };
+    tokio::select! {
+        _ = in_flight.acquire_many(MAX_IN_FLIGHT as u32) => {}
+        () = discard => {}
+    }
 }
 
 async fn refuse(log: &Log, id: u64, error: ApiError, answers: &Sender) -> Result<(), Status> {

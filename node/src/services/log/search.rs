@@ -40,7 +40,10 @@ pub(super) fn serve(
     let (answers, receiver) = mpsc::channel(ANSWER_QUEUE);
     tokio::spawn(async move {
         let stop = log.context.stop.clone();
+        let topic = request.topic.clone();
+        let revoked = caller.revoked(|| caller.may(Operation::Read, Resource::topic(&topic)));
         let ended = tokio::select! {
+            error = revoked => Err(error.into()),
             ended = run(&log, &caller, request, &answers) => ended.map_err(Status::from),
             () = stop.cancelled() => Err(shutting_down()),
             () = answers.closed() => return,
@@ -64,12 +67,11 @@ async fn run(
     let (mut next, mut left) = (offset, if most == 0 { u64::MAX } else { most });
     let mut told = None::<Instant>;
     while left > 0 && until.is_none_or(|until| next < until) {
-        // The right may be taken away meanwhile.
-        caller.may(Operation::Read, Resource::topic(&topic))?;
         caller.quota.may_read().await;
         // What is in the range is there, or will be no more.
         let wait = if until.is_some() { Duration::ZERO } else { WAIT };
         let read = log.partitions.read((&topic, partition), next, READ_BYTES, wait).await;
+        caller.still_may(Operation::Read, Resource::topic(&topic))?;
         let (records, after, log_start) = match read {
             Ok(found) => (found.records, found.next, found.log_start),
             // Retention was faster, or somebody asks from 0.
