@@ -12,16 +12,19 @@
 //! - the state of a group, or a refusal, by asking each time. A coordinator that was frozen or
 //!   cut off would answer with old state.
 
-use crate::classic::{self, Answered, ClassicGroups};
+mod classic_requests;
+mod turn;
+
+use crate::classic::{self, ClassicGroups};
 use crate::ended::Ended;
 use crate::groups::{
     Commit, Committer, Fact, Group, GroupError, GroupId, GroupOptions, Groups, Heartbeat,
-    HeartbeatAnswer, InTransaction, MemberId, Now,
+    HeartbeatAnswer, InTransaction, Now,
 };
 use crate::log::{Led, wall_ms};
 use crate::markers::Marker;
 use crate::node_members::{NodeMembers, Share};
-use crate::records::FactRecord;
+use crate::records::{FactRecord, UnreadableFact};
 use crate::refusal::{Refusal, not_coordinator};
 use crate::shards::{self, until_led};
 use ottla_metadata::image::Image;
@@ -33,6 +36,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::{mpsc, watch};
 use tokio::time::Instant;
+use turn::{Turn, bytes};
 
 /// Requests decided in one turn: as many as arrive during a disk sync at some 100,000 a
 /// second.
@@ -41,9 +45,6 @@ const REQUESTS_PER_TURN: usize = 512;
 /// Facts of one turn that follow from time or from topics: some hundred kilobytes. The rest
 /// comes in the next turn.
 const FACTS_PER_TURN: usize = 4096;
-
-/// Bytes of facts after which a turn takes no more requests.
-const TURN_BYTES: usize = 1024 * 1024;
 
 /// Largest facts of one request, in bytes. On top of an almost full turn they still fit into
 /// one batch.
@@ -150,15 +151,17 @@ pub(crate) async fn run(
         let Some(epoch) = led else { return };
         let led = Led { replicas: replicas.clone(), topic: GROUPS_TOPIC, id, epoch };
         let mut groups = Groups::new(options);
-        let replay = |key: &[u8], value: Option<&[u8]>| {
-            groups.replay(&Fact::decode(key, value)?);
-            Ok(())
+        let mut classic = ClassicGroups::new(options.max_members);
+        let replay = |key: &[u8], value: Option<&[u8]>| match Fact::decode(key, value) {
+            Err(UnreadableFact::Unknown) => classic.replay(key, value),
+            fact => fact.map(|fact| groups.replay(&fact)),
         };
         match led.read(&mut state, replay).await {
             Ok(()) => {
                 groups.begin(now(begun));
                 let (members, images) = (members.share(), replicas.images());
-                let classic = ClassicGroups::new(options.max_members);
+                // The previous coordinator may accept heartbeats until its lease expires.
+                classic.resume(now(begun).monotonic + u64::from(options.coordinator_lease_ms));
                 let ended = Ended::since(Instant::now());
                 let shard = Shard { led, groups, classic, ended, members, state, images, begun };
                 if shard.serve(&mut mailbox).await {
@@ -196,39 +199,6 @@ struct Shard {
     begun: Instant,
 }
 
-/// Bytes of all keys and values.
-fn bytes(records: &[FactRecord]) -> usize {
-    records.iter().map(|(key, value)| key.len() + value.as_ref().map_or(0, Vec::len)).sum()
-}
-
-type Reply = (Caller, Result<Answer, Refusal>);
-
-/// What one turn has decided, not yet written.
-#[derive(Default)]
-struct Turn {
-    records: Vec<FactRecord>,
-    /// Bytes of all records.
-    bytes: usize,
-    replies: Vec<Reply>,
-    /// A member is told that it keeps its partitions.
-    extends_leases: bool,
-    /// That member is recorded as silent in the log.
-    breaks_silence: bool,
-    /// An answer has the state of a group, or a refusal: only the coordinator knows these.
-    tells: bool,
-}
-
-impl Turn {
-    /// Answers members of classic groups, as a coordinator that no other has replaced.
-    fn answer_classic(&mut self, answered: Vec<Answered<Caller>>) {
-        self.extends_leases |= !answered.is_empty();
-        let reply = |(caller, answer): Answered<Caller>| {
-            (caller, answer.map(Answer::Classic).map_err(Refusal::Classic))
-        };
-        self.replies.extend(answered.into_iter().map(reply));
-    }
-}
-
 enum Woken {
     Asked,
     Topics,
@@ -259,8 +229,9 @@ impl Shard {
                 }
                 Woken::Expiry => {
                     expiry = Instant::now() + EXPIRY_INTERVAL;
-                    let mut facts = self.groups.forget_old_offsets(self.now(), FACTS_PER_TURN);
-                    facts.retain(|fact| self.classic.members(fact.group()) == 0);
+                    let is_active = |id: &GroupId| self.classic.members(id) > 0;
+                    let facts =
+                        self.groups.forget_old_offsets(is_active, self.now(), FACTS_PER_TURN);
                     self.decide(&mut turn, &facts);
                 }
             }
@@ -268,7 +239,7 @@ impl Shard {
             let facts = self.groups.expire(&*image, self.now(), FACTS_PER_TURN);
             self.decide(&mut turn, &facts);
             let answered = self.classic.expire(self.now().monotonic);
-            turn.answer_classic(answered);
+            self.store_classic(&mut turn, answered);
             for Asked { request, reply } in asked.drain(..) {
                 let request = match request {
                     Request::Classic(group, request) => {
@@ -280,7 +251,7 @@ impl Shard {
                 let answer = self.answer(&mut turn, request, &image);
                 turn.tells |= matches!(
                     answer,
-                    Err(Refusal::Group(_))
+                    Err(Refusal::Group(_) | Refusal::Classic(_))
                         | Ok(Answer::Group(_)
                             | Answer::Groups(_)
                             | Answer::ClassicGroups(_)
@@ -351,8 +322,7 @@ impl Shard {
     fn remember(&mut self, turn: &mut Turn, facts: &[Fact], records: Vec<FactRecord>) {
         facts.iter().for_each(|fact| self.groups.replay(fact));
         self.groups.settle(facts, self.now());
-        turn.bytes += bytes(&records);
-        turn.records.extend(records);
+        turn.append(records);
     }
 
     fn answer(
@@ -361,10 +331,7 @@ impl Shard {
         request: Request,
         image: &Image,
     ) -> Result<Answer, Refusal> {
-        if turn.bytes > TURN_BYTES {
-            let message = "too much is being decided at this moment";
-            return Err(ApiError::new(R::Overloaded, message).into());
-        }
+        turn.check_capacity()?;
         let now = self.now();
         match request {
             Request::Heartbeat(beat) => {
@@ -399,7 +366,9 @@ impl Shard {
                         self.check_not_classic(&group)?;
                         committer
                     }
-                    CommittedBy::Member(member) => self.committer(&group, &member)?,
+                    CommittedBy::Member(member) => {
+                        self.committer(&group, &member, &commits, true)?
+                    }
                 };
                 let facts = self.groups.commit_in(transaction, &group, &committer, commits, now)?;
                 self.grant(turn, &facts)?;
@@ -410,10 +379,7 @@ impl Shard {
                 let Marker { producer, epoch, coordinator_epoch, .. } = marker;
                 let of = InTransaction { producer_id: producer.id, epoch, coordinator_epoch };
                 for facts in self.groups.end_transaction(of, marker.commit, now) {
-                    if turn.bytes > TURN_BYTES {
-                        let message = "too many offsets end with this transaction: more follow";
-                        return Err(ApiError::new(R::Overloaded, message).into());
-                    }
+                    turn.check_capacity()?;
                     self.decide(turn, &facts);
                 }
                 Ok(Answer::Ended)
@@ -448,83 +414,14 @@ impl Shard {
         }
     }
 
-    /// Passes a request to a classic group, which may answer it later, and others with it.
-    fn ask_classic(
-        &mut self,
-        turn: &mut Turn,
-        group: &GroupId,
-        request: classic::Request,
-        caller: Caller,
-    ) {
-        let now = self.now().monotonic;
-        let is_other = |groups: &Groups| groups.get(group).is_ok_and(|g| !g.members.is_empty());
-        let answer = match request {
-            classic::Request::Join(_) if is_other(&self.groups) => {
-                Err(classic::ClassicError::InconsistentProtocol.into())
-            }
-            classic::Request::Join(join) => {
-                return turn.answer_classic(self.classic.join(group, join, caller, now));
-            }
-            classic::Request::Sync(sync) => {
-                return turn.answer_classic(self.classic.sync(group, sync, caller, now));
-            }
-            classic::Request::Heartbeat(member) => {
-                let heard = self.classic.heartbeat(group, &member, now);
-                heard.map(|()| classic::Answer::Done).map_err(Refusal::from)
-            }
-            classic::Request::Leave(leaving) => {
-                let (left, answered) = self.classic.leave(group, &leaving, now);
-                turn.answer_classic(answered);
-                Ok(classic::Answer::Left(left))
-            }
-            classic::Request::Describe => {
-                Ok(classic::Answer::Described(self.classic.describe(group)))
-            }
-            classic::Request::Commit(member, commits) => {
-                self.commit_classic(turn, group, &member, commits).map(|()| classic::Answer::Done)
-            }
-        };
-        turn.extends_leases = true;
-        turn.replies.push((caller, answer.map(Answer::Classic)));
-    }
-
-    fn commit_classic(
-        &mut self,
-        turn: &mut Turn,
-        group: &GroupId,
-        member: &classic::Member,
-        commits: Vec<Commit>,
-    ) -> Result<(), Refusal> {
-        let committer = self.committer(group, member)?;
-        let facts = self.groups.commit(group, &committer, commits, self.now())?;
-        self.grant(turn, &facts)?;
-        Ok(())
-    }
-
-    /// Kafka's clients commit in the same way whichever kind of group they are in.
-    fn committer(
-        &mut self,
-        group: &GroupId,
-        member: &classic::Member,
-    ) -> Result<Committer, Refusal> {
-        let id = MemberId::from(member.id.as_str());
-        let is_member = self.groups.get(group).is_ok_and(|known| known.members.contains_key(&id));
-        if is_member {
-            return Ok(Committer::Member(id, u32::try_from(member.generation).unwrap_or(0)));
-        }
-        let now = self.now().monotonic;
-        self.classic.commits(group, member, now)?;
-        Ok(Committer::Anybody)
-    }
-
     /// Writes the turn's facts, then answers. False: the groups have to be read again.
     async fn end(&mut self, mut turn: Turn) -> bool {
         let now = self.now();
-        let decided_nothing = turn.records.is_empty();
+        let decided_nothing = turn.batches.is_empty();
         let silence = self.silence(&turn, now);
-        turn.records.extend(silence.iter().map(Fact::encode));
-        let written = if !turn.records.is_empty() {
-            self.write(turn.records, now).await
+        turn.append(self.encode(silence.as_slice()));
+        let written = if !turn.batches.is_empty() {
+            self.write(turn.batches, now).await
         } else if turn.tells {
             self.still_coordinates(now).await
         } else {
@@ -551,7 +448,7 @@ impl Shard {
     /// The record of silent members, if one is to be written now. It also renews the
     /// coordinator's lease when nothing else is written.
     fn silence(&self, turn: &Turn, now: Now) -> Option<Fact> {
-        let writes = !turn.records.is_empty();
+        let writes = !turn.batches.is_empty();
         let confirms = !writes && turn.extends_leases && self.groups.coordinator_lease_expired(now);
         let must = turn.breaks_silence || confirms;
         let may = writes && self.groups.is_silence_due(now);
@@ -562,14 +459,14 @@ impl Shard {
         (must || !self.groups.is_no_news(&silence)).then_some(silence)
     }
 
-    async fn write(&mut self, records: Vec<FactRecord>, now: Now) -> Result<(), ApiError> {
-        match self.led.write(records).await {
-            Ok(()) => self.groups.confirmed(now),
-            Err(error) if error.reason == R::NotLeader => {
-                return Err(not_coordinator(&self.led.replicas, self.led.id));
-            }
-            Err(error) => return Err(error),
+    async fn write(&mut self, batches: Vec<Vec<FactRecord>>, now: Now) -> Result<(), ApiError> {
+        for records in batches {
+            self.led.write(records).await.map_err(|error| match error.reason {
+                R::NotLeader => not_coordinator(&self.led.replicas, self.led.id),
+                _ => error,
+            })?;
         }
+        self.groups.confirmed(now);
         Ok(())
     }
 
@@ -583,7 +480,7 @@ impl Shard {
             // Without a metadata quorum the partition's own replicas can still confirm it.
             Err(_) => {
                 let silence = self.groups.silence(self.members.of_node(), now);
-                let written = self.write(vec![silence.encode()], now).await;
+                let written = self.write(vec![vec![silence.encode()]], now).await;
                 self.groups.told_silence(silence, written.is_ok(), now);
                 written
             }

@@ -26,6 +26,7 @@ mod group_edges;
 mod groups;
 mod growth;
 mod kafka_calls;
+mod kafka_groups;
 mod kafka_port;
 mod kafka_tools;
 mod kafka_transactions;

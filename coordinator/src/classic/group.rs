@@ -1,5 +1,7 @@
 //! The state of one classic group.
 
+mod stored;
+
 use super::requests::{
     Answer, Described, DescribedMember, Join, Joined, JoinedMember, Leave, Protocol, State, Sync,
     Synced,
@@ -8,6 +10,7 @@ use super::{Answered, ClassicError as E, Member as Sender};
 use crate::groups::Millis;
 use bytes::Bytes;
 use std::collections::BTreeMap;
+use stored::Stored;
 
 /// How long an empty group waits for further members, so that several that start together begin
 /// with one rebalance (Kafka's `group.initial.rebalance.delay.ms`, which is 3 s).
@@ -43,6 +46,8 @@ struct Member<T> {
     rebalance_timeout_ms: u32,
     protocols: Vec<Protocol>,
     assignment: Bytes,
+    /// Whether the log has its latest join.
+    is_stored: bool,
     heard: Millis,
     /// The join that waits for the next generation.
     joins: Option<T>,
@@ -60,6 +65,7 @@ impl<T> Member<T> {
             rebalance_timeout_ms: join.rebalance_timeout_ms,
             protocols: join.protocols,
             assignment: Bytes::new(),
+            is_stored: false,
             heard: now,
             joins: None,
             syncs: None,
@@ -78,10 +84,6 @@ impl<T> Member<T> {
     }
 }
 
-pub(super) fn bytes(protocols: &[Protocol]) -> usize {
-    protocols.iter().map(|protocol| protocol.name.len() + protocol.metadata.len()).sum()
-}
-
 #[derive(Debug)]
 pub(super) struct Group<T> {
     phase: Phase,
@@ -92,6 +94,9 @@ pub(super) struct Group<T> {
     members: BTreeMap<String, Member<T>>,
     /// Ids that were given to members which have not joined under them, and until when.
     promised: BTreeMap<String, Millis>,
+    /// Set when the last member leaves, until that is reported.
+    became_empty: bool,
+    stored: Stored,
 }
 
 impl<T> Group<T> {
@@ -105,11 +110,14 @@ impl<T> Group<T> {
             leader: None,
             members: BTreeMap::new(),
             promised: BTreeMap::new(),
+            became_empty: false,
+            stored: Stored::default(),
         }
     }
 
-    pub(super) fn generation(&self) -> i32 {
-        self.generation
+    /// Its generation, if it has become empty since the last call.
+    pub(super) fn take_final_generation(&mut self) -> Option<i32> {
+        std::mem::take(&mut self.became_empty).then_some(self.generation)
     }
 
     pub(super) fn members(&self) -> usize {
@@ -140,7 +148,11 @@ impl<T> Group<T> {
 
     /// Memory that the group takes, about.
     pub(super) fn bytes(&self) -> usize {
-        let member = |one: &Member<T>| ENTRY_BYTES + bytes(&one.protocols) + one.assignment.len();
+        let member = |one: &Member<T>| {
+            ENTRY_BYTES
+                + one.protocols.iter().map(Protocol::bytes).sum::<usize>()
+                + one.assignment.len()
+        };
         self.members.values().map(member).sum::<usize>() + ENTRY_BYTES * (1 + self.promised.len())
     }
 
@@ -238,7 +250,7 @@ impl<T> Group<T> {
         if self.members.is_empty() {
             self.protocol_type.clone_from(&join.protocol_type);
         }
-        let knows_skipped_assignment = join.knows_skipped_assignment;
+        let Join { knows_skipped_assignment, same_subscription, .. } = join;
         let mut member = Member::new(join, now);
         let before = replaces.as_ref().and_then(|replaced| self.members.remove(replaced));
         let is_new = before.is_none();
@@ -248,7 +260,10 @@ impl<T> Group<T> {
         if let Some(before) = before {
             changed = match is_restart {
                 // Only what the group goes by matters: a client's other protocols may have gone.
-                true => before.metadata(&self.protocol) != member.metadata(&self.protocol),
+                true => !member.protocols.iter().any(|offered| {
+                    offered.name == self.protocol
+                        && same_subscription(&before.metadata(&self.protocol), &offered.metadata)
+                }),
                 false => before.protocols != member.protocols,
             };
             member.assignment = before.assignment;
@@ -261,6 +276,8 @@ impl<T> Group<T> {
             }
         }
         self.members.insert(id.clone(), member);
+        // A rolling restart may change the preferred assignor.
+        changed |= is_restart && self.elected_protocol() != self.protocol;
         let stays = match self.phase {
             Phase::Completing { .. } => !changed && !is_restart,
             // A leader joins again to have partitions assigned anew, but not after a restart.
@@ -294,7 +311,10 @@ impl<T> Group<T> {
         };
         let latest = earliest.max(now + self.longest_rebalance());
         self.phase = Phase::Preparing { earliest, latest };
-        let waiting = self.members.values_mut().filter_map(|member| member.syncs.take());
+        let waiting = self.members.values_mut().filter_map(|member| {
+            // It could not send heartbeats while it waited.
+            member.syncs.take().inspect(|_| member.heard = now)
+        });
         waiting.map(|caller| (caller, Err(E::RebalanceInProgress))).collect()
     }
 
@@ -314,7 +334,7 @@ impl<T> Group<T> {
         self.members.retain(|_, member| member.joins.is_some() || member.instance_id.is_some());
         self.generation += 1;
         if self.members.is_empty() {
-            (self.phase, self.leader) = (Phase::Empty, None);
+            (self.phase, self.leader, self.became_empty) = (Phase::Empty, None, true);
             return Vec::new();
         }
         let is_there = |id: &String| self.members.get(id).is_some_and(|m| m.joins.is_some());
@@ -341,7 +361,10 @@ impl<T> Group<T> {
             let prefers = member.protocols.iter().find(|protocol| common.contains(&protocol.name));
             *votes.entry(prefers.map_or("", |protocol| &protocol.name)).or_default() += 1;
         }
-        let most = common.iter().max_by_key(|name| votes.get(name.as_str()).copied());
+        // A tie keeps the current one.
+        let most = common
+            .iter()
+            .max_by_key(|name| (votes.get(name.as_str()).copied(), **name == self.protocol));
         most.cloned().unwrap_or_default()
     }
 
@@ -442,11 +465,17 @@ impl<T> Group<T> {
         }
     }
 
-    pub(super) fn commits(&mut self, sender: &Sender, now: Millis) -> Result<(), E> {
+    pub(super) fn commits(
+        &mut self,
+        sender: &Sender,
+        transactional: bool,
+        now: Millis,
+    ) -> Result<(), E> {
         self.hear(sender, now)?;
         match self.phase {
-            // Its partitions may be another member's from now on.
-            Phase::Completing { .. } => Err(E::RebalanceInProgress),
+            // Its partitions may be another member's from now on. A producer cannot handle this
+            // error, and the next owner waits for its transaction (KIP-447).
+            Phase::Completing { .. } if !transactional => Err(E::RebalanceInProgress),
             _ => Ok(()),
         }
     }

@@ -15,9 +15,12 @@
 //! handle of their caller (`T`): [`ClassicGroups`] is a function of events and their times, and
 //! returns which waiting requests are answered, and how.
 //!
-//! Memberships are not in the log. After a change of the coordinator its members are unknown:
-//! they join again, and go on at their committed offsets, which are shared with the groups of
-//! [`crate::groups`]. A group is of one kind while it has members.
+//! Every change of generation, state, members or assignments is in the log before a member learns
+//! of it ([`ClassicGroups::take_changes`]). A new coordinator therefore continues where the last
+//! one stopped, even within a rebalance, and never reuses a generation.
+//!
+//! Committed offsets are shared with the groups of [`crate::groups`]. A group is of one kind while
+//! it has members.
 //!
 //! Not its job: offsets, and which kind a group is of.
 
@@ -34,12 +37,31 @@ pub use requests::{
 };
 
 use crate::groups::{GroupId, Millis};
+use crate::records::{FactRecord, UnreadableFact};
 use group::Group;
-use std::collections::BTreeMap;
+use ottla_proto::internal::v1::GroupRecordKey;
+use prost::Message as _;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// Most memory for what members tell each other, in all groups of a partition. A member without a
 /// place is refused.
 const MAX_BYTES: usize = 64 * 1024 * 1024;
+
+/// Largest metadata of one member. It must fit into one batch with the group's assignments.
+const MAX_JOIN_BYTES: usize = 2 * 1024 * 1024;
+
+/// Largest assignments of one group.
+const MAX_SYNC_BYTES: usize = 4 * 1024 * 1024;
+
+/// What has changed in one group.
+#[derive(Debug)]
+pub struct Change {
+    pub group: GroupId,
+    /// To be written atomically.
+    pub records: Vec<FactRecord>,
+    /// Set if the group has become empty.
+    pub final_generation: Option<i32>,
+}
 
 /// A request that is answered now.
 pub type Answered<T> = (T, Result<Answer, ClassicError>);
@@ -49,34 +71,80 @@ pub type Answered<T> = (T, Result<Answer, ClassicError>);
 pub struct ClassicGroups<T> {
     groups: BTreeMap<GroupId, Group<T>>,
     max_members: usize,
-    /// The last generation of any group that is forgotten: the next group of its name goes on
-    /// from there, or a former member could be taken for a new one.
-    generation: i32,
+    /// Groups that may have changed since [`Self::take_changes`].
+    dirty: BTreeSet<GroupId>,
+    is_durable: bool,
 }
 
 impl<T> ClassicGroups<T> {
     #[must_use]
     pub fn new(max_members: usize) -> Self {
-        Self { groups: BTreeMap::new(), max_members, generation: 0 }
+        Self { groups: BTreeMap::new(), max_members, dirty: BTreeSet::new(), is_durable: false }
     }
 
-    /// A member joins, or joins again.
-    pub fn join(&mut self, id: &GroupId, join: Join, caller: T, now: Millis) -> Vec<Answered<T>> {
-        if !self.has_room_for(group::bytes(&join.protocols)) {
+    /// Applies a record from the log.
+    ///
+    /// # Errors
+    /// The record is damaged, or not of a classic group.
+    pub fn replay(&mut self, key: &[u8], value: Option<&[u8]>) -> Result<(), UnreadableFact> {
+        let GroupRecordKey { group, fact } = GroupRecordKey::decode(key)?;
+        self.groups.entry(group.into()).or_insert_with(|| Group::after(0)).replay(fact, value)
+    }
+
+    /// Ends the replay. Sessions and rebalance timeouts count from `start`.
+    pub fn resume(&mut self, start: Millis) {
+        self.groups.values_mut().for_each(|group| group.resume(start));
+        if !self.groups.is_empty() {
+            self.make_durable();
+        }
+    }
+
+    /// Stores all groups from now on. Called once every node can read their records.
+    pub fn make_durable(&mut self) {
+        if !std::mem::replace(&mut self.is_durable, true) {
+            self.dirty.extend(self.groups.keys().cloned());
+        }
+    }
+
+    /// What must be committed before the responses returned so far are sent.
+    pub fn take_changes(&mut self) -> Vec<Change> {
+        let mut changes = Vec::new();
+        for id in std::mem::take(&mut self.dirty) {
+            let Some(group) = self.groups.get_mut(&id) else { continue };
+            let records = if self.is_durable { group.take_records(&id) } else { Vec::new() };
+            let final_generation = group.take_final_generation();
+            if group.is_nothing() {
+                self.groups.remove(&id);
+            }
+            changes.push(Change { group: id, records, final_generation });
+        }
+        changes
+    }
+
+    /// A member joins or rejoins. An empty group continues after its `final_generation`.
+    pub fn join(
+        &mut self,
+        id: &GroupId,
+        final_generation: i32,
+        join: Join,
+        caller: T,
+        now: Millis,
+    ) -> Vec<Answered<T>> {
+        if join.bytes() > MAX_JOIN_BYTES || !self.has_room_for(join.bytes()) {
             return vec![(caller, Err(ClassicError::Full))];
         }
-        let (max_members, generation) = (self.max_members, self.generation);
-        let group = self.groups.entry(id.clone()).or_insert_with(|| Group::after(generation));
-        let answered = group.join(join, caller, max_members, now);
-        self.forget_empty();
-        answered
+        self.dirty.insert(id.clone());
+        let group = self.groups.entry(id.clone()).or_insert_with(|| Group::after(final_generation));
+        group.join(join, caller, self.max_members, now)
     }
 
     /// A member asks for its assignment; the leader brings those of all.
     pub fn sync(&mut self, id: &GroupId, sync: Sync, caller: T, now: Millis) -> Vec<Answered<T>> {
-        if !self.has_room_for(sync.assignments.iter().map(|(_, bytes)| bytes.len()).sum()) {
+        let bytes = sync.assignments.iter().map(|(_, bytes)| bytes.len()).sum();
+        if bytes > MAX_SYNC_BYTES || !self.has_room_for(bytes) {
             return vec![(caller, Err(ClassicError::Full))];
         }
+        self.dirty.insert(id.clone());
         match self.groups.get_mut(id) {
             Some(group) => group.sync(sync, caller, now),
             None => vec![(caller, Err(ClassicError::UnknownMember))],
@@ -106,9 +174,8 @@ impl<T> ClassicGroups<T> {
         let Some(group) = self.groups.get_mut(id) else {
             return (vec![Err(ClassicError::UnknownMember); leaving.len()], Vec::new());
         };
-        let (left, answered) = group.leave(leaving, now);
-        self.forget_empty();
-        (left, answered)
+        self.dirty.insert(id.clone());
+        group.leave(leaving, now)
     }
 
     /// Whether a member of this generation may commit offsets now, which also counts as a
@@ -120,9 +187,14 @@ impl<T> ClassicGroups<T> {
         &mut self,
         id: &GroupId,
         member: &Member,
+        transactional: bool,
         now: Millis,
     ) -> Result<(), ClassicError> {
-        self.groups.get_mut(id).ok_or(ClassicError::UnknownMember)?.commits(member, now)
+        self.groups.get_mut(id).ok_or(ClassicError::UnknownMember)?.commits(
+            member,
+            transactional,
+            now,
+        )
     }
 
     /// When [`expire`](Self::expire) has something to do next.
@@ -136,10 +208,10 @@ impl<T> ClassicGroups<T> {
     pub fn expire(&mut self, now: Millis) -> Vec<Answered<T>> {
         let due = |group: &Group<T>| group.next_deadline().is_some_and(|at| at <= now);
         let mut answered = Vec::new();
-        for group in self.groups.values_mut().filter(|group| due(group)) {
+        for (id, group) in self.groups.iter_mut().filter(|(_, group)| due(group)) {
+            self.dirty.insert(id.clone());
             answered.extend(group.expire(now));
         }
-        self.forget_empty();
         answered
     }
 
@@ -163,11 +235,5 @@ impl<T> ClassicGroups<T> {
 
     fn has_room_for(&self, bytes: usize) -> bool {
         self.groups.values().map(Group::bytes).sum::<usize>() + bytes <= MAX_BYTES
-    }
-
-    fn forget_empty(&mut self) {
-        for (_, gone) in self.groups.extract_if(.., |_, group| group.is_nothing()) {
-            self.generation = self.generation.max(gone.generation());
-        }
     }
 }

@@ -11,6 +11,12 @@ pub struct Protocol {
     pub metadata: Bytes,
 }
 
+impl Protocol {
+    pub(super) fn bytes(&self) -> usize {
+        size_of::<Self>() + self.name.len() + self.metadata.len()
+    }
+}
+
 #[derive(Clone, Debug)]
 pub struct Join {
     /// Empty: it has none yet.
@@ -31,6 +37,16 @@ pub struct Join {
     pub protocol_type: String,
     /// In the member's order of preference.
     pub protocols: Vec<Protocol>,
+    /// Whether a static member's metadata before and after a restart ask for the same. The bytes
+    /// differ even then, because they include what the member owns.
+    pub same_subscription: fn(&Bytes, &Bytes) -> bool,
+}
+
+impl Join {
+    pub(super) fn bytes(&self) -> usize {
+        let names = [&self.client_id, &self.protocol_type].into_iter().chain(&self.instance_id);
+        names.map(String::len).chain(self.protocols.iter().map(Protocol::bytes)).sum()
+    }
 }
 
 /// The sender of a request, and the generation that it knows.

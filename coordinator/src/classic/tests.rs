@@ -1,9 +1,10 @@
 //! Stories of members, after Kafka's coordinator.
 
+mod failover;
+
 use super::*;
 use bytes::Bytes;
 use proptest::prelude::*;
-use std::collections::BTreeSet;
 
 const SESSION_MS: u32 = 10_000;
 const REBALANCE_MS: u32 = 60_000;
@@ -14,6 +15,9 @@ struct World {
     now: Millis,
     next: u32,
     answers: BTreeMap<u32, Result<Answer, ClassicError>>,
+    /// Compacted.
+    log: BTreeMap<Vec<u8>, Option<Vec<u8>>>,
+    final_generation: i32,
 }
 
 fn join(member: &str, new_id: &str) -> Join {
@@ -29,6 +33,7 @@ fn join(member: &str, new_id: &str) -> Join {
         rebalance_timeout_ms: REBALANCE_MS,
         protocol_type: "consumer".to_owned(),
         protocols: ["range", "sticky"].map(protocol).into(),
+        same_subscription: |before, after| before.first() == after.first(),
     }
 }
 
@@ -38,11 +43,35 @@ fn protocol(name: &str) -> Protocol {
 
 impl World {
     fn new() -> Self {
-        let groups = ClassicGroups::new(10);
-        Self { groups, id: "g".into(), now: 0, next: 0, answers: BTreeMap::new() }
+        let mut groups = ClassicGroups::new(10);
+        groups.make_durable();
+        Self {
+            groups,
+            id: "g".into(),
+            now: 0,
+            next: 0,
+            answers: BTreeMap::new(),
+            log: BTreeMap::new(),
+            final_generation: 0,
+        }
+    }
+
+    /// A new coordinator loads the log.
+    fn fail_over(&mut self) {
+        self.groups = ClassicGroups::new(10);
+        for (key, value) in &self.log {
+            self.groups.replay(key, value.as_deref()).expect("readable");
+        }
+        self.groups.resume(self.now);
+        self.groups.make_durable();
+        self.note(Vec::new());
     }
 
     fn note(&mut self, answered: Vec<Answered<u32>>) {
+        for change in self.groups.take_changes() {
+            self.log.extend(change.records);
+            self.final_generation = change.final_generation.unwrap_or(self.final_generation);
+        }
         for (caller, answer) in answered {
             assert!(self.answers.insert(caller, answer).is_none(), "{caller} is answered twice");
         }
@@ -50,7 +79,7 @@ impl World {
 
     fn join(&mut self, join: Join) -> u32 {
         self.next += 1;
-        let answered = self.groups.join(&self.id, join, self.next, self.now);
+        let answered = self.groups.join(&self.id, self.final_generation, join, self.next, self.now);
         self.note(answered);
         self.next
     }
@@ -110,7 +139,7 @@ fn the_first_member_assigns_and_all_are_told() {
     let (mut world, a, b) = World::two();
     assert_eq!((a.generation, &*a.leader, a.members.len(), b.members.len()), (1, "a", 2, 0));
     assert_eq!((world.beat(&a), world.beat(&b)), (Ok(()), Ok(())));
-    assert_eq!(world.groups.commits(&world.id, &sender(&b), world.now), Ok(()));
+    assert_eq!(world.groups.commits(&world.id, &sender(&b), false, world.now), Ok(()));
 }
 
 #[test]
@@ -118,13 +147,18 @@ fn a_newcomer_has_everybody_join_again() {
     let (mut world, a, b) = World::two();
     let c = world.join(join("", "c"));
     assert_eq!(world.beat(&a), Err(ClassicError::RebalanceInProgress));
-    assert_eq!(world.groups.commits(&world.id, &sender(&a), world.now), Ok(()), "before it joins");
+    assert_eq!(
+        world.groups.commits(&world.id, &sender(&a), false, world.now),
+        Ok(()),
+        "before it joins"
+    );
     let again = [world.join(join("a", "-")), world.join(join("b", "-"))];
     let all = [again[0], again[1], c].map(|caller| world.joined(caller));
     assert!(all.iter().all(|joined| joined.generation == 2 && joined.leader == "a"));
     assert_eq!(world.beat(&b), Err(ClassicError::IllegalGeneration));
-    let late = world.groups.commits(&world.id, &sender(&all[1]), world.now);
+    let late = world.groups.commits(&world.id, &sender(&all[1]), false, world.now);
     assert_eq!(late, Err(ClassicError::RebalanceInProgress), "nothing is assigned yet");
+    assert_eq!(world.groups.commits(&world.id, &sender(&all[1]), true, world.now), Ok(()));
 }
 
 #[test]
@@ -208,14 +242,14 @@ fn protocols_have_to_fit() {
 #[test]
 fn what_members_say_has_room_in_all_groups_together() {
     let mut world = World::new();
-    let metadata = Bytes::from(vec![0; 17 * 1024 * 1024]);
+    let metadata = Bytes::from(vec![0; MAX_JOIN_BYTES - 4096]);
     let large = Protocol { name: "range".to_owned(), metadata };
-    let refused = (0..5).map(|n| {
+    let refused = (0..34).filter(|n| {
         world.id = format!("g{n}").into();
         let caller = world.join(Join { protocols: vec![large.clone()], ..join("", "a") });
         world.answers.get(&caller) == Some(&Err(ClassicError::Full))
     });
-    assert_eq!(refused.collect::<Vec<_>>(), [false, false, false, true, true]);
+    assert_eq!(refused.collect::<Vec<_>>(), [32, 33]);
 }
 
 proptest! {
@@ -225,7 +259,7 @@ proptest! {
     /// leader to each generation.
     #[test]
     fn nobody_waits_for_ever(
-        steps in proptest::collection::vec((0..6_u8, 0..5_u8, 0..8_000_u64), 1..60),
+        steps in proptest::collection::vec((0..7_u8, 0..5_u8, 0..8_000_u64), 1..60),
     ) {
         let mut world = World::new();
         let mut last: BTreeMap<u8, Joined> = BTreeMap::new();
@@ -251,6 +285,15 @@ proptest! {
                     let (_, answered) = world.groups.leave(&world.id, &leave, world.now);
                     world.note(answered);
                     last.remove(&who);
+                }
+                5 => {
+                    let mut before = world.groups.describe_all();
+                    for (_, group) in before.iter_mut().filter(|(_, g)| g.state != State::Stable) {
+                        group.members.iter_mut().for_each(|member| member.assignment.clear());
+                    }
+                    world.fail_over();
+                    prop_assert_eq!(world.groups.describe_all(), before);
+                    waiting.clear();
                 }
                 _ => world.pass(ms),
             }

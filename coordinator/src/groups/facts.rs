@@ -30,6 +30,8 @@ pub struct GroupFact {
     pub begun: BTreeMap<TopicId, u32>,
     /// The subscriptions of its members, or of the last one that left.
     pub wanted: Wanted,
+    /// The generation in which its last classic member left.
+    pub classic_generation: i32,
 }
 
 /// Subscribed topics, whether they exist or not.
@@ -58,6 +60,8 @@ pub struct MemberFact {
     pub pattern: Option<String>,
     /// How long it may take to give partitions back.
     pub rebalance_timeout_ms: u32,
+    /// Replaces the node's session timeout.
+    pub session_timeout_ms: Option<u32>,
     /// The assignor that it asks for.
     pub assignor: Assignor,
 }
@@ -78,6 +82,8 @@ pub struct CurrentFact {
     pub away: bool,
     /// Number of the heartbeat that led here. An earlier one is refused.
     pub sequence: u64,
+    /// The epoch in which it last gained a partition, if known.
+    pub gain_epoch: Option<u32>,
 }
 
 /// A committed offset.
@@ -149,8 +155,12 @@ impl Fact {
             return self.encode();
         }
         let mut older = self.clone();
-        if let Self::Pending(_, _, Some(pending)) = &mut older {
-            pending.coordinator_epoch = LeaderEpoch(0);
+        match &mut older {
+            Self::Group(_, Some(group)) => group.classic_generation = 0,
+            Self::Member(_, _, Some(member)) => member.session_timeout_ms = None,
+            Self::Current(_, _, Some(current)) => current.gain_epoch = None,
+            Self::Pending(_, _, Some(pending)) => pending.coordinator_epoch = LeaderEpoch(0),
+            _ => {}
         }
         older.encode()
     }
@@ -194,7 +204,7 @@ impl Fact {
     /// Reads a fact from its record.
     ///
     /// # Errors
-    /// The record is damaged, or from a newer release.
+    /// The record is damaged, of a classic group, or from a newer release.
     pub fn decode(key: &[u8], value: Option<&[u8]>) -> Result<Self, UnreadableFact> {
         let key = wire::GroupRecordKey::decode(key)?;
         let group = GroupId::from(key.group);
@@ -219,6 +229,9 @@ impl Fact {
                 let id = PartitionId { topic: topic_id(&key.topic_id)?, index: key.partition };
                 Self::Offset(group, id, value.map(decode_offset).transpose()?)
             }
+            Key::OfClassicGroup(_) | Key::OfClassicMember(_) => {
+                return Err(UnreadableFact::Unknown);
+            }
             Key::PendingOf(key) => {
                 Self::Pending(group, key.producer_id, value.map(decode_pending).transpose()?)
             }
@@ -240,6 +253,7 @@ fn encode_group(fact: &GroupFact) -> Vec<u8> {
         wanted_topics: fact.wanted.topics.iter().cloned().collect(),
         wanted_patterns: fact.wanted.patterns.iter().cloned().collect(),
         silent: Vec::new(),
+        classic_generation: fact.classic_generation,
     }
     .encode_to_vec()
 }
@@ -269,6 +283,7 @@ fn decode_group(value: &[u8]) -> Result<GroupFact, UnreadableFact> {
         topics: counted(value.topics)?,
         empty_since_ms: value.empty_since_ms,
         begun: counted(value.begun)?,
+        classic_generation: value.classic_generation,
         wanted: Wanted {
             topics: value.wanted_topics.into_iter().collect(),
             patterns: value.wanted_patterns.into_iter().collect(),
@@ -285,6 +300,7 @@ fn encode_member(fact: &MemberFact) -> Vec<u8> {
         topics: fact.topics.iter().cloned().collect(),
         pattern: fact.pattern.clone(),
         rebalance_timeout_ms: fact.rebalance_timeout_ms,
+        session_timeout_ms: fact.session_timeout_ms,
         assignor: fact.assignor.name().to_owned(),
     }
     .encode_to_vec()
@@ -300,6 +316,7 @@ fn decode_member(value: &[u8]) -> Result<MemberFact, UnreadableFact> {
         topics: value.topics.into_iter().collect(),
         pattern: value.pattern,
         rebalance_timeout_ms: value.rebalance_timeout_ms,
+        session_timeout_ms: value.session_timeout_ms,
         assignor: Assignor::from_name(&value.assignor).unwrap_or_default(),
     })
 }
@@ -312,6 +329,7 @@ fn encode_current(fact: &CurrentFact) -> Vec<u8> {
         revoking: lists(&fact.revoking),
         away: fact.away,
         sequence: fact.sequence,
+        gain_epoch: fact.gain_epoch,
     }
     .encode_to_vec()
 }
@@ -325,6 +343,7 @@ fn decode_current(value: &[u8]) -> Result<CurrentFact, UnreadableFact> {
         revoking: partitions(value.revoking)?,
         away: value.away,
         sequence: value.sequence,
+        gain_epoch: value.gain_epoch,
     })
 }
 

@@ -33,6 +33,18 @@ pub struct Member {
 }
 
 impl Member {
+    /// Whether it has certainly owned these partitions without interruption since `epoch`.
+    #[must_use]
+    pub fn has_owned_since(
+        &self,
+        epoch: u32,
+        mut partitions: impl Iterator<Item = PartitionId>,
+    ) -> bool {
+        let current = &self.current;
+        current.gain_epoch.is_some_and(|gained| (gained..=current.epoch).contains(&epoch))
+            && partitions.all(|id| current.assigned.contains(&id) || current.revoking.contains(&id))
+    }
+
     /// Whether it has reached its target.
     #[must_use]
     pub fn is_settled(&self, epoch: u32) -> bool {
@@ -199,6 +211,7 @@ impl Group {
             empty_since_ms: self.members.is_empty().then_some(now_ms),
             begun,
             wanted: self.wanted(),
+            classic_generation: self.fact.classic_generation,
         };
         let mut facts = vec![Fact::Group(id.clone(), Some(fact))];
         for (member, partitions) in target {

@@ -51,6 +51,8 @@ pub struct Heartbeat {
     pub host: String,
     /// With a join: how long it may take to give partitions back; 0: the default.
     pub rebalance_timeout_ms: u32,
+    /// Replaces the node's session timeout.
+    pub session_timeout_ms: Option<u32>,
     /// Topic names and a pattern, if they have changed.
     pub subscription: Option<(BTreeSet<String>, Option<String>)>,
     /// The assignor that it asks for, if that has changed.
@@ -132,9 +134,8 @@ impl Groups {
     /// Extends the member's session, whether the heartbeat changed anything or not.
     pub fn heard(&mut self, beat: &Heartbeat, now: Now) {
         let Heartbeat { group, member, sequence, .. } = beat;
-        let lives = self.groups.get(group).is_some_and(|g| g.members.contains_key(member));
-        if lives {
-            self.sessions.heard(group, member, now, &self.options);
+        if let Some(known) = self.groups.get(group).and_then(|known| known.members.get(member)) {
+            self.sessions.heard(group, member, &known.fact, now, &self.options);
             self.sessions.note(group, member, *sequence);
         }
     }
@@ -152,6 +153,7 @@ impl Groups {
         if let Some((names, pattern)) = &beat.subscription {
             (fact.topics, fact.pattern) = (names.clone(), pattern.clone());
         }
+        fact.session_timeout_ms = beat.session_timeout_ms;
         fact.assignor = beat.assignor.unwrap_or(fact.assignor);
         Ok(fact)
     }

@@ -74,6 +74,14 @@ impl Groups {
         Ok(facts)
     }
 
+    /// The last member of a classic group has left. Retention counts from now (KIP-211).
+    #[must_use]
+    pub fn classic_became_empty(&self, id: &GroupId, classic_generation: i32, now: Now) -> Fact {
+        let known = self.groups.get(id).map(|group| group.fact.clone()).unwrap_or_default();
+        let fact = GroupFact { empty_since_ms: Some(now.wall_ms), classic_generation, ..known };
+        Fact::Group(id.clone(), Some(fact))
+    }
+
     /// Committed offsets of all groups.
     pub fn committed(&self) -> impl Iterator<Item = (GroupId, PartitionId, Offset)> {
         let of = |(id, group): (&GroupId, &Group)| {
@@ -128,9 +136,14 @@ impl Groups {
     /// Deletes offsets that no member has read from for `offsets_retention_ms`, about `limit`
     /// at most. Offsets of topics that a member reads never expire (KAFKA-13636).
     #[must_use]
-    pub fn forget_old_offsets(&self, now: Now, limit: usize) -> Vec<Fact> {
+    pub fn forget_old_offsets(
+        &self,
+        has_classic_members: impl Fn(&GroupId) -> bool,
+        now: Now,
+        limit: usize,
+    ) -> Vec<Fact> {
         let mut facts = Vec::new();
-        for (id, group) in &self.groups {
+        for (id, group) in self.groups.iter().filter(|(id, _)| !has_classic_members(id)) {
             let old = group.old_offsets(now.wall_ms, self.options.offsets_retention_ms);
             let left = group.offsets.len() - old.len();
             facts.extend(old.into_iter().map(|of| Fact::Offset(id.clone(), of, None)));

@@ -31,10 +31,12 @@ pub(super) fn step(
         return CurrentFact { assigned: keeps, revoking, ..current.clone() };
     }
     let takes = target.iter().copied().filter(|id| is_free(*id));
+    let assigned: BTreeSet<_> = keeps.iter().copied().chain(takes).collect();
     CurrentFact {
         epoch,
         previous_epoch: if current.epoch == epoch { current.previous_epoch } else { current.epoch },
-        assigned: keeps.iter().copied().chain(takes).collect(),
+        gain_epoch: if assigned == keeps { current.gain_epoch } else { Some(epoch) },
+        assigned,
         revoking: BTreeSet::new(),
         away: false,
         sequence: current.sequence,

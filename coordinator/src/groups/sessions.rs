@@ -4,7 +4,7 @@
 //! coordinator counts on from there, and starts a full session for all others. So a dead
 //! member does not keep its partitions longer because coordinators change.
 
-use super::facts::Fact;
+use super::facts::{Fact, MemberFact};
 use super::group::{Group, Member};
 use super::{GroupOptions, Millis, Now};
 use crate::groups::ids::{GroupId, MemberId};
@@ -15,6 +15,7 @@ type Key = (GroupId, MemberId);
 #[derive(Clone, Copy, Debug)]
 struct Waiting {
     heard: Millis,
+    session_ms: u32,
     /// Number of the last heartbeat received here; 0: none, or not numbered.
     sequence: u64,
     /// While it has partitions to give back: since which epoch, and until when.
@@ -57,6 +58,7 @@ impl Sessions {
         &mut self,
         group: &GroupId,
         id: &MemberId,
+        member: &MemberFact,
         now: Now,
         options: &GroupOptions,
     ) {
@@ -64,8 +66,9 @@ impl Sessions {
         let before = self.members.get(&key);
         let (revoking, sequence) =
             before.map_or((None, 0), |waiting| (waiting.revoking, waiting.sequence));
-        let heard = now.monotonic + u64::from(options.session_timeout_ms);
-        self.set(key, Some(Waiting { heard, sequence, revoking }));
+        let session_ms = member.session_timeout_ms.unwrap_or(options.session_timeout_ms);
+        let heard = now.monotonic + u64::from(session_ms);
+        self.set(key, Some(Waiting { heard, session_ms, sequence, revoking }));
     }
 
     pub(super) fn note(&mut self, group: &GroupId, id: &MemberId, sequence: u64) {
@@ -87,13 +90,13 @@ impl Sessions {
         options: &GroupOptions,
     ) {
         for (member, known) in &group.members {
-            self.heard(id, member, now, options);
+            self.heard(id, member, &known.fact, now, options);
             self.revoking(id, member, known, now);
             let key = (id.clone(), member.clone());
             if let (Some(silent_ms), Some(waiting)) =
                 (self.written.get(&key), self.members.get(&key).copied())
             {
-                let heard = waiting.heard - u64::from(*silent_ms.min(&options.session_timeout_ms));
+                let heard = waiting.heard - u64::from(*silent_ms.min(&waiting.session_ms));
                 self.set(key, Some(Waiting { heard, ..waiting }));
             }
         }
@@ -101,14 +104,9 @@ impl Sessions {
 
     /// Members that have been silent for at least this long, with their silence in
     /// milliseconds.
-    pub(super) fn silent(
-        &self,
-        at_least_ms: u32,
-        now: Now,
-        options: &GroupOptions,
-    ) -> BTreeMap<Key, u32> {
+    pub(super) fn silent(&self, at_least_ms: u32, now: Now) -> BTreeMap<Key, u32> {
         let of = |waiting: &Waiting| {
-            let silent = now.monotonic + u64::from(options.session_timeout_ms) - waiting.heard;
+            let silent = now.monotonic + u64::from(waiting.session_ms) - waiting.heard;
             u32::try_from(silent).unwrap_or(u32::MAX)
         };
         let all = self.members.iter().map(|(key, waiting)| (of(waiting), key));
@@ -158,7 +156,7 @@ impl Sessions {
         options: &GroupOptions,
     ) {
         match fact {
-            Fact::Member(_, member, Some(_)) => self.heard(id, member, now, options),
+            Fact::Member(_, member, Some(fact)) => self.heard(id, member, fact, now, options),
             Fact::Member(_, member, None) => self.set((id.clone(), member.clone()), None),
             Fact::Current(_, member, Some(_)) => {
                 if let Some(known) = group.members.get(member) {

@@ -15,7 +15,7 @@ impl Groups {
     #[must_use]
     pub fn silence(&self, node_members: usize, now: Now) -> Fact {
         let at_least_ms = MISSED * pace::interval_ms(node_members, &self.options);
-        Fact::Silent(self.sessions.silent(at_least_ms, now, &self.options))
+        Fact::Silent(self.sessions.silent(at_least_ms, now))
     }
 
     /// Whether the record is to be written again with the next write.

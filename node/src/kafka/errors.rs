@@ -1,9 +1,13 @@
-//! What went wrong, in Kafka's numbers: clients decide by them whether to try again, and where.
+//! Kafka's error codes. [`code`] says what happened, whichever request it was. Every response then
+//! passes through [`for_response`], because clients accept different codes in each API and version.
+
+#[cfg(test)]
+mod tests;
 
 use crate::payload::DAMAGED;
 use ottla_coordinator::Refusal;
 use ottla_coordinator::classic::ClassicError;
-use ottla_kafka::ErrorCode as E;
+use ottla_kafka::{ErrorCode as E, Handling, handling};
 use ottla_proto::ApiError;
 use ottla_proto::v1::ErrorReason as R;
 
@@ -31,7 +35,9 @@ pub(super) fn code(error: &ApiError) -> E {
         R::OffsetOutOfRange => E::OffsetOutOfRange,
         R::UnknownTopic | R::UnknownPartition => E::UnknownTopicOrPartition,
         // Clients look for the leader, and try again.
-        R::NotLeader | R::LeadershipLost | R::ShuttingDown => E::NotLeaderOrFollower,
+        R::NotLeader | R::LeadershipLost | R::ShuttingDown | R::NewLeaderElected => {
+            E::NotLeaderOrFollower
+        }
         R::NotController | R::ControllerNotAvailable => E::NotController,
         R::LeaderNotAvailable => E::LeaderNotAvailable,
         R::FencedLeaderEpoch => E::FencedLeaderEpoch,
@@ -45,9 +51,9 @@ pub(super) fn code(error: &ApiError) -> E {
         R::OutOfOrderSequence => E::OutOfOrderSequenceNumber,
         R::InvalidProducerEpoch => E::InvalidProducerEpoch,
         R::InvalidTransactionState => E::InvalidTxnState,
-        R::ProducerFenced => E::ProducerFenced,
-        // Clients begin again, and keep their program.
-        R::UnknownProducerId | R::TransactionTimedOut => E::InvalidProducerIdMapping,
+        // A timeout bumps the producer's epoch, as in Kafka.
+        R::ProducerFenced | R::TransactionTimedOut => E::ProducerFenced,
+        R::UnknownProducerId => E::InvalidProducerIdMapping,
         R::InvalidTransactionTimeout => E::InvalidTransactionTimeout,
         R::UnknownTransactionalId => E::TransactionalIdNotFound,
         R::FeatureLevelTooLow | R::UnsupportedFeatureLevel => E::UnsupportedVersion,
@@ -64,25 +70,75 @@ pub(super) fn code(error: &ApiError) -> E {
         R::JobNotLeased => E::InvalidRecordState,
         R::OffsetMetadataTooLarge => E::OffsetMetadataTooLarge,
         R::UnknownUser => E::ResourceNotFound,
-        R::InvalidRequest | R::InvalidSubscription | R::UnknownNode => E::InvalidRequest,
+        R::InvalidSubscription => E::InvalidRegularExpression,
+        R::InvalidRequest | R::UnknownNode => E::InvalidRequest,
+        _ if error.is_retriable() => E::RequestTimedOut,
         _ => E::UnknownServerError,
     }
 }
 
-/// Of a coordinator. Leadership of its partition is another thing to clients.
+/// The code to send for `code` in this API and version: itself if clients handle it properly, or
+/// else the closest one that they do.
+pub(super) fn for_response(api_key: i16, version: i16, code: E) -> E {
+    const RETRIES: &[E] = &[
+        E::LeaderNotAvailable,
+        E::NotLeaderOrFollower,
+        E::CoordinatorNotAvailable,
+        E::CoordinatorLoadInProgress,
+    ];
+    let (worst, substitutes): (Handling, &[E]) = match code {
+        E::NotLeaderOrFollower
+        | E::LeaderNotAvailable
+        | E::FencedLeaderEpoch
+        | E::UnknownLeaderEpoch
+        | E::OffsetNotAvailable
+        | E::NotEnoughReplicas
+        | E::NotEnoughReplicasAfterAppend
+        | E::RequestTimedOut
+        | E::StorageError
+        | E::NotController
+        | E::NotCoordinator
+        | E::CoordinatorNotAvailable
+        | E::CoordinatorLoadInProgress
+        // The login expired during the request. The retry has to authenticate again.
+        | E::SaslAuthenticationFailed => (Handling::Retry, RETRIES),
+        E::UnknownTopicOrPartition | E::UnknownServerError => (Handling::Report, RETRIES),
+        E::ProducerFenced | E::InvalidProducerIdMapping => {
+            (Handling::Fatal, &[E::ProducerFenced, E::InvalidProducerEpoch])
+        }
+        E::StaleMemberEpoch | E::FencedMemberEpoch => (Handling::Fatal, &[E::IllegalGeneration]),
+        E::FencedInstanceId => (Handling::Fatal, &[E::UnknownMemberId]),
+        E::UnknownMemberId => (Handling::Fatal, &[E::ShareSessionNotFound]),
+        E::NonEmptyGroup => (Handling::Fatal, &[E::GroupIdNotFound, E::UnknownMemberId]),
+        E::InvalidGroupId => (Handling::Fatal, &[E::InvalidRequest]),
+        E::GroupMaxSizeReached => {
+            (Handling::Fatal, &[E::InvalidCommitOffsetSize, E::ShareSessionLimitReached])
+        }
+        _ => return code,
+    };
+    let mut candidates = [code].into_iter().chain(substitutes.iter().copied());
+    candidates.find(|code| handling(api_key, version, *code) <= worst).unwrap_or(code)
+}
+
+/// [`code`] for a coordinator: clients know nothing of the partition behind it.
+pub(super) fn of_coordinator(error: &ApiError) -> E {
+    match code(error) {
+        E::NotLeaderOrFollower | E::NotCoordinator => E::NotCoordinator,
+        // Too few nodes have started to create its topic.
+        E::InvalidReplicationFactor => E::CoordinatorNotAvailable,
+        _ if error.is_retriable() => E::CoordinatorNotAvailable,
+        other => other,
+    }
+}
+
+/// The same for a group coordinator.
 pub(super) fn refused(refusal: &Refusal) -> E {
     match refusal {
         Refusal::Classic(error) => classic(error),
         Refusal::Group(error) => code(&crate::services::group_refusal(error)),
-        Refusal::Node(error) => match code(error) {
-            // All else that could be wrong with a request is refused before.
-            E::InvalidRequest => E::InvalidGroupId,
-            E::NotLeaderOrFollower => E::NotCoordinator,
-            E::LeaderNotAvailable | E::NotEnoughReplicas | E::RequestTimedOut => {
-                E::CoordinatorNotAvailable
-            }
-            other => other,
-        },
+        // The rest of the request has been validated.
+        Refusal::Node(error) if error.reason == R::InvalidRequest => E::InvalidGroupId,
+        Refusal::Node(error) => of_coordinator(error),
     }
 }
 

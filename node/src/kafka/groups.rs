@@ -19,7 +19,7 @@ use std::time::Duration;
 use tokio::time::{Instant, timeout_at};
 
 /// The protocol type of consumers. Connect's workers have another.
-const CONSUMER: &str = "consumer";
+pub(super) const CONSUMER: &str = "consumer";
 
 /// The other type of groups, beside [`CONSUMER`].
 const CLASSIC: &str = "classic";

@@ -1,22 +1,25 @@
 //! Members of groups, of both protocols.
 
-use super::errors::{classic, refused};
-use super::{Call, Kafka, WITHIN, epoch_number};
+use super::errors::{classic, of_coordinator, refused};
+use super::groups::CONSUMER;
+use super::{Call, Kafka, WITHIN, epoch_number, once};
+use bytes::Bytes;
 use ottla_access::Operation;
 use ottla_coordinator::Refusal;
 use ottla_coordinator::classic::{self as members, Answer as Told, Member, Request as Ask};
-use ottla_coordinator::groups::Assignor;
+use ottla_coordinator::groups::{Assignor, GroupOptions};
 use ottla_kafka::messages::*;
-use ottla_kafka::{ErrorCode, OrNull};
-use ottla_proto::v1::ErrorReason as R;
-use ottla_proto::v1::group_service_server::GroupService;
-use ottla_proto::{ApiError, MAX_CLIENT_ID_BYTES, RequestId, v1};
-use std::sync::Arc;
+use ottla_kafka::{ConsumerSubscription, ErrorCode, OrNull};
+use ottla_proto::{MAX_CLIENT_ID_BYTES, RequestId, v1};
 use std::time::Duration;
 use tokio::time::Instant;
 
 /// Longest wait for the other members of a group, as in Kafka.
 const LONGEST_REBALANCE: Duration = Duration::from_secs(1_800);
+
+/// Default session with `group.protocol=consumer`, as in Kafka. These clients hold no lease: they
+/// keep reading while they wait 30 s for a frozen coordinator.
+const SESSION_TIMEOUT_MS: u32 = 45_000;
 
 /// From this version on a client joins a second time, with the id that it was given.
 const KNOWS_REQUIRED_ID: i16 = 4;
@@ -42,7 +45,7 @@ impl Kafka {
         let protocol = |one: JoinGroupProtocol| members::Protocol {
             name: one.name,
             // Its own memory: that of the request is much larger.
-            metadata: bytes::Bytes::copy_from_slice(&one.metadata),
+            metadata: Bytes::copy_from_slice(&one.metadata),
         };
         let join = members::Join {
             new_id: format!("{}-{}", start_of(&call.client_id), RequestId::random().0),
@@ -54,6 +57,11 @@ impl Kafka {
             client_host: call.client_host.clone(),
             session_timeout_ms: ms(request.session_timeout_ms),
             rebalance_timeout_ms: ms(rebalance_timeout_ms),
+            same_subscription: if request.protocol_type == CONSUMER {
+                same_topics
+            } else {
+                |_, _| true
+            },
             protocol_type: request.protocol_type,
             protocols: request.protocols.into_iter().map(protocol).collect(),
         };
@@ -102,9 +110,8 @@ impl Kafka {
         call: &Call,
         request: SyncGroupRequest,
     ) -> SyncGroupResponse {
-        let assignment = |one: SyncGroupAssignment| {
-            (one.member_id, bytes::Bytes::copy_from_slice(&one.assignment))
-        };
+        let assignment =
+            |one: SyncGroupAssignment| (one.member_id, Bytes::copy_from_slice(&one.assignment));
         let sync = members::Sync {
             member: Member {
                 id: request.member_id,
@@ -173,7 +180,7 @@ impl Kafka {
                 ..Default::default()
             };
         }
-        let (group, epoch) = (request.group_id.clone(), request.member_epoch);
+        let epoch = request.member_epoch;
         let member_id = match &*request.member_id {
             "" => RequestId::random().0.to_string(),
             known => known.to_owned(),
@@ -185,15 +192,12 @@ impl Kafka {
             ..ConsumerGroupHeartbeatResponse::default()
         };
         let deadline = Instant::now() + WITHIN;
-        let mut beat = call.caller.request(beat);
-        beat.extensions_mut().insert(Arc::clone(call.connection.session()));
-        let told = match self.groups.place(&group, deadline).await {
-            Ok(_) => GroupService::heartbeat(&self.groups, beat).await,
-            Err(error) => Err(error.into()),
-        };
-        match told {
+        let configured = self.groups.coordinator.options().session_timeout_ms;
+        let is_default = configured == GroupOptions::default().session_timeout_ms;
+        let session_ms = is_default.then_some(SESSION_TIMEOUT_MS);
+        let host = call.connection.session().host().to_string();
+        match self.groups.member_heartbeat(&call.caller, host, beat, session_ms, deadline).await {
             Ok(told) => {
-                let told = told.into_inner();
                 let all = |owned: v1::OwnedPartitions| MemberAssignment {
                     topic_partitions: owned.topics.into_iter().map(partitions_of_topic).collect(),
                 };
@@ -205,17 +209,8 @@ impl Kafka {
                     ..response
                 }
             }
-            Err(status) => {
-                let error = ApiError::from_status(&status);
-                let error_code = match refused(&Refusal::Node(error.clone())) {
-                    _ if error.reason == R::InvalidSubscription => {
-                        ErrorCode::InvalidRegularExpression
-                    }
-                    // It has members that assign partitions to each other.
-                    ErrorCode::NonEmptyGroup => ErrorCode::GroupIdNotFound,
-                    ErrorCode::InvalidGroupId => ErrorCode::InvalidRequest,
-                    other => other,
-                };
+            Err(error) => {
+                let error_code = of_coordinator(&error);
                 let error_message = Some(error.message);
                 ConsumerGroupHeartbeatResponse { error_code, error_message, ..response }
             }
@@ -260,6 +255,13 @@ impl Kafka {
         let error_code = if call.version <= 2 { only } else { ErrorCode::None };
         LeaveGroupResponse { throttle_time_ms: 0, error_code, members }
     }
+}
+
+fn same_topics(before: &Bytes, after: &Bytes) -> bool {
+    let topics = |metadata: &Bytes| {
+        ConsumerSubscription::decode(metadata.clone()).ok().map(|decoded| once(decoded.topics))
+    };
+    topics(before) == topics(after)
 }
 
 fn heartbeat(

@@ -73,6 +73,7 @@ pub(super) fn heartbeat(
         client_id: request.client_id,
         host,
         rebalance_timeout_ms: request.rebalance_timeout_ms,
+        session_timeout_ms: None,
         subscription: request.subscription.map(subscription).transpose()?,
         assignor: request.assignor.map(assignor).transpose()?,
         owned: request.owned.map(|owned| wanted(&owned.topics)).transpose()?,

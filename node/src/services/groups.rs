@@ -14,7 +14,7 @@ use futures::stream::{self, StreamExt};
 use ottla_access::{Operation, Resource};
 use ottla_coordinator::classic;
 use ottla_coordinator::groups::{
-    Commit, Committer, Group, GroupError, GroupId, InTransaction, OffsetFact,
+    Commit, Committer, Group, GroupError, GroupId, Heartbeat, InTransaction, OffsetFact,
 };
 use ottla_coordinator::transactions::Producer;
 use ottla_coordinator::{
@@ -105,6 +105,38 @@ impl Groups {
                 Err(ApiError::new(R::RequestTimedOut, message))
             }
         }
+    }
+
+    /// A heartbeat from either port. `session_timeout_ms` replaces the node's for this member.
+    pub(crate) async fn member_heartbeat(
+        &self,
+        caller: &Caller,
+        host: String,
+        request: v1::HeartbeatRequest,
+        session_timeout_ms: Option<u32>,
+        deadline: Instant,
+    ) -> Result<v1::HeartbeatResponse, ApiError> {
+        caller.may(Operation::Read, Resource::group(&request.group))?;
+        for topic in request.subscription.iter().flat_map(|wanted| &wanted.topics) {
+            caller.may(Operation::Describe, Resource::topic(topic))?;
+        }
+        let beat = Heartbeat { session_timeout_ms, ..wire::heartbeat(request, host)? };
+        let group = Arc::clone(&beat.group);
+        let answer = self.ask(&group, deadline, Ask::Heartbeat(beat)).await?;
+        let Answer::Heartbeat(answer, heartbeat_interval_ms) = answer else {
+            return Err(unexpected());
+        };
+        let image = self.image();
+        let assignment = answer
+            .assignment
+            .map(|owned| v1::OwnedPartitions { topics: wire::partitions(&image, &owned) });
+        Ok(v1::HeartbeatResponse {
+            header: self.context.header(),
+            member_epoch: answer.epoch,
+            heartbeat_interval_ms,
+            assignment,
+            session_timeout_ms: self.coordinator.options().member_lease_ms(),
+        })
     }
 
     /// Refuses offsets beyond the end of their partition. An offset is accepted if no leader
@@ -231,32 +263,12 @@ impl GroupService for Groups {
         &self,
         request: Request<v1::HeartbeatRequest>,
     ) -> Result<Response<v1::HeartbeatResponse>, Status> {
-        let group = Resource::group(&request.get_ref().group);
-        self.context.caller(&request).may(Operation::Read, group)?;
         let deadline = deadline::of(request.metadata(), 0);
         let caller = self.context.caller(&request);
-        for topic in request.get_ref().subscription.iter().flat_map(|wanted| &wanted.topics) {
-            caller.may(Operation::Describe, Resource::topic(topic))?;
-        }
         let session = request.extensions().get::<Arc<Session>>();
         let host = session.map_or_else(String::new, |session| session.host().to_string());
-        let beat = wire::heartbeat(request.into_inner(), host)?;
-        let group = Arc::clone(&beat.group);
-        let answer = self.ask(&group, deadline, Ask::Heartbeat(beat)).await?;
-        let Answer::Heartbeat(answer, heartbeat_interval_ms) = answer else {
-            return Err(unexpected().into());
-        };
-        let image = self.image();
-        let assignment = answer
-            .assignment
-            .map(|owned| v1::OwnedPartitions { topics: wire::partitions(&image, &owned) });
-        Ok(Response::new(v1::HeartbeatResponse {
-            header: self.context.header(),
-            member_epoch: answer.epoch,
-            heartbeat_interval_ms,
-            assignment,
-            session_timeout_ms: self.coordinator.options().member_lease_ms(),
-        }))
+        let response = self.member_heartbeat(&caller, host, request.into_inner(), None, deadline);
+        Ok(Response::new(response.await?))
     }
 
     async fn commit_offsets(

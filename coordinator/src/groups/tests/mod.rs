@@ -1,5 +1,6 @@
 //! Groups under scripted members, and under random histories that check the invariants.
 
+mod kafka_members;
 mod late;
 mod pace;
 mod pending;

@@ -303,11 +303,11 @@ fn old_offsets_are_forgotten() {
     world.join("a", &["t"]).expect("joins");
     world.commit(&Committer::Member("a".into(), world.epoch()), id, 2).expect("commits");
     world.now.wall_ms += retention;
-    assert_eq!(world.groups.forget_old_offsets(world.now, 100), []);
+    assert_eq!(world.groups.forget_old_offsets(|_| false, world.now, 100), []);
     world.depart("a", Departure::Leave).expect("leaves");
-    assert_eq!(world.groups.forget_old_offsets(world.now, 100), []);
+    assert_eq!(world.groups.forget_old_offsets(|_| false, world.now, 100), []);
     world.now.wall_ms += retention;
-    let facts = world.groups.forget_old_offsets(world.now, 100);
+    let facts = world.groups.forget_old_offsets(|_| false, world.now, 100);
     world.write(facts);
     assert_eq!(world.groups.get(GROUP), Err(GroupError::UnknownGroup));
 }
