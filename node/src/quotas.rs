@@ -20,6 +20,7 @@
 //!   `Consume` stream waits on the node instead, before it reads, and holds no memory
 //!   meanwhile. A `ProduceStream` is always read on: its waiting messages would hold memory
 //!   that everything on the connection shares.
+//! - **Kafka clients are delayed, never rejected**: their protocol has no error for a quota.
 //! - **Only the log service counts.** Heartbeats, commits, offsets, metadata and
 //!   administration do not: a slow member would be taken for dead.
 //! - **Requests per second**, not Kafka's `request_percentage` of processor time: time on
@@ -41,7 +42,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU32, Ordering::Relaxed};
 use std::time::Duration;
 use tokio::sync::Notify;
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, sleep, timeout_at};
 use tonic::metadata::{AsciiMetadataValue, MetadataMap};
 
 /// Streams that wait for the same debt look again one after the other, this far apart: then
@@ -99,13 +100,13 @@ impl Quotas {
     /// account.
     pub(crate) fn account(self: &Arc<Self>, headers: &MetadataMap) -> Account {
         let id = headers.get(CLIENT_ID_HEADER).cloned();
-        Account { quotas: Arc::clone(self), id, user: None }
+        Account { quotas: Arc::clone(self), id, user: None, is_admitted: false }
     }
 
     /// The same for a client that says its id otherwise.
     pub(crate) fn account_named(self: &Arc<Self>, id: &str) -> Account {
         let id = AsciiMetadataValue::try_from(id).ok();
-        Account { quotas: Arc::clone(self), id, user: None }
+        Account { quotas: Arc::clone(self), id, user: None, is_admitted: false }
     }
 
     fn now(&self) -> Micros {
@@ -120,6 +121,8 @@ pub(crate) struct Account {
     id: Option<AsciiMetadataValue>,
     /// As quotas name it.
     user: Option<Arc<str>>,
+    /// Its request is counted already, and must not be rejected.
+    is_admitted: bool,
 }
 
 /// Until when a client is asked to wait.
@@ -159,6 +162,9 @@ impl Account {
     /// Counts one more request to write or read, whose bytes count for the quota `bytes`. If
     /// the client id owes too much already, the request is refused and not counted.
     pub(crate) fn asks(&self, bytes: Quota) -> Result<(), ApiError> {
+        if self.is_admitted {
+            return Ok(());
+        }
         let asked = self.look(|ledger, id, now| ledger.ask(id, bytes, now));
         asked.unwrap_or(Ok(())).map_err(|refusal| self.refused(refusal))
     }
@@ -185,9 +191,23 @@ impl Account {
 
     /// Waits until nothing is owed for reading.
     pub(crate) async fn may_read(&self) {
+        self.paid_off(Quota::ConsumerBytes).await;
+    }
+
+    /// Counts a write request once `throttle` has passed or the quota is lifted. Returns the account
+    /// for its batches, which [`Self::asks`] accepts whatever the debt.
+    pub(crate) async fn admit_write_after(self, throttle: Throttle) -> Self {
+        if let Some(until) = throttle.0 {
+            let _ = timeout_at(until, self.paid_off(Quota::ProducerBytes)).await;
+        }
+        self.took(Quota::Requests, 1);
+        Self { is_admitted: true, ..self }
+    }
+
+    async fn paid_off(&self, quota: Quota) {
         loop {
             let changed = self.quotas.changed.notified();
-            let owed = self.look(|ledger, id, now| ledger.owed(id, Quota::ConsumerBytes, now));
+            let owed = self.look(|ledger, id, now| ledger.owed(id, quota, now));
             let Some(owed) = owed.filter(|owed| *owed > 0) else { return };
             let step = STEP * (self.quotas.waits.fetch_add(1, Relaxed) % STEPS);
             tokio::select! {

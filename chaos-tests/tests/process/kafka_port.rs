@@ -218,3 +218,35 @@ async fn a_full_answer_tells_of_every_partition() -> anyhow::Result<()> {
     assert_eq!((b.error_code, b.high_watermark, b.log_start_offset), (ErrorCode::None, 1, 0));
     Ok(())
 }
+
+#[tokio::test]
+async fn quotas_throttle_and_never_fail_a_request() -> anyhow::Result<()> {
+    let quotas = "client_quotas = \"*:producer_byte_rate=2048,*:consumer_byte_rate=2048\"\n";
+    let cluster = Cluster::start_patient_with(1, &format!("{KAFKA_LISTEN}{quotas}")).await?;
+    cluster.create_topic("t", 2, &[]).await?;
+    let mut client = Connection::open(&cluster.nodes()[0].kafka_address()).await?;
+    // The first batch alone is minutes of both quotas.
+    let record = NewRecord { value: Some(vec![b'v'; 500_000].into()), ..NewRecord::default() };
+    let records = Some(encode_batch(&[record], &BatchOptions::default())?.freeze());
+    let mut large = write("t", 0, false)?;
+    large.topics[0].partitions =
+        [0, 1].map(|index| ProducePartition { index, records: records.clone() }).into();
+    let written = client.ask(11, &large).await?;
+    assert!(written.topics[0].partitions.iter().all(|one| one.error_code == ErrorCode::None));
+    assert!(written.throttle_time_ms > 60_000, "{written:?}");
+
+    let partition = FetchPartition { max_bytes: 1 << 20, ..FetchPartition::default() };
+    let topic = FetchTopic { name: "t".to_owned(), partitions: vec![partition] };
+    let fetch = FetchRequest { max_bytes: 1 << 20, topics: vec![topic], ..Default::default() };
+    assert!(!client.ask(12, &fetch).await?.topics[0].partitions[0].records.is_empty());
+    let throttled = client.ask(12, &fetch).await?;
+    assert_eq!((throttled.error_code, throttled.topics.len()), (ErrorCode::None, 0));
+    assert!(throttled.throttle_time_ms > 60_000, "{throttled:?}");
+
+    // The next write waits until the quota is lifted.
+    client.send(11, &large).await?;
+    cluster.operate(&["config", "--set", "client_quotas=nobody:request_rate=1"])?;
+    let written = client.answer::<ProduceRequest>(11).await?;
+    assert_eq!((written.topics[0].partitions[0].base_offset, written.throttle_time_ms), (1, 0));
+    Ok(())
+}

@@ -2,7 +2,7 @@
 
 use crate::kafka_calls::{TOPIC, call, connect};
 use anyhow::{Context as _, ensure};
-use ottla_chaos::process::{Cluster, KAFKA_LISTEN, PATIENCE};
+use ottla_chaos::process::{Cluster, KAFKA_LISTEN, PATIENCE, wait_until};
 use ottla_chaos::transfers;
 use ottla_client::{Client, ClientOptions, HostPort, IsolationLevel};
 use ottla_commitlog::format::{BatchOptions, NewRecord, ProducerSequence, encode_batch};
@@ -203,5 +203,23 @@ async fn a_recreated_topic_fails_only_the_open_transaction() -> anyhow::Result<(
     assert_eq!(produce_code(&written), ErrorCode::None);
     assert_eq!(producer.end(3, true).await?, ErrorCode::None);
     assert_eq!(producer.committed().await?, ["next"]);
+    Ok(())
+}
+
+#[tokio::test]
+async fn a_timed_out_transaction_fails_with_the_codes_of_each_version() -> anyhow::Result<()> {
+    let mut producer = Producer::start(1).await?;
+    producer.init(1).await?;
+    wait_until("the transaction times out", async || {
+        producer.add_partition().await.err().map(drop).context("still open")
+    })
+    .await?;
+    let late = producer.produce_request("late")?;
+    let (written, _) = call(producer.live(), 12, &late, produce_code).await?;
+    assert_eq!(produce_code(&written), ErrorCode::InvalidProducerEpoch);
+    assert_eq!(producer.end(1, true).await?, ErrorCode::InvalidProducerEpoch);
+    assert_eq!(producer.end(3, true).await?, ErrorCode::ProducerFenced);
+    assert_eq!(producer.end(5, true).await?, ErrorCode::InvalidTxnState);
+    assert_eq!(producer.end(5, false).await?, ErrorCode::None);
     Ok(())
 }

@@ -14,6 +14,13 @@ use ottla_metadata::image::Image;
 use ottla_proto::{ApiError, PartitionId};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use std::time::Duration;
+use tokio::time::{Instant, sleep};
+
+/// How long OffsetFetch waits for a group to have a coordinator again.
+const COORDINATOR_CHANGE: Duration = Duration::from_secs(3);
+
+const RETRY_BACKOFF: Duration = Duration::from_millis(50);
 
 impl Kafka {
     /// As in Kafka, each partition has an outcome, and an offset may be beyond the end.
@@ -49,10 +56,7 @@ impl Kafka {
             Request::Classic(Arc::clone(&group), Ask::Commit(member, commits))
         };
         if let Err(error) = self.ask((call, Operation::Read), &group, ask, WITHIN).await {
-            let error_code = match refused(&error) {
-                ErrorCode::NonEmptyGroup => ErrorCode::UnknownMemberId,
-                other => other,
-            };
+            let error_code = refused(&error);
             for partition in topics.iter_mut().flat_map(|topic| &mut topic.partitions) {
                 partition.error_code = error_code;
             }
@@ -183,7 +187,16 @@ impl Kafka {
         group: &str,
         (topics, stable): (Option<Vec<OffsetFetchTopic>>, bool),
     ) -> (Vec<FetchedOffsetsTopic>, ErrorCode) {
-        let found = self.committed(call, group).await;
+        // librdkafka retries only twice, which may not outlast a coordinator change.
+        let deadline = Instant::now() + COORDINATOR_CHANGE;
+        let found = loop {
+            match self.committed(call, group).await {
+                Err(ErrorCode::CoordinatorLoadInProgress) if Instant::now() < deadline => {
+                    sleep(RETRY_BACKOFF).await
+                }
+                found => break found,
+            }
+        };
         let error_code = found.as_ref().err().copied().unwrap_or_default();
         let found = found.unwrap_or_default();
         let image = self.image();

@@ -2,7 +2,7 @@
 
 use super::abandoned::OnClose;
 use super::cluster::{api_versions, api_versions_for};
-use super::errors::code;
+use super::errors::{code, for_response};
 use super::produce::Refused;
 use super::sasl::{Sasl, mechanisms};
 use super::shares::SharedSessions;
@@ -11,12 +11,13 @@ use super::{Call, Kafka};
 use crate::access::{Caller, Principal};
 use crate::limits::{Admitted, Bounded, Connection, Connections, Held};
 use crate::metrics::Kind;
+use crate::quotas::Throttle;
 use bytes::Bytes;
 use futures::{FutureExt as _, StreamExt as _};
 use ottla_host::Listener;
 use ottla_kafka::messages::*;
 use ottla_kafka::{
-    AnyRequest, ErrorCode, Malformed, Request, RequestHeader, encode_response, header,
+    AnyRequest, ErrorCode, Malformed, Request, RequestHeader, Wire as _, encode_response, header,
 };
 use ottla_proto::{ApiError, MAX_GRPC_MESSAGE_BYTES};
 use std::io;
@@ -74,6 +75,7 @@ pub(crate) async fn serve(
                 kafka,
                 shares: Arc::clone(&shares),
                 refused: Refused::default(),
+                throttle: Throttle::default(),
                 sasl: Sasl::default(),
                 who: Principal::nobody(),
                 has_failed: false,
@@ -94,6 +96,8 @@ struct Dialogue {
     kafka: Kafka,
     shares: SharedSessions,
     refused: Refused,
+    /// Announced in the last Produce response. The next Produce request waits for it (KIP-219).
+    throttle: Throttle,
     /// A login on its way.
     sasl: Sasl,
     who: Arc<Principal>,
@@ -182,14 +186,16 @@ impl Dialogue {
         &mut self,
         call: &Call,
         request: SaslAuthenticateRequest,
-    ) -> SaslAuthenticateResponse {
-        match self.log_in(&call.connection, &request.auth_bytes).await {
+    ) -> Result<SaslAuthenticateResponse, Ended> {
+        Ok(match self.log_in(&call.connection, &request.auth_bytes).await {
             Ok(answer) => SaslAuthenticateResponse {
                 auth_bytes: answer.into(),
                 // Clients log in again before that.
                 session_lifetime_ms: self.who.lasts().map_or(0, |time| time.as_millis() as i64),
                 ..Default::default()
             },
+            // Clients take any code as wrong credentials, but retry after a disconnect.
+            Err(error) if error.is_retriable() => return Err(Ended::NoLogin),
             Err(error) => {
                 self.has_failed = true;
                 SaslAuthenticateResponse {
@@ -201,7 +207,7 @@ impl Dialogue {
                     ..Default::default()
                 }
             }
-        }
+        })
     }
 
     fn choose_mechanism(
@@ -239,7 +245,7 @@ impl Dialogue {
                         encode_response::<SaslHandshakeRequest>(id, version, &response)
                     }
                     AnyRequest::SaslAuthenticateRequest(request) => {
-                        let response = self.authenticate(&call, request).await;
+                        let response = self.authenticate(&call, request).await?;
                         encode_response::<SaslAuthenticateRequest>(id, version, &response)
                     }
                     AnyRequest::ApiVersionsRequest(_) => {
@@ -252,7 +258,7 @@ impl Dialogue {
                         if let Some(kind) = kind(header.api_key) {
                             kafka.log.requests.answered(kind, begun.elapsed());
                         }
-                        encode_response::<$request>(id, version, &response)
+                        encode::<$request>(id, version, response)
                     })*
                 }
             };
@@ -318,7 +324,8 @@ impl Dialogue {
         call: &Call,
     ) -> Result<Option<Vec<Bytes>>, Ended> {
         let awaited = request.acks != 0;
-        let response = self.kafka.produce(call, request, &mut self.refused).boxed().await;
+        let response =
+            self.kafka.produce(call, request, &mut self.refused, &mut self.throttle).boxed().await;
         let fails = |topic: &ProducedTopic| {
             topic.partitions.iter().any(|one| one.error_code != ErrorCode::None)
         };
@@ -327,11 +334,17 @@ impl Dialogue {
             false if response.topics.iter().any(fails) => Err(Ended::Refused),
             false => Ok(None),
             true => {
-                let answer = encode_response::<ProduceRequest>(id, version, &response);
+                let answer = encode::<ProduceRequest>(id, version, response);
                 answer.map(Some).ok_or(Ended::TooLong)
             }
         }
     }
+}
+
+/// Encodes a response, with error codes that clients of this API and version handle.
+fn encode<R: Request>(id: i32, version: i16, mut response: R::Response) -> Option<Vec<Bytes>> {
+    response.map_errors(&|code| for_response(R::API.key, version, code));
+    encode_response::<R>(id, version, &response)
 }
 
 /// What a request counts as. Writes and reads are counted where they are made; a member that joins

@@ -31,6 +31,9 @@ const MAX_FETCH_BYTES: usize = MAX_BATCH_BYTES;
 /// Longest wait for records, whatever the client says.
 const MAX_WAIT: Duration = Duration::from_secs(60);
 
+/// Shortest delay of a response without records to a client over its quota, so that it cannot spin.
+const MIN_THROTTLE: Duration = Duration::from_millis(100);
+
 /// A look at one partition.
 #[derive(Default)]
 struct Look {
@@ -49,13 +52,16 @@ impl Kafka {
             let error_code = ErrorCode::FetchSessionIdNotFound;
             return FetchResponse { error_code, ..FetchResponse::default() };
         }
-        if let Err(error) = call.caller.quota.asks(Quota::ConsumerBytes) {
-            let throttle_time_ms = error.retry_after.map_or(0, |wait| wait.as_millis() as i32);
-            let topics = request.topics.into_iter().map(|topic| refused(topic, &error)).collect();
-            return FetchResponse { throttle_time_ms, topics, ..FetchResponse::default() };
-        }
         let wait = Duration::from_millis(u64::try_from(request.max_wait_ms).unwrap_or(0));
         let until = Instant::now() + wait.min(MAX_WAIT);
+        // Over its quota a client gets no records, and the time to wait (KIP-219).
+        let quota = &call.caller.quota;
+        if timeout_at(until.max(Instant::now() + MIN_THROTTLE), quota.may_read()).await.is_err() {
+            let owed_ms = quota.took(Quota::ConsumerBytes, 0).ms().max(1);
+            let throttle_time_ms = i32::try_from(owed_ms).unwrap_or(i32::MAX);
+            return FetchResponse { throttle_time_ms, ..FetchResponse::default() };
+        }
+        quota.took(Quota::Requests, 1);
         let least = usize::try_from(request.min_bytes).unwrap_or(0).min(MAX_FETCH_BYTES);
         loop {
             let looks = self.look_at_all(call, &request).await;
@@ -226,15 +232,6 @@ fn extent(log_start_offset: i64, high_watermark: i64) -> FetchedPartition {
     let last_stable_offset = high_watermark;
     let partition = FetchedPartition::default();
     FetchedPartition { log_start_offset, high_watermark, last_stable_offset, ..partition }
-}
-
-fn refused(topic: FetchTopic, error: &ApiError) -> FetchedTopic {
-    let partition = |asked: &FetchPartition| FetchedPartition {
-        index: asked.index,
-        error_code: code(error),
-        ..FetchedPartition::default()
-    };
-    FetchedTopic { partitions: topic.partitions.iter().map(partition).collect(), name: topic.name }
 }
 
 fn answer(request: FetchRequest, looks: Vec<Vec<Look>>) -> FetchResponse {

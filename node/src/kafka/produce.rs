@@ -3,12 +3,13 @@
 use super::errors::code;
 use super::transactions::PRODUCE_ADDS;
 use super::{Call, Kafka, deadline, offset_number};
+use crate::quotas::Throttle;
 use crate::services::Enqueued;
 use crate::wall_clock::now_ms;
 use futures::future::join_all;
 use ottla_commitlog::format::{BatchHeader, dated};
-use ottla_kafka::ErrorCode;
 use ottla_kafka::messages::*;
+use ottla_metadata::records::Quota;
 use ottla_proto::ApiError;
 use ottla_proto::v1::{self, ErrorReason as R, produce_request::Payload};
 use ottla_replication::INVALID_RECORDS;
@@ -83,7 +84,10 @@ impl Kafka {
         call: &Call,
         request: ProduceRequest,
         refused: &mut Refused,
+        throttle: &mut Throttle,
     ) -> ProduceResponse {
+        let mut caller = call.caller.clone();
+        caller.quota = caller.quota.admit_write_after(*throttle).await;
         let begun = Instant::now();
         let deadline = deadline(request.timeout_ms);
         let acks = match request.acks {
@@ -116,7 +120,7 @@ impl Kafka {
                 };
                 let queued = async {
                     acks.clone()?;
-                    let mut checked = self.log.check(write, deadline, &call.caller)?;
+                    let mut checked = self.log.check(write, deadline, &caller)?;
                     if let Some(of) = &mut checked.transaction {
                         of.adds = call.version >= PRODUCE_ADDS;
                     }
@@ -139,7 +143,6 @@ impl Kafka {
                 };
                 (topic, partition, place, outcome)
             });
-        let mut throttle_time_ms = 0;
         for (topic, index, place, outcome) in join_all(finished).await {
             self.log.requests.produced(begun.elapsed(), &outcome);
             let ProducedTopic { name, partitions } = &mut topics[topic];
@@ -148,8 +151,6 @@ impl Kafka {
             }
             partitions.push(match outcome {
                 Ok(written) => {
-                    let wait = i32::try_from(written.throttle_ms).unwrap_or(i32::MAX);
-                    throttle_time_ms = wait.max(throttle_time_ms);
                     let base_offset = written.base_offset.map_or(-1, offset_number);
                     let log_append_time_ms = written.log_append_time_ms.unwrap_or(-1);
                     let partition = ProducedPartition::default();
@@ -157,17 +158,15 @@ impl Kafka {
                 }
                 Err(error) => ProducedPartition {
                     index,
-                    // Only coordinators say for good that another producer has taken over.
-                    error_code: match code(&error) {
-                        ErrorCode::ProducerFenced => ErrorCode::InvalidProducerEpoch,
-                        other => other,
-                    },
+                    error_code: code(&error),
                     record_errors: invalid_records(&error),
                     error_message: Some(error.message),
                     ..ProducedPartition::default()
                 },
             });
         }
+        *throttle = caller.quota.took(Quota::ProducerBytes, 0);
+        let throttle_time_ms = i32::try_from(throttle.ms()).unwrap_or(i32::MAX);
         ProduceResponse { topics, throttle_time_ms }
     }
 }

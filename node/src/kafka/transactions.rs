@@ -2,7 +2,7 @@
 //! that to the first write, and learn their next epoch when a transaction ends (KIP-890).
 
 use super::committed::commit;
-use super::errors::{code, refused};
+use super::errors::{code, of_coordinator, refused};
 use super::{Call, Kafka, WITHIN};
 use crate::internal_topics;
 use crate::services::check_write;
@@ -19,7 +19,8 @@ use ottla_coordinator::{
 use ottla_kafka::ErrorCode;
 use ottla_kafka::messages::*;
 use ottla_metadata::image::Image;
-use ottla_proto::{ApiError, PartitionId, TRANSACTIONS_TOPIC};
+use ottla_proto::v1::ErrorReason;
+use ottla_proto::{PartitionId, TRANSACTIONS_TOPIC};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{SystemTime, UNIX_EPOCH};
 use tokio::time::Instant;
@@ -33,11 +34,6 @@ const COMMIT_ADDS: i16 = 5;
 /// From this version on the end of a transaction gives the producer its next epoch.
 const END_BUMPS: i16 = 5;
 
-/// What a client is told that asks a coordinator.
-fn told(error: ApiError) -> ErrorCode {
-    refused(&Refusal::Node(error))
-}
-
 impl Kafka {
     /// Decides a request on this node, once, or rejects it. It is never forwarded: the client may
     /// have retried it elsewhere long ago, and it would take effect in the next transaction.
@@ -48,9 +44,14 @@ impl Kafka {
     ) -> Result<TransactionAnswer, ErrorCode> {
         let deadline = Instant::now() + WITHIN;
         let topic = internal_topics::existing(&self.context.metadata, TRANSACTIONS_TOPIC, deadline);
-        topic.await.map_err(told)?;
+        topic.await.map_err(|error| of_coordinator(&error))?;
+        let bumps = matches!(request, TransactionRequest::End(End { bumps: true, .. }, _));
         let answer = self.transactions.ask_here(&id.into(), request, deadline).await;
-        answer.map_err(told)
+        answer.map_err(|error| match error.reason {
+            // To Kafka this is a retry of the timeout's abort, with the wrong outcome (KIP-890).
+            ErrorReason::TransactionTimedOut if bumps => ErrorCode::InvalidTxnState,
+            _ => of_coordinator(&error),
+        })
     }
 
     /// The partition whose leader coordinates a transactional id.
@@ -64,7 +65,8 @@ impl Kafka {
         let deadline = Instant::now() + WITHIN;
         let metadata = &self.context.metadata;
         let image = internal_topics::existing(metadata, TRANSACTIONS_TOPIC, deadline).await;
-        let place = TransactionCoordinator::partition_of(&*image.map_err(told)?, id);
+        let image = image.map_err(|error| of_coordinator(&error))?;
+        let place = TransactionCoordinator::partition_of(&image, id);
         place.ok_or(ErrorCode::CoordinatorNotAvailable)
     }
 
@@ -98,11 +100,7 @@ impl Kafka {
             let allowed = call.caller.may_with_any(Operation::Write, ResourceKind::Topic);
             allowed.map_err(|error| code(&error))?;
             let id = self.transactions.ids.next(Instant::now() + WITHIN).await;
-            let id = id.map_err(|error| match code(&error) {
-                // There is no controller to look for: ask again.
-                ErrorCode::NotController => ErrorCode::CoordinatorNotAvailable,
-                other => other,
-            })?;
+            let id = id.map_err(|error| of_coordinator(&error))?;
             return Ok(Producer { id, epoch: 0 });
         };
         check_write(&call.caller, &name).map_err(|error| code(&error))?;
@@ -175,7 +173,7 @@ impl Kafka {
             let group = Resource::group(&request.group_id);
             call.caller.may(Operation::Read, group).map_err(|error| code(&error))?;
             let place = self.groups.place(&request.group_id, Instant::now() + WITHIN).await;
-            let places = BTreeSet::from([place.map_err(told)?]);
+            let places = BTreeSet::from([place.map_err(|error| refused(&Refusal::Node(error)))?]);
             let producer = producer(request.producer_id, request.producer_epoch);
             let add = TransactionRequest::Add(producer, places);
             self.coordinate(&request.transactional_id, add).await
