@@ -6,8 +6,8 @@ use futures::future::join_all;
 use ottla_commitlog::Held;
 use ottla_metadata::image::Image;
 use ottla_proto::internal::v1 as wire;
-use ottla_proto::{ApiError, Leader, LeaderEpoch, NodeId, PartitionId, v1};
-use ottla_replication::{Needs, Replicas};
+use ottla_proto::{ApiError, Leader, LeaderEpoch, NodeId, Offset, PartitionId, SHARES_TOPIC, v1};
+use ottla_replication::{HoldReport, Needs, Replicas};
 use std::collections::BTreeMap;
 use std::time::Duration;
 use tokio::time::{MissedTickBehavior, interval};
@@ -26,12 +26,17 @@ pub(crate) async fn run(shares: Shares, replicas: Replicas, node_id: NodeId) {
     turns.set_missed_tick_behavior(MissedTickBehavior::Delay);
     loop {
         turns.tick().await;
+        // First, so that a report never claims to be newer than its content.
+        let positions = positions(&shares.metadata.image(), &replicas);
         let coordinated = shares.coordinator.by_partition().await;
         if coordinated.is_empty() {
             continue;
         }
         let image = shares.metadata.image();
-        let needs = coordinated.iter().map(|(index, groups)| (*index, needed(&image, groups)));
+        let needs = coordinated.iter().filter_map(|(index, groups)| {
+            let position = Some(*positions.get(index)?);
+            Some((*index, HoldReport { position, partitions: needed(&image, groups) }))
+        });
         let needs: Needs = needs.collect();
         let request = request(&needs);
         replicas.hold(needs);
@@ -44,6 +49,16 @@ pub(crate) async fn run(shares: Shares, replicas: Replicas, node_id: NodeId) {
         });
         join_all(tellings).await;
     }
+}
+
+/// Leader epoch and high watermark of each coordinator partition that this node leads.
+fn positions(image: &Image, replicas: &Replicas) -> BTreeMap<u32, (LeaderEpoch, Offset)> {
+    let position = |(id, _): (PartitionId, _)| {
+        let status = *replicas.status(id)?.leading()?;
+        Some((id.index, (status.leader_epoch, status.high_watermark)))
+    };
+    let topic = image.topic_by_name(SHARES_TOPIC).into_iter();
+    topic.flat_map(|topic| image.partitions_of(topic.id)).filter_map(position).collect()
 }
 
 /// What the groups have not done yet.
@@ -84,10 +99,11 @@ fn request(needs: &Needs) -> wire::HoldRequest {
         from: held.from,
         longest_ms: held.longest_ms,
     };
-    let of_one = |(index, all): (&u32, &All)| wire::HeldByCoordinator {
+    let of_one = |(index, report): (&u32, &HoldReport)| wire::HeldByCoordinator {
         index: *index,
-        partitions: all.iter().map(held).collect(),
-        ..Default::default()
+        partitions: report.partitions.iter().map(held).collect(),
+        leader_epoch: report.position.map(|(epoch, _)| epoch.0),
+        high_watermark: report.position.map_or(0, |(_, offset)| offset),
     };
     wire::HoldRequest { coordinators: needs.iter().map(of_one).collect() }
 }
@@ -99,7 +115,9 @@ pub(crate) fn read(request: wire::HoldRequest) -> Result<Needs, ApiError> {
         Ok::<_, ApiError>((id, Held { from: one.from, longest_ms: one.longest_ms }))
     };
     let of_one = |one: wire::HeldByCoordinator| {
-        Ok((one.index, one.partitions.into_iter().map(held).collect::<Result<All, _>>()?))
+        let position = one.leader_epoch.map(|epoch| (LeaderEpoch(epoch), one.high_watermark));
+        let partitions = one.partitions.into_iter().map(held).collect::<Result<All, _>>()?;
+        Ok((one.index, HoldReport { position, partitions }))
     };
     request.coordinators.into_iter().map(of_one).collect()
 }

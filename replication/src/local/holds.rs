@@ -5,7 +5,7 @@
 
 use crate::core::Millis;
 use ottla_commitlog::Held;
-use ottla_proto::PartitionId;
+use ottla_proto::{LeaderEpoch, Offset, PartitionId};
 use std::collections::BTreeMap;
 
 /// How long after its start a node deletes nothing because it has not heard from all coordinators.
@@ -15,7 +15,27 @@ const UNHEARD_MS: Millis = 3_600_000;
 const EVERYTHING: Held = Held { from: 0, longest_ms: u64::MAX };
 
 /// What coordinators need, each by the index of its partition of `__share_group_state`.
-pub type Needs = BTreeMap<u32, BTreeMap<PartitionId, Held>>;
+pub type Needs = BTreeMap<u32, HoldReport>;
+
+/// What the groups of one coordinator need.
+#[derive(Debug, Default)]
+pub struct HoldReport {
+    /// Leader epoch and high watermark of the coordinator's partition, which order its reports.
+    /// Earlier releases send none.
+    pub position: Option<(LeaderEpoch, Offset)>,
+    /// The records to keep.
+    pub partitions: BTreeMap<PartitionId, Held>,
+}
+
+impl HoldReport {
+    fn of(&self, id: PartitionId) -> Option<Held> {
+        self.partitions.get(&id).copied().or_else(|| {
+            // The partition was added after the report: its topic's queues need all of it.
+            let (_, sibling) = self.partitions.range(PartitionId { index: 0, ..id }..id).next()?;
+            Some(Held { from: 0, ..*sibling })
+        })
+    }
+}
 
 /// What each has said last.
 #[derive(Debug, Default)]
@@ -23,13 +43,19 @@ pub(crate) struct Holds(Needs);
 
 impl Holds {
     pub(crate) fn hear(&mut self, needs: Needs) {
-        self.0.extend(needs);
+        for (index, report) in needs {
+            let known = self.0.entry(index).or_default();
+            // A delayed report would release the records of queues that were created since.
+            if report.position.is_none() || report.position >= known.position {
+                *known = report;
+            }
+        }
     }
 
     /// What retention leaves of a partition: all that any of so many coordinators may need.
     pub(crate) fn of(&self, id: PartitionId, coordinators: u32, uptime: Millis) -> Option<Held> {
         let needed = |index| match self.0.get(&index) {
-            Some(all) => all.get(&id).copied(),
+            Some(report) => report.of(id),
             None => (uptime < UNHEARD_MS).then_some(EVERYTHING),
         };
         (0..coordinators).filter_map(needed).reduce(Held::and)
@@ -41,20 +67,36 @@ mod tests {
     use super::*;
     use ottla_proto::TopicId;
 
+    fn report(position: Option<(LeaderEpoch, Offset)>, held: &[(PartitionId, Held)]) -> HoldReport {
+        HoldReport { position, partitions: held.iter().copied().collect() }
+    }
+
+    #[test]
+    fn a_delayed_report_releases_nothing() {
+        let id = PartitionId { topic: TopicId::from_wire(&[7; 16]).expect("an id"), index: 0 };
+        let mut holds = Holds::default();
+        holds.hear([(0, report(Some((LeaderEpoch(2), 9)), &[(id, EVERYTHING)]))].into());
+        for (epoch, offset, is_held) in [(1, 9, true), (2, 8, true), (2, 10, false)] {
+            holds.hear([(0, report(Some((LeaderEpoch(epoch), offset)), &[]))].into());
+            assert_eq!(holds.of(id, 1, 0).is_some(), is_held);
+        }
+    }
+
     #[test]
     fn records_are_held_until_their_coordinator_lets_them_go() {
         let id = PartitionId { topic: TopicId::from_wire(&[7; 16]).expect("an id"), index: 0 };
         let held = |from, longest_ms| Held { from, longest_ms };
         let mut holds = Holds::default();
         assert_eq!(holds.of(id, 0, 0), None, "there are no share groups");
-        holds.hear([(0, [(id, held(5, 10))].into())].into());
+        holds.hear([(0, report(None, &[(id, held(5, 10))]))].into());
         assert_eq!(holds.of(id, 2, 0), Some(EVERYTHING));
         assert_eq!(holds.of(id, 2, UNHEARD_MS), Some(held(5, 10)));
-        holds.hear([(1, [(id, held(7, 20))].into())].into());
+        holds.hear([(1, report(None, &[(id, held(7, 20))]))].into());
         // From a node that has handed its coordinators over.
         holds.hear(Needs::new());
         assert_eq!(holds.of(id, 2, 0), Some(held(5, 20)));
-        holds.hear([(0, [].into()), (1, [].into())].into());
+        assert_eq!(holds.of(PartitionId { index: 1, ..id }, 2, 0), Some(held(0, 20)), "added");
+        holds.hear([(0, report(None, &[])), (1, report(None, &[]))].into());
         assert_eq!(holds.of(id, 2, 0), None);
     }
 }
