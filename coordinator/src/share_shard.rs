@@ -11,16 +11,17 @@
 mod answers;
 mod consequences;
 mod linger;
+mod topics;
 
 use crate::clock::Clock;
 use crate::groups::{GroupId, MemberId};
-use crate::jobs::{JobLog, Read};
+use crate::jobs::{From, JobLog, Read};
 use crate::log::Led;
 use crate::shards::until_led;
 use crate::share_request::ShareRequest;
 use crate::share_state::{Entry, State};
 use crate::share_writes::{Answers, Batches, Caller, Lost, Wish, Writes};
-use crate::shares::{Fact, Group, Handed, Millis, Queue, What, read_job};
+use crate::shares::{Fact, Handed, Millis, Queue, read_job};
 use linger::Linger;
 use ottla_metadata::image::Image;
 use ottla_proto::{ApiError, Offset, PartitionId, SHARES_TOPIC};
@@ -124,7 +125,7 @@ struct Shard {
     unwritten: BTreeSet<Place>,
     held_bytes: usize,
     reads: JoinSet<(Place, Result<Read, ApiError>)>,
-    reading: HashSet<Place>,
+    reading: BTreeMap<Place, From>,
     letters: JoinSet<Letter>,
     writing: HashSet<(Place, Offset)>,
     writes: Writes,
@@ -182,7 +183,7 @@ impl Shard {
             unwritten: BTreeSet::new(),
             held_bytes: 0,
             reads: JoinSet::new(),
-            reading: HashSet::new(),
+            reading: BTreeMap::new(),
             letters: JoinSet::new(),
             writing: HashSet::new(),
             linger: Linger::default(),
@@ -297,21 +298,6 @@ impl Shard {
         }
     }
 
-    /// Forgets queues of topics that are deleted.
-    fn follow_topics(&mut self, turn: &mut Turn) {
-        let image = Arc::clone(&self.images.borrow());
-        for (group, entry) in &mut self.groups {
-            let queues = entry.group.queues().map(|(id, _)| id);
-            let gone: Vec<PartitionId> =
-                queues.filter(|id| !image.topics.contains_key(&id.topic)).collect();
-            for id in gone {
-                forget(&mut turn.records, group, id, &mut entry.group);
-                self.unwritten.remove(&(group.clone(), id));
-                self.held_bytes -= entry.let_go(id);
-            }
-        }
-    }
-
     fn forget_silent(&mut self, turn: &mut Turn) {
         let now = self.clock.now();
         for (id, entry) in &mut self.groups {
@@ -323,11 +309,11 @@ impl Shard {
                 turn.active.insert(id.clone());
             }
         }
-        self.groups.retain(|_, entry| !entry.is_empty());
+        self.remove_empty_groups(turn);
     }
 
     fn has_read(&mut self, turn: &mut Turn, place: Place, read: Result<Read, ApiError>) {
-        self.reading.remove(&place);
+        let requested = self.reading.remove(&place);
         let (id, partition) = &place;
         let Some(entry) = self.groups.get_mut(id) else { return };
         turn.active.insert(id.clone());
@@ -341,9 +327,20 @@ impl Shard {
             }
         };
         let options = entry.group.options().clone();
-        if !entry.group.has(*partition) {
-            entry.group.add(*partition, Queue::begin(from, options.of_queues(), now));
-            turn.is_urgent = true;
+        match (requested, entry.group.look(*partition).map(Queue::next)) {
+            (Some(From::At(offset)), Some(unread)) if offset <= unread => {}
+            (Some(From::Start | From::End), None) => {
+                let image = Arc::clone(&self.images.borrow());
+                let Some(topic) = image.topics.get(&partition.topic) else { return };
+                if entry.subscribe(&topic.name, topic.id, topic.partitions) {
+                    entry.follow(turn, id, &image, now);
+                }
+                entry.add_queue(&image, *partition, from, now);
+                turn.is_urgent = true;
+                return entry.group.touch(*partition);
+            }
+            // The queue was deleted or created during the read. Using the result would skip jobs.
+            _ => return entry.group.touch(*partition),
         }
         let jobs = records.iter().filter_map(|record| read_job(record, id, &options));
         let jobs: Vec<_> = jobs.collect();
@@ -366,12 +363,4 @@ impl Shard {
 
 fn ended<T>(task: Result<T, JoinError>) -> T {
     task.expect("reading and writing do not panic")
-}
-
-/// Adds the facts that take back all that is remembered of a queue.
-fn forget(records: &mut Batches, group: &GroupId, id: PartitionId, of: &mut Group) {
-    let blocks = of.remove(id).map(Queue::forget).unwrap_or_default();
-    let blocks = blocks.into_iter().map(|change| What::Queue(id, change));
-    let all = blocks.chain([What::Forgotten(id)]);
-    all.for_each(|what| records.add(group, [what]));
 }

@@ -2,7 +2,9 @@
 
 use crate::groups::{GroupId, MemberId};
 use crate::share_request::Settlement;
-use crate::shares::{Depth, Fact, Group, GroupOptions, Millis, Queue, Remembered, Verdict, What};
+use crate::shares::{
+    Depth, Fact, Group, GroupOptions, Millis, Queue, Remembered, Subscription, Verdict, What,
+};
 use ottla_metadata::image::Image;
 use ottla_proto::v1::{self, ErrorReason as R};
 use ottla_proto::{ApiError, Offset, PartitionId, TopicId};
@@ -16,6 +18,7 @@ const MAX_CAUSE_BYTES: usize = 4 * 1024;
 #[derive(Debug, Default)]
 pub(crate) struct State {
     options: BTreeMap<GroupId, v1::ShareGroupOptions>,
+    topics: BTreeMap<(GroupId, String), Subscription>,
     queues: BTreeMap<(GroupId, PartitionId), Remembered>,
 }
 
@@ -25,6 +28,8 @@ impl State {
         match what {
             What::Options(Some(options)) => _ = self.options.insert(group, *options),
             What::Options(None) => _ = self.options.remove(&group),
+            What::Topic(name, Some(topic)) => _ = self.topics.insert((group, name), topic),
+            What::Topic(name, None) => _ = self.topics.remove(&(group, name)),
             What::Queue(id, change) => self.queues.entry((group, id)).or_default().apply(change),
             What::Forgotten(id) => _ = self.queues.remove(&(group, id)),
         }
@@ -36,6 +41,10 @@ impl State {
         for (id, options) in self.options {
             groups.entry(id).or_default().set(options);
         }
+        for ((id, name), subscription) in self.topics {
+            let topic = Topic { subscription, is_stored: true };
+            groups.entry(id).or_default().topics.insert(name, topic);
+        }
         for ((id, partition), remembered) in self.queues {
             let group = &mut groups.entry(id).or_default().group;
             let options = group.options().of_queues();
@@ -45,10 +54,18 @@ impl State {
     }
 }
 
+/// A topic of a group.
+pub(crate) struct Topic {
+    pub(crate) subscription: Subscription,
+    /// False until the feature level allows its record.
+    pub(crate) is_stored: bool,
+}
+
 /// A share group at work. `T`: a worker that waits.
 pub(crate) struct Entry<T> {
     pub(crate) group: Group,
     pub(crate) waiting: VecDeque<T>,
+    pub(crate) topics: BTreeMap<String, Topic>,
     /// As far as somebody has set them.
     set: v1::ShareGroupOptions,
     /// Records of jobs that wait for a worker.
@@ -59,8 +76,8 @@ pub(crate) struct Entry<T> {
 
 impl<T> Default for Entry<T> {
     fn default() -> Self {
-        let (group, waiting, set, records, causes) = Default::default();
-        Self { group, waiting, set, records, causes }
+        let (group, waiting, topics, set, records, causes) = Default::default();
+        Self { group, waiting, topics, set, records, causes }
     }
 }
 

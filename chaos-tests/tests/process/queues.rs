@@ -3,6 +3,7 @@
 
 mod limits;
 mod quotas;
+mod topics;
 pub(crate) mod workers;
 
 use crate::plain::{ottla, succeeded};

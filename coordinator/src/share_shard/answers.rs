@@ -1,14 +1,14 @@
 //! What callers are told: those that wait for jobs and those that have settled some, once all that
 //! has happened in the turn is known.
 
-use super::{Asked, Linger, Shard, Taker, Turn, forget};
+use super::{Asked, Linger, Shard, Taker, Turn};
 use crate::groups::GroupId;
 use crate::share_request::{Settlement, ShareAnswer, ShareRequest};
 use crate::share_state::Entry;
 use crate::share_writes::{Answers, Handing, Wish};
-use crate::shares::{Queue, What};
+use crate::shares::What;
+use ottla_proto::ApiError;
 use ottla_proto::v1::ErrorReason as R;
-use ottla_proto::{ApiError, PartitionId};
 use std::collections::VecDeque;
 use std::sync::Arc;
 
@@ -88,14 +88,14 @@ impl Shard {
                 Ok(ShareAnswer::Done)
             }
             ShareRequest::Subscribe(partitions) => {
-                let group = &mut self.groups.entry(id.clone()).or_default().group;
+                let entry = self.groups.entry(id.clone()).or_default();
+                let image = Arc::clone(&self.images.borrow());
+                let begins_at_end = entry.group.options().begins_at_end;
                 for (partition, offsets) in partitions {
-                    let options = group.options();
-                    let at = if options.begins_at_end { offsets.end } else { offsets.start };
-                    if !group.has(partition) {
-                        group.add(partition, Queue::begin(at, options.of_queues(), now));
-                    }
+                    let at = if begins_at_end { offsets.end } else { offsets.start };
+                    entry.add_queue(&image, partition, at, now);
                 }
+                entry.follow(turn, id, &image, now);
                 Ok(ShareAnswer::Done)
             }
             ShareRequest::Cancel { partition, offset, all_before } => {
@@ -119,14 +119,8 @@ impl Shard {
                     let message = format!("share group `{id}` has workers");
                     return Err(ApiError::new(R::GroupNotEmpty, message));
                 }
-                let queues: Vec<PartitionId> = entry.group.queues().map(|(id, _)| id).collect();
-                for queue in queues {
-                    forget(&mut turn.records, id, queue, &mut entry.group);
-                    self.unwritten.remove(&(id.clone(), queue));
-                    self.held_bytes -= entry.let_go(queue);
-                }
+                self.remove_group(turn, id);
                 turn.records.add(id, [What::Options(None)]);
-                self.groups.remove(id);
                 Ok(ShareAnswer::Done)
             }
             ShareRequest::Take { .. } | ShareRequest::Settle { .. } => {

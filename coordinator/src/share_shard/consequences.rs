@@ -49,8 +49,9 @@ impl Shard {
                     None => Some(begin),
                 };
                 if let Some(from) = from.filter(|_| entry.group.is_wanted(partition))
-                    && self.reading.insert(place.clone())
+                    && !self.reading.contains_key(&place)
                 {
+                    self.reading.insert(place.clone(), from);
                     let (read, place) = (self.jobs.read(partition, from), place.clone());
                     self.reads.spawn(async move { (place, read.await) });
                 }

@@ -1,7 +1,7 @@
 //! What is remembered of share groups, as it stands in `__share_group_state`.
 
 use super::kept::{Change, Head, Kept, KeptState};
-use super::{KeyHash, Millis};
+use super::{KeyHash, Millis, Subscription};
 use crate::groups::GroupId;
 use crate::records::{FactRecord, UnreadableFact, topic_id};
 use ottla_proto::internal::v1 as wire;
@@ -24,6 +24,8 @@ pub struct Fact {
 pub enum What {
     /// How it treats its jobs, as far as somebody has said so; `None`: it is deleted.
     Options(Option<Box<v1::ShareGroupOptions>>),
+    /// Its subscription to the topic with this name; `None`: it has none any more.
+    Topic(String, Option<Subscription>),
     /// How far it is in a partition.
     Queue(PartitionId, Change),
     /// It has nothing to do with the partition any more. Each of its blocks is taken back as well.
@@ -86,6 +88,11 @@ fn read_id(id: wire::JobId) -> Result<(Offset, u128, Millis), UnreadableFact> {
     Ok((id.offset, u128::from_be_bytes(hash), id.sent_ms))
 }
 
+fn read_subscription(value: &[u8]) -> Result<Subscription, UnreadableFact> {
+    let value = wire::ShareTopicValue::decode(value)?;
+    Ok(Subscription { topic: topic_id(&value.topic_id)?, partitions: value.partitions })
+}
+
 impl Fact {
     /// Key and value of its record.
     #[must_use]
@@ -94,6 +101,12 @@ impl Fact {
             What::Options(options) => {
                 let value = options.as_ref().map(|options| options.encode_to_vec());
                 (Of::OptionsOf(wire::ShareOptionsKey {}), value)
+            }
+            What::Topic(name, subscription) => {
+                let value = subscription.map(|Subscription { topic, partitions }| {
+                    wire::ShareTopicValue { topic_id: topic.to_wire().into(), partitions }
+                });
+                (Of::TopicOf(name.clone()), value.map(|value| value.encode_to_vec()))
             }
             What::Forgotten(id) => (Of::QueueOf(partition_key(*id)), None),
             What::Queue(id, Change::Head(Head { end, dead_letters })) => {
@@ -130,7 +143,7 @@ impl Fact {
                 let options = value.map(v1::ShareGroupOptions::decode).transpose()?;
                 What::Options(options.map(Box::new))
             }
-            Of::TopicOf(_) => return Err(UnreadableFact::Unknown),
+            Of::TopicOf(name) => What::Topic(name, value.map(read_subscription).transpose()?),
             Of::QueueOf(id) => {
                 let id = read_partition(Some(id))?;
                 match value {

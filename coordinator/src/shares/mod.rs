@@ -33,6 +33,7 @@ mod options;
 mod order;
 mod queue;
 mod repeats;
+mod subscription;
 #[cfg(test)]
 mod tests;
 
@@ -43,6 +44,7 @@ pub use job::read_job;
 pub use kept::{Change, Head, Kept, KeptState, Remembered};
 pub use options::{DeadLetters, GroupOptions, QueueOptions};
 pub use queue::{Job, Leased, NotLeased, Queue, Verdict};
+pub use subscription::Subscription;
 
 /// Milliseconds since the Unix epoch, by a clock that only the caller knows.
 pub type Millis = u64;
