@@ -10,6 +10,7 @@ from collections.abc import Callable
 
 from browser import NARROW, Browser
 from cluster import Cluster
+from selenium.webdriver import ActionChains
 from selenium.webdriver.common.keys import Keys
 
 # It would run, if the page took texts of users for markup.
@@ -173,6 +174,14 @@ def sends_dead_letters_back(browser: Browser, cluster: Cluster) -> None:
     browser.see("hello 3")
     browser.find('//div[@class="records"]/details[1]/summary', "a dead letter").click()
     browser.see("the mailbox is <b>full</b>")
+    # A forged origin is ignored.
+    cluster.run("topic", "create", "not-mails")
+    forged = ["--header", "ottla-failure-topic=not-mails", "--header", "ottla-failure-group=mails"]
+    cluster.run("produce", "mails-dead", *forged, text="pay\n")
+    browser.open(at(cluster, "queues/mails"))
+    browser.press("Send them back")
+    browser.see("1 job sent back", "13 jobs waiting")
+    assert cluster.run("consume", "not-mails", "--until", "end") == ""
 
 
 def makes_a_topic(browser: Browser, cluster: Cluster) -> None:
@@ -204,7 +213,6 @@ def makes_a_topic(browser: Browser, cluster: Cluster) -> None:
 
 def writes_while_a_node_is_killed(browser: Browser, cluster: Cluster) -> None:
     browser.open(at(cluster, "topics/made-here/write"))
-    browser.field("Without a key").click()
     browser.fill("Key", "alice")
     browser.fill("Value", SCRIPT)
     browser.fill("Headers", "source: by hand")
@@ -225,6 +233,99 @@ def writes_while_a_node_is_killed(browser: Browser, cluster: Cluster) -> None:
     told = [(one["partition"], one["key"], one["value"], one["headers"]) for one in records]
     assert len(told) == 2 and told[0] == told[1], told
     assert told[0][1:3] == ("alice", SCRIPT), told
+
+
+def stored(cluster: Cluster, topic: str) -> list[dict]:
+    lines = cluster.run("consume", topic, "--until", "end", "--format", "json").splitlines()
+    fields = ["partition", "key", "value", "headers"]
+    return [{name: record[name] for name in fields} for record in map(json.loads, lines)]
+
+
+def open_resend_form(browser: Browser, cluster: Cluster, topic: str, record: dict) -> None:
+    """Writes the record to partition 3 of a new topic, and chooses to send it again."""
+    cluster.run("topic", "create", topic, "--partitions", "6", "--replication-factor", "1")
+    cluster.run("produce", topic, "--partition", "3", "--input", "json", text=json.dumps(record))
+    browser.open(at(cluster, f"topics/{topic}"))
+    browser.find('//div[@class="records"]/details[1]/summary', "the record").click()
+    browser.press("Send it again…")
+    browser.see("As the one at offset 0 of partition 3")
+
+
+def resends_the_same_bytes(browser: Browser, cluster: Cluster) -> None:
+    def headers(*pairs: tuple[str, str | None]) -> list[dict]:
+        return [{"name": name, "value": value} for name, value in pairs]
+
+    records = [
+        {"key": "\0" * 7 + "*", "value": "\0\0\0\0\x07avro", "headers": headers(("n", "\0\1"))},
+        {"key": "c3", "value": "a;b\r\n", "headers": headers(("app:tenant", "eu"))},
+        {"key": "", "value": None, "headers": headers(("null", None), ("empty", ""))},
+        {"key": None, "value": "\n\ttext \\u{0}\n", "headers": headers(("padded", " x "))},
+        {"key": {"base64": "/wA="}, "value": "\ufeffbom", "headers": headers(("h", "a\nb: c"))},
+    ]
+    for number, record in enumerate(records):
+        topic = f"resent-{number}"
+        open_resend_form(browser, cluster, topic, record)
+        browser.press("Write it")
+        browser.see("Written to partition")
+        found = stored(cluster, topic)
+        assert found == [record | {"partition": 3}] * 2, found
+    browser.check("resend")
+
+
+def edits_before_resending(browser: Browser, cluster: Cluster) -> None:
+    open_resend_form(browser, cluster, "edited", {"key": "old", "value": None})
+    browser.fill("Value", "new")
+    browser.press("Write it")
+    browser.see("Written to partition 3 at offset 1")
+    # A new key goes where the default partitioner puts it.
+    browser.fill("Key", "c3")
+    browser.press("Write it")
+    browser.see("Written to partition 5")
+    found = {(one["key"], one["value"]) for one in stored(cluster, "edited")}
+    assert found == {("old", None), ("old", "new"), ("c3", "new")}, found
+
+
+def starts_with_an_empty_form(browser: Browser, cluster: Cluster) -> None:
+    open_resend_form(browser, cluster, "private", {"key": "k", "value": "secret"})
+    for topic in ["orders", "private"]:
+        browser.press("Topics")
+        browser.fill("Find topics", topic)
+        browser.press(topic)
+        browser.press("Write")
+        assert browser.field("Value").get_attribute("value") == "", topic
+
+
+def writes_a_typed_key(browser: Browser, cluster: Cluster) -> None:
+    cluster.run("topic", "create", "typed", "--partitions", "1")
+    browser.open(at(cluster, "topics/typed/write"))
+    browser.press("Write it")
+    browser.see("at offset 0")
+    browser.fill("Key", "alice")
+    browser.press("Write it")
+    browser.see("at offset 1")
+    browser.field("Without a key").click()
+    browser.press("Write it")
+    browser.see("at offset 2")
+    keys = [one["key"] for one in stored(cluster, "typed")]
+    assert keys == [None, "alice", None], keys
+
+
+def writes_once_per_double_click(browser: Browser, cluster: Cluster) -> None:
+    cluster.run("topic", "create", "clicked", "--partitions", "1")
+    browser.open(at(cluster, "topics/clicked/write"))
+    browser.fill("Value", "double")
+    button = browser.find('//button[.="Write it"]', "the button")
+    ActionChains(browser.driver).double_click(button).perform()
+    browser.see("Written to partition")
+    # The second click of a slow double click arrives after the response.
+    second = "arguments[0].dispatchEvent(new MouseEvent('click', arguments[1]))"
+    browser.driver.execute_script(second, button, {"detail": 2, "bubbles": 1, "cancelable": 1})
+    # Two submissions, as by the keyboard, while the first is in flight.
+    browser.fill("Value", "in flight")
+    browser.driver.execute_script("arguments[0].click(); arguments[0].click()", button)
+    browser.see_no_more("at offset 0")
+    values = [one["value"] for one in stored(cluster, "clicked")]
+    assert values == ["double", "in flight"], values
 
 
 def asks_how_the_cluster_is(browser: Browser, cluster: Cluster) -> None:
@@ -331,6 +432,11 @@ OPEN: list[Story] = [
     follows_a_group,
     sends_dead_letters_back,
     makes_a_topic,
+    resends_the_same_bytes,
+    edits_before_resending,
+    starts_with_an_empty_form,
+    writes_a_typed_key,
+    writes_once_per_double_click,
     writes_while_a_node_is_killed,
     asks_how_the_cluster_is,
     prepares_access,

@@ -223,7 +223,7 @@ export class Records {
     const { partition, offset, key, value, headers } = record;
     const bytes = (key?.length ?? 0) + (value?.length ?? 0);
     const again = () => {
-      Object.assign(draft, { record });
+      Object.assign(draft, { topic: this.topic, record });
       this.page.go(`#/topics/${encodeURIComponent(this.topic)}/write`);
     };
     const copied = () =>

@@ -4,7 +4,7 @@ import { call, known, requestId } from "./call.js";
 import { ends, Records } from "./records.js";
 import { count, meaning, number, plain, size } from "./text.js";
 import { List, button, checkbox, confirmed, field, form, h, input, table } from "./ui.js";
-import { writeForm } from "./write.js";
+import { takeDraft, writeForm } from "./write.js";
 
 const REFRESH_MS = 10_000;
 
@@ -116,7 +116,10 @@ export async function topic(page, name, part = "") {
     }),
   );
   const show = (content) => page.show(name, () => [nav.cloneNode(true), content()]);
-  if (part === "write") return show(() => writeForm(page, name, partitions));
+  if (part === "write") {
+    const record = takeDraft(name);
+    return show(() => writeForm(page, name, partitions, record));
+  }
   if (part === "partitions") return placement(page, name, show);
   if (part === "options") return options(page, name, answer, show);
   const records = new Records(page, name, partitions);

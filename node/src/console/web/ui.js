@@ -93,14 +93,28 @@ export const checkbox = (name, label, checked, properties) =>
 export const button = (text, onclick, properties) =>
   h("button", { type: "button", onclick, ...properties }, text);
 
-/** A form whose fields `send` gets by name. */
+/** Forms whose submission is in flight. */
+const submitting = new WeakSet();
+
+/** A form whose fields `send` gets by name. A double click submits it once. */
 export const form = (send, ...content) =>
   h(
     "form",
     {
-      onsubmit: (event) => {
+      // The response to the first click may arrive before the second click.
+      onclick: (event) => {
+        if (event.detail > 1 && event.target.type === "submit") event.preventDefault();
+      },
+      onsubmit: async (event) => {
         event.preventDefault();
-        send(Object.fromEntries(new FormData(event.target)), event.target);
+        const { target } = event;
+        if (submitting.has(target)) return;
+        submitting.add(target);
+        try {
+          await send(Object.fromEntries(new FormData(target)), target);
+        } finally {
+          submitting.delete(target);
+        }
       },
     },
     content,

@@ -1,11 +1,18 @@
 // A record written by hand, or one that is sent again.
 
 import { call } from "./call.js";
-import { count, partitionOf, size, text } from "./text.js";
+import { count, partitionOf, size, text, visible } from "./text.js";
 import { checkbox, field, form, h, select } from "./ui.js";
 
 /** What the form begins with: the record that is to be sent again, if there is one. */
-export const draft = { record: null };
+export const draft = { topic: null, record: null };
+
+/** The draft's record if it is from this topic. A draft fills only one form. */
+export function takeDraft(topic) {
+  const record = draft.topic === topic ? draft.record : null;
+  draft.record = null;
+  return record;
+}
 
 const bytesOf = (typed) => new TextEncoder().encode(typed);
 
@@ -18,24 +25,46 @@ function headersOf(typed) {
   });
 }
 
-/** Whether headers can be changed as text without a loss. */
-const isText = (headers) =>
-  headers.every(({ name, value }) => {
-    const both = [text(name), value ? text(value) : null];
-    return both.every((part) => part !== null && part === part.trim() && !part.includes("\n"));
-  });
+const sameBytes = (one, other) =>
+  one && other ? one.length === other.length && one.every((byte, at) => byte === other[at]) : !one && !other;
 
-export function writeForm(page, topic, partitions) {
-  const { record } = draft;
-  /** A field for bytes. What is no text stays as it was. */
+/** The text of bytes, or `null` if a text area would alter it or hide a part of it. */
+function editable(bytes) {
+  const found = text(bytes);
+  return found !== null && visible(found) === found ? found : null;
+}
+
+/** Headers as lines of text, or `null` if parsing those lines would give other headers. */
+function editableHeaders(headers) {
+  const line = ({ name, value }) => (value ? [name, value] : [name]).map(editable).join(": ");
+  const typed = headers.map(line).join("\n");
+  const parsed = headersOf(typed);
+  const isSame = ({ name, value }, at) => sameBytes(name, parsed[at].name) && sameBytes(value, parsed[at].value);
+  return parsed.length === headers.length && headers.every(isSame) ? typed : null;
+}
+
+/** The form, filled with `record` if there is one. Unedited fields keep their bytes. */
+export function writeForm(page, topic, partitions, record) {
+  const startsNull = { key: !record?.key, value: Boolean(record) && !record.value };
   const control = (name, bytes) => {
-    const found = bytes ? text(bytes) : "";
-    if (found === null) return h("output", { name }, `${size(bytes.length)}, not text: as they were`);
-    return h("textarea", { name, rows: name === "value" ? 8 : 2, spellcheck: "false" }, found);
+    const found = bytes ? editable(bytes) : "";
+    if (found === null) {
+      return h("output", { name }, `${size(bytes.length)}, binary or with control characters: sent unchanged`);
+    }
+    const oninput = ({ target }) => {
+      target.form.elements[`no-${name}`].checked = startsNull[name] && target.value === "";
+    };
+    return h("textarea", { name, rows: name === "value" ? 8 : 2, spellcheck: "false", oninput }, found);
   };
   const headers = record?.headers ?? [];
-  const keepsHeaders = !isText(headers);
-  const typedHeaders = headers.map((one) => `${text(one.name)}: ${text(one.value ?? [])}`).join("\n");
+  const typedHeaders = editableHeaders(headers);
+  const keepsHeaders = typedHeaders === null;
+
+  /** Clients differ in how they hash keys, so an unchanged key stays in its partition. */
+  const defaultPartition = (key) => {
+    if (record && sameBytes(key, record.key)) return record.partition;
+    return key ? partitionOf(key, partitions.length) : Math.floor(Math.random() * partitions.length);
+  };
 
   const send = (values) =>
     page.act(async () => {
@@ -45,27 +74,24 @@ export function writeForm(page, topic, partitions) {
       };
       const sent = { key: bytes("key"), value: bytes("value") };
       sent.headers = keepsHeaders ? headers : headersOf(values.headers);
-      let partition = Number(values.partition);
-      if (values.partition === "") {
-        const chance = Math.floor(Math.random() * partitions.length);
-        partition = sent.key ? partitionOf(sent.key, partitions.length) : chance;
-      }
+      const partition = values.partition === "" ? defaultPartition(sent.key) : Number(values.partition);
       const request = { topic, partition, records: { records: [sent] } };
       const answer = await call("Produce", request, { leads: `${topic}/${partition}` });
       return `Written to partition ${partition} at offset ${answer.base_offset}.`;
     });
 
-  const places = [["", "By its key, or any"], ...partitions];
+  const automatic = record ? `${record.partition}, unless the key changes` : "By its key, or any";
+  const places = [["", automatic], ...partitions];
   const about = record && `As the one at offset ${record.offset} of partition ${record.partition}.`;
   return form(
     send,
     about && h("p", {}, about),
     field("Key", control("key", record?.key)),
-    checkbox("no-key", "Without a key", !record?.key),
+    checkbox("no-key", "Without a key", startsNull.key),
     field("Value", control("value", record?.value)),
-    checkbox("no-value", "Without a value: removes the key from a compacted topic", record && !record.value),
+    checkbox("no-value", "Without a value: removes the key from a compacted topic", startsNull.value),
     keepsHeaders
-      ? h("p", {}, `${count(headers.length, "header")}, as they were`)
+      ? h("p", {}, `${count(headers.length, "header")}, sent unchanged`)
       : field("Headers", h("textarea", { name: "headers", rows: 2 }, typedHeaders), "name: value, one a line"),
     field("Partition", select("partition", places, "")),
     h("div", { class: "bar" }, h("button", { class: "main" }, "Write it")),
