@@ -49,7 +49,8 @@ impl Connection {
 
     /// Sends bytes, whatever they are.
     pub async fn send_bytes(&mut self, bytes: &[u8]) -> anyhow::Result<()> {
-        Ok(timeout(PATIENCE, self.0.write_all(bytes)).await??)
+        timeout(PATIENCE, self.0.write_all(bytes)).await??;
+        Ok(timeout(PATIENCE, self.0.flush()).await??)
     }
 
     /// The next answer without its length.

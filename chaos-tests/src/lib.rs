@@ -3,10 +3,12 @@
 //!
 //! Not its job: tests of a single part, which are beside that part.
 
+mod certificates;
 pub mod checker;
 pub mod crew;
 pub mod history;
 pub mod kafka;
+mod kafka_workload;
 mod members;
 pub mod nemesis;
 pub mod process;

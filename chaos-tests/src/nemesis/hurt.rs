@@ -4,6 +4,7 @@
 
 use super::plan::Fault;
 use super::roles::{Roles, healthy};
+use crate::kafka_workload::{PROCESSORS, Progress};
 use crate::process::world::{CLIENTS, Conditions, World, address};
 use crate::process::{Cluster, Node, finished_segments, flip_a_bit, wait_until};
 use anyhow::Context as _;
@@ -12,6 +13,7 @@ use rand::RngExt;
 use rand::rngs::StdRng;
 use std::sync::Arc;
 use std::time::Duration;
+use tokio::sync::watch;
 use tokio::time::{Instant, timeout};
 
 /// Pause between two looks at a state that is waited for. Each look asks every node.
@@ -57,6 +59,7 @@ pub(super) struct Hand {
     pub(super) cluster: Cluster,
     pub(super) world: Option<Arc<World>>,
     client: Client,
+    progress: watch::Receiver<[Progress; PROCESSORS]>,
     rng: StdRng,
     /// The node whose disk has flipped bits.
     rots: u64,
@@ -70,10 +73,11 @@ impl Hand {
         cluster: Cluster,
         world: Option<Arc<World>>,
         client: Client,
+        progress: watch::Receiver<[Progress; PROCESSORS]>,
         mut rng: StdRng,
     ) -> Self {
         let rots = rng.random_range(1..=cluster.nodes().len() as u64);
-        Self { cluster, world, client, rng, rots, rotten: false, undo: Vec::new() }
+        Self { cluster, world, client, progress, rng, rots, rotten: false, undo: Vec::new() }
     }
 
     /// Begins a fault. Returns which node it hit.
@@ -94,7 +98,7 @@ impl Hand {
             | Fault::FullDisk(who)
             | Fault::SlowDisk(who, _)
             | Fault::Wipe(who) => {
-                let node = roles.node(who, &self.cluster)?;
+                let node = roles.node(who, &self.cluster, &mut self.progress).await?;
                 self.one(fault, node).await?;
                 format!("node {node}")
             }
@@ -110,7 +114,10 @@ impl Hand {
             | Fault::Halves(who)
             | Fault::Bridge(who)
             | Fault::Slow(who, _)
-            | Fault::Narrow(who, _) => self.lines(fault, roles.node(who, &self.cluster)?)?,
+            | Fault::Narrow(who, _) => {
+                let node = roles.node(who, &self.cluster, &mut self.progress).await?;
+                self.lines(fault, node)?
+            }
             Fault::Lossy(_) => self.lines(fault, 0)?,
             Fault::Reassign(_) | Fault::Members | Fault::Topics | Fault::Elect(_) => {
                 anyhow::bail!("that is for operators")
@@ -280,6 +287,9 @@ impl Hand {
             world.line(address(node), CLIENTS, |line| line.cut = true);
             world.line(CLIENTS, address(node), |line| line.cut = true);
         }
+        if let Fault::Narrow(_, rate) = fault {
+            world.line(address(node), CLIENTS, |line| line.bytes_per_second = rate);
+        }
         Ok(match fault {
             Fault::Lossy(_) => "all nodes".to_owned(),
             Fault::Halves(_) | Fault::Bridge(_) => {
@@ -287,6 +297,15 @@ impl Hand {
             }
             _ => format!("node {node}"),
         })
+    }
+
+    /// Limits the rate from every node to the clients until [`end`](Self::end), except on loopback.
+    pub(super) fn slow_client_links(&self, bytes_per_second: u64) {
+        let Some(world) = &self.world else { return };
+        for node in self.cluster.members() {
+            world
+                .line(address(node.id()), CLIENTS, |line| line.bytes_per_second = bytes_per_second);
+        }
     }
 
     /// Starts the node that comes and goes, with an empty disk if it was there before.

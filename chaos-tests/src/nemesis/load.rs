@@ -2,7 +2,6 @@
 //! follow them, and after the last fault readers of everything near each node. What they see
 //! is the history that the checker judges.
 
-use super::kafka;
 use super::say::Say;
 use crate::history::{Call, Ordered, Outcome, Recorder, Run, Send};
 use anyhow::Context as _;
@@ -32,9 +31,6 @@ const TOPICS: [(&str, Acks, Again); 4] = [
     ("one", Acks::Leader, Again::Never),
     ("none", Acks::None, Again::Never),
 ];
-
-/// The topic that is written and read at the port for Kafka's clients, with acks=all.
-const KAFKA: &str = "kafka";
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Again {
@@ -79,7 +75,7 @@ pub struct Histories {
 impl Histories {
     pub(super) fn new(seed: u64) -> Self {
         let idempotent = TOPICS.iter().filter(|(.., again)| *again == Again::Idempotent);
-        let idempotent = idempotent.map(|(topic, ..)| *topic).chain([KAFKA]);
+        let idempotent = idempotent.map(|(topic, ..)| *topic);
         let ordered = idempotent.flat_map(|topic| (0..PARTITIONS).map(|p| key(topic, p)));
         let ordered_sends = Ordered::Only(ordered.map(|key| writer_of(&key)).collect());
         let run = |name: &str, all_kept| Run {
@@ -108,8 +104,6 @@ impl Histories {
 /// All clients of a run.
 pub(super) struct Load {
     bootstrap: Vec<HostPort>,
-    /// The ports for Kafka's clients.
-    kafka: Vec<String>,
     nodes: u64,
     histories: Histories,
     say: Say,
@@ -134,14 +128,14 @@ fn rack(node: u64) -> String {
 impl Load {
     /// Creates the topics and starts writers and readers.
     pub(super) async fn start(
-        (bootstrap, kafka): (Vec<HostPort>, Vec<String>),
+        bootstrap: Vec<HostPort>,
         nodes: u64,
         histories: Histories,
         say: Say,
     ) -> anyhow::Result<Self> {
         let healed = Arc::new(AtomicBool::new(false));
         let (writers, readers) = (JoinSet::new(), JoinSet::new());
-        let mut load = Self { bootstrap, kafka, nodes, histories, say, healed, writers, readers };
+        let mut load = Self { bootstrap, nodes, histories, say, healed, writers, readers };
         for (name, acks, again) in TOPICS {
             // Each has a client of its own, since connections fail one by one.
             let client = load.client().await?;
@@ -170,36 +164,7 @@ impl Load {
                 load.readers.spawn(reader.follow(nodes));
             }
         }
-        create(&load.client().await?, KAFKA, PARTITIONS).await?;
-        for partition in 0..PARTITIONS {
-            let reader = load.kafka_reader(partition);
-            let writer = kafka::Writer {
-                place: reader.place.clone(),
-                name: writer_of(&reader.place.key),
-                recorder: reader.recorder.clone(),
-                say,
-                healed: Arc::clone(&load.healed),
-                heals_within: HEALED_WITHIN,
-            };
-            load.writers.spawn(writer.run());
-            load.readers.spawn(reader.follow());
-        }
         Ok(load)
-    }
-
-    fn kafka_reader(&self, partition: u32) -> kafka::Reader {
-        let key = key(KAFKA, partition);
-        kafka::Reader {
-            name: format!("reader of {key}"),
-            place: kafka::Place {
-                bootstrap: self.kafka.clone(),
-                topic: KAFKA.to_owned(),
-                partition: partition.cast_signed(),
-                key,
-            },
-            recorder: self.histories.strict.clone(),
-            say: self.say,
-        }
     }
 
     async fn client(&self) -> anyhow::Result<Client> {
@@ -243,17 +208,9 @@ impl Load {
             }
         }
         self.histories.begin_final(self.say.elapsed());
-        for partition in 0..PARTITIONS {
-            let mut reader = self.kafka_reader(partition);
-            reader.name = format!("last {}", reader.name);
-            let read = timeout(HEALED_WITHIN, reader.everything()).await;
-            read.context("reading at the Kafka port")?.context("reading at the Kafka port")?;
-        }
         let client = self.client().await?;
-        let topics = TOPICS.iter().map(|(topic, acks, _)| (*topic, *acks));
-        let topics: Vec<_> = topics.chain([(KAFKA, Acks::All)]).collect();
         for node in 1..=self.nodes {
-            for (topic, acks) in topics.iter().copied() {
+            for (topic, acks, _) in TOPICS {
                 for partition in 0..PARTITIONS {
                     let mut reader = self.reader(&client, (topic, acks), partition);
                     reader.name = format!("last reader of {topic}-{partition} near node {node}");

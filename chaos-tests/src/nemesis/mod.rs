@@ -5,13 +5,12 @@
 //! Records acknowledged with acks=all must all be there. Those with less may be lost, but
 //! there must never be two values at one offset, duplicates, invented values or skips. What is
 //! written in transactions must all be there or nothing of it. Each job of a queue must end once.
-//! A node that ends by itself is a failure too.
+//! Kafka clients run too, over TLS if the seed is odd. A node that ends by itself is a failure.
 //!
 //! A seed repeats the faults and their order. It does not repeat a run: processes, disks and
 //! networks take the time they take.
 
 mod hurt;
-mod kafka;
 mod load;
 mod mortal;
 mod operators;
@@ -21,11 +20,13 @@ mod say;
 
 pub use plan::{Fault, Means, Who, Window, windows};
 
+use crate::certificates;
 use crate::checker::{self, Verdict};
 use crate::crew::{self, Crew};
 use crate::history::Recorder;
+use crate::kafka_workload::{self, Environment, KafkaWorkload};
 use crate::members::{Habits, Members, Witness};
-use crate::process::world::World;
+use crate::process::world::{World, address};
 use crate::process::{Cluster, KAFKA_LISTEN, Node, binary};
 use crate::transfers::{self, Bank};
 use anyhow::Context as _;
@@ -36,10 +37,14 @@ use load::{HEALED_WITHIN, KEPT, Load, PARTITIONS};
 use mortal::mortal;
 use operators::Operators;
 use ottla_client::{Client, ClientOptions, HostPort};
+use ottla_host::{Network, Tcp};
 use rand::SeedableRng;
 use rand::rngs::StdRng;
 use say::Say;
-use std::path::PathBuf;
+use std::fs::File;
+use std::io::Write as _;
+use std::net::Ipv4Addr;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::{Instant, timeout_at};
@@ -63,6 +68,10 @@ const TELLERS: usize = 3;
 
 /// Clients that take jobs from a queue.
 const WORKERS: usize = 3;
+
+/// Bytes a second from a node to the clients during the Kafka clients' final read, so that large
+/// responses fill the node's sockets.
+const SLOW_LINK: u64 = 2 << 20;
 
 /// What is to be run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -120,23 +129,25 @@ pub fn run(options: Options) -> anyhow::Result<Report> {
 
 async fn in_place(options: Options, world: Option<Arc<World>>) -> anyhow::Result<Report> {
     let say = Say::from_now();
+    let tls_dir = (options.seed % 2 == 1).then(tempfile::tempdir).transpose()?;
+    let tls_dir = tls_dir.as_ref().map(tempfile::TempDir::path);
+    let config = node_config(options.nodes, tls_dir)?;
     let cluster = match &world {
-        Some(world) => Cluster::start_in(world, options.nodes, KAFKA_LISTEN).await?,
-        None => Cluster::start_with(options.nodes, KAFKA_LISTEN).await?,
+        Some(world) => Cluster::start_in(world, options.nodes, &config).await?,
+        None => Cluster::start_with(options.nodes, &config).await?,
     };
     say.line(&format!("{} nodes in {}", options.nodes, cluster.dir().display()));
     let bootstrap = HostPort::parse_list(&cluster.bootstrap().join(","))?;
     let histories = Histories::new(options.seed);
     let client = Client::connect(&bootstrap, ClientOptions::default()).await?;
-    let kafka = cluster.nodes().iter().map(Node::kafka_address).collect();
-    let doors = (bootstrap.clone(), kafka);
-    let load = Load::start(doors, options.nodes, histories.clone(), say).await?;
+    let load = Load::start(bootstrap.clone(), options.nodes, histories.clone(), say).await?;
     let members = members(&bootstrap, &histories, say).await?;
     let bank = bank(&bootstrap).await?;
     let crew = crew(&bootstrap).await?;
+    let kafka = kafka_clients(&cluster, &client, tls_dir, say).await?;
     let mut rng = StdRng::seed_from_u64(options.seed);
     let operators = Operators::new(options.nodes + 1, StdRng::from_rng(&mut rng));
-    let hand = Hand::new(cluster, world, client, rng);
+    let hand = Hand::new(cluster, world, client, kafka.progress(), rng);
     let mut nemesis = Nemesis { say, hand, operators, histories, failures: Vec::new() };
     tokio::select! {
         hurt = nemesis.hurt(options) => hurt?,
@@ -146,7 +157,46 @@ async fn in_place(options: Options, world: Option<Arc<World>>) -> anyhow::Result
             anyhow::bail!("interrupted");
         }
     }
-    nemesis.heal(load, members, (bank, crew)).await
+    nemesis.heal(load, members, (bank, crew, kafka)).await
+}
+
+/// Additional lines of every node's configuration. Creates the certificates that they name.
+fn node_config(nodes: u64, tls_dir: Option<&Path>) -> anyhow::Result<String> {
+    let mut config = KAFKA_LISTEN.to_owned();
+    if let Some(dir) = tls_dir {
+        // One more node may join.
+        let hosts = (1..=nodes + 1).map(address).chain([Ipv4Addr::LOCALHOST]);
+        for (option, value) in certificates::create(dir, hosts.map(|ip| ip.to_string()).collect())?
+        {
+            config += &format!("{option} = {value:?}\n");
+        }
+    }
+    Ok(config)
+}
+
+/// Starts the Kafka clients, which log to a file beside the nodes' directories.
+async fn kafka_clients(
+    cluster: &Cluster,
+    client: &Client,
+    tls_dir: Option<&Path>,
+    say: Say,
+) -> anyhow::Result<KafkaWorkload> {
+    for (topic, partitions) in kafka_workload::TOPICS {
+        load::create(client, topic, partitions).await?;
+    }
+    let mut network: Arc<dyn Network> = Arc::new(Tcp::default());
+    if let Some(dir) = tls_dir {
+        network = certificates::secure(dir, network).await?;
+    }
+    let file = File::create(cluster.dir().join("kafka-clients.log"))?;
+    let log = Box::new(move |line: &str| {
+        let line = format!("{:8.3} {line}\n", say.elapsed().as_secs_f64());
+        // A lost line does not change the verdict.
+        let _ = (&file).write_all(line.as_bytes());
+    });
+    let bootstrap = cluster.nodes().iter().map(Node::kafka_address).collect();
+    let (clock_jumps, delays_close) = (false, false);
+    Ok(KafkaWorkload::start(Environment { network, bootstrap, clock_jumps, delays_close, log }))
 }
 
 async fn members(
@@ -255,7 +305,7 @@ impl Nemesis {
         mut self,
         mut load: Load,
         members: Members,
-        others: (Bank, Crew),
+        others: (Bank, Crew, KafkaWorkload),
     ) -> anyhow::Result<Report> {
         self.say.line("nothing is wrong any more");
         let deadline = Instant::now() + HEALED_WITHIN;
@@ -276,7 +326,7 @@ impl Nemesis {
         &mut self,
         load: &mut Load,
         members: Members,
-        (bank, crew): (Bank, Crew),
+        (bank, crew, kafka): (Bank, Crew, KafkaWorkload),
         deadline: Instant,
     ) -> anyhow::Result<()> {
         while !self.operators.is_idle() {
@@ -299,6 +349,11 @@ impl Nemesis {
         self.say.line(&format!("no money is lost: {figures}"));
         let figures = crew.close(Instant::now() + HEALED_WITHIN).await?;
         self.say.line(&format!("no job is lost: {figures}"));
+        self.hand.slow_client_links(SLOW_LINK);
+        let summary =
+            kafka.finish(Instant::now() + HEALED_WITHIN).await.context("the Kafka clients")?;
+        self.hand.end()?;
+        self.say.line(&format!("the Kafka clients processed everything once: {summary}"));
         load.read_back().await?;
         self.say.line("everything is read");
         Ok(())

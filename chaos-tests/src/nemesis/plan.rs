@@ -1,6 +1,7 @@
 //! Draws the faults of a run from its seed: windows of a few seconds with up to three faults
 //! at a time, on nodes that are chosen by their role. Pure.
 
+use crate::kafka_workload::PROCESSORS;
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 use std::fmt;
@@ -26,6 +27,10 @@ pub enum Who {
     Controller,
     /// The coordinator of the group.
     Coordinator,
+    /// The transaction coordinator of this Kafka processor, just before it receives an EndTxn.
+    TransactionCoordinator(usize),
+    /// The coordinator of that processor's classic group, at the same moment.
+    ClassicCoordinator(usize),
     /// Any node: the number modulo the number of nodes.
     Any(u64),
 }
@@ -60,7 +65,7 @@ pub enum Fault {
     Slow(Who, Duration),
     /// So many of a thousand packets between nodes are lost.
     Lossy(u16),
-    /// So many bytes a second between the node and each other node.
+    /// So many bytes a second between the node and each other node, and from it to clients.
     Narrow(Who, u64),
     /// The node's disk is full.
     FullDisk(Who),
@@ -167,11 +172,13 @@ pub fn windows(seed: u64, means: Means, partitions: u32) -> impl Iterator<Item =
 }
 
 fn who(rng: &mut StdRng, partitions: u32) -> Who {
-    match rng.random_range(0..10) {
+    match rng.random_range(0..14) {
         0..4 => Who::Leader(rng.random_range(0..partitions)),
         4..6 => Who::Follower(rng.random_range(0..partitions)),
         6..8 => Who::Controller,
         8 => Who::Coordinator,
+        9..12 => Who::TransactionCoordinator(rng.random_range(0..PROCESSORS)),
+        12 => Who::ClassicCoordinator(rng.random_range(0..PROCESSORS)),
         _ => Who::Any(rng.random_range(0..u64::from(u16::MAX))),
     }
 }

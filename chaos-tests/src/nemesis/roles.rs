@@ -2,6 +2,7 @@
 
 use super::load::STRICT;
 use super::plan::Who;
+use crate::kafka_workload::{PROCESSORS, Phase, Progress};
 use crate::members::GROUP;
 use crate::process::{Cluster, Node};
 use crate::sim::PARTITIONS;
@@ -13,10 +14,14 @@ use ottla_proto::v1::group_service_client::GroupServiceClient;
 use ottla_proto::v1::metadata_service_client::MetadataServiceClient;
 use std::collections::BTreeMap;
 use std::time::Duration;
+use tokio::sync::watch;
 use tokio::time::timeout;
 
 /// Timeout of a request. A node that is cut off does not answer.
 const ANSWERS_WITHIN: Duration = Duration::from_secs(2);
+
+/// Longest wait for a Kafka processor to reach the end of a transaction.
+const TRANSACTION_WITHIN: Duration = Duration::from_secs(3);
 
 /// A partition's leader, if it has one, and its replicas.
 pub(super) type Hosts = (Option<u64>, Vec<u64>);
@@ -45,7 +50,12 @@ impl Roles {
     }
 
     /// The node with this role.
-    pub(super) fn node(&self, who: Who, cluster: &Cluster) -> anyhow::Result<u64> {
+    pub(super) async fn node(
+        &self,
+        who: Who,
+        cluster: &Cluster,
+        progress: &mut watch::Receiver<[Progress; PROCESSORS]>,
+    ) -> anyhow::Result<u64> {
         let hosts = |partition| self.partitions.get(&partition).context("no such partition");
         match who {
             Who::Leader(partition) => hosts(partition % PARTITIONS)?.0.context("no leader"),
@@ -56,6 +66,14 @@ impl Roles {
             }
             Who::Controller => self.controller.context("no controller"),
             Who::Coordinator => self.coordinator.context("no coordinator"),
+            Who::TransactionCoordinator(processor) => {
+                let progress = before_end_txn(progress, processor).await;
+                progress.transaction_coordinator.context("no coordinator")
+            }
+            Who::ClassicCoordinator(processor) => before_end_txn(progress, processor)
+                .await
+                .group_coordinator
+                .context("no coordinator"),
             Who::Any(number) => {
                 let members: Vec<u64> = cluster.members().map(Node::id).collect();
                 let chosen = members.get(number as usize % members.len().max(1));
@@ -63,6 +81,18 @@ impl Roles {
             }
         }
     }
+}
+
+/// Waits until a processor is about to end a transaction.
+async fn before_end_txn(
+    progress: &mut watch::Receiver<[Progress; PROCESSORS]>,
+    processor: usize,
+) -> Progress {
+    let count = |all: &[Progress; PROCESSORS]| all[processor].count(Phase::OffsetsSent);
+    let before = count(&progress.borrow());
+    // If other faults block the processor, its last known coordinator is the target.
+    drop(timeout(TRANSACTION_WITHIN, progress.wait_for(|all| count(all) > before)).await);
+    progress.borrow()[processor]
 }
 
 fn running(cluster: &Cluster) -> impl Iterator<Item = &Node> {

@@ -151,6 +151,11 @@ impl Node {
         self.child.is_some() && !self.paused
     }
 
+    /// The id of its process.
+    pub fn pid(&self) -> anyhow::Result<u32> {
+        Ok(self.child.as_ref().context("the node does not run")?.id())
+    }
+
     /// Peak of its process's memory in RAM, in bytes.
     pub fn peak_memory(&self) -> anyhow::Result<u64> {
         let child = self.child.as_ref().context("the node does not run")?;

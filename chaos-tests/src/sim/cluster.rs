@@ -6,8 +6,9 @@ mod mortal;
 pub(super) mod pause;
 
 use super::churn::Members;
-use super::network::{self, Resolver, SimNetwork};
+use super::network::{self, Links, Resolver, SimNetwork};
 use super::{os, trace};
+use crate::certificates;
 use crate::sim::cluster::pause::Paused;
 use anyhow::{Context as _, anyhow};
 use mortal::Mortal;
@@ -34,6 +35,10 @@ use turmoil::Sim;
 /// Ports of every node, each of which has a host of its own.
 const GRPC_PORT: u16 = 7401;
 const HTTP_PORT: u16 = 7501;
+const KAFKA_PORT: u16 = 9092;
+
+/// The directory of the TLS files: the working directory, by a path that is the same in each run.
+pub(super) const TLS_DIR: &str = "/proc/self/cwd";
 
 /// How long hosts run before messages are delivered. Half of the cost of a simulation is that
 /// of ticks, and messages take about as long anyway.
@@ -84,6 +89,8 @@ pub(super) struct Cluster {
     pub(super) mortal: Option<Mortal>,
     pub(super) voters: u64,
     lag_ms: u64,
+    /// Empty in a run without TLS.
+    tls_options: Vec<(&'static str, String)>,
     ticks: u64,
     /// The directory of their files, which is removed with this.
     _dir: TempDir,
@@ -140,6 +147,11 @@ pub(super) fn bootstrap(nodes: u64) -> Vec<HostPort> {
     (1..=nodes).map(|id| HostPort::new(name(id), GRPC_PORT)).collect()
 }
 
+/// The addresses of their Kafka ports.
+pub(super) fn kafka_bootstrap(nodes: u64) -> Vec<String> {
+    (1..=nodes).map(|id| format!("{}:{KAFKA_PORT}", name(id))).collect()
+}
+
 /// Delivers messages from a host (or to it), although the links are held.
 fn pass_on(sim: &Sim<'static>, host: IpAddr, from: bool) {
     sim.links(|links| {
@@ -165,7 +177,12 @@ fn network(seed: u64) -> Sim<'static> {
         .build()
 }
 
-fn config(node: u64, nodes: u64, lag_ms: u64) -> anyhow::Result<NodeConfig> {
+fn config(
+    node: u64,
+    nodes: u64,
+    lag_ms: u64,
+    tls_options: &[(&'static str, String)],
+) -> anyhow::Result<NodeConfig> {
     let voters: Vec<_> = (1..=nodes).map(|id| format!("{id}={}:{GRPC_PORT}", name(id))).collect();
     let options = [
         ("node_id", node.to_string()),
@@ -175,13 +192,15 @@ fn config(node: u64, nodes: u64, lag_ms: u64) -> anyhow::Result<NodeConfig> {
         ("rack", super::shared::rack(node)),
         ("listen", format!("0.0.0.0:{GRPC_PORT}")),
         ("http_listen", format!("0.0.0.0:{HTTP_PORT}")),
+        ("kafka_listen", format!("0.0.0.0:{KAFKA_PORT}")),
         ("advertise", format!("{}:{GRPC_PORT}", name(node))),
         ("voters", voters.join(",")),
         ("replica_lag_max_ms", lag_ms.to_string()),
         // The shortest, so that a member's death is noticed within a run.
         ("group_session_timeout_ms", "4000".to_owned()),
     ];
-    let options: Vec<_> = options.into_iter().map(|(k, v)| (k.to_owned(), v)).collect();
+    let options = options.into_iter().chain(tls_options.iter().cloned());
+    let options: Vec<_> = options.map(|(k, v)| (k.to_owned(), v)).collect();
     Ok(NodeConfig::load(None, &options)?)
 }
 
@@ -193,7 +212,19 @@ impl Drop for Cluster {
 }
 
 impl Cluster {
-    pub(super) fn new(seed: u64, nodes: u64, lag_ms: u64, dir: TempDir) -> anyhow::Result<Self> {
+    pub(super) fn new(
+        seed: u64,
+        nodes: u64,
+        lag_ms: u64,
+        links: Links,
+        dir: TempDir,
+    ) -> anyhow::Result<Self> {
+        network::set_links(links);
+        let mut tls_options = Vec::new();
+        if links.tls {
+            let hosts = (1..=nodes.max(MOST_NODES)).map(name).collect();
+            tls_options.extend(certificates::create(Path::new(TLS_DIR), hosts)?);
+        }
         let mut rng = StdRng::seed_from_u64(seed);
         let busy_us = Arc::new(AtomicU64::new(BUSY_DISK_US.1));
         let most_us = Arc::clone(&busy_us);
@@ -215,6 +246,7 @@ impl Cluster {
             mortal: None,
             voters: nodes,
             lag_ms,
+            tls_options,
             ticks: 0,
             _dir: dir,
         };
@@ -228,7 +260,7 @@ impl Cluster {
     pub(super) fn add(&mut self, node: u64) -> anyhow::Result<()> {
         // Each host is added at another time, by which `os` tells them apart.
         self.step()?;
-        let config = config(node, self.voters, self.lag_ms)?;
+        let config = config(node, self.voters, self.lag_ms, &self.tls_options)?;
         ottla_node::format(&config)?;
         let disk = Disk { files: SimVfs::new(), databases: MemoryDatabases::default() };
         create_dir_durably(&disk.files, &config.data_dir.join("partitions"))?;

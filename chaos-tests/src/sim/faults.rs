@@ -1,11 +1,13 @@
 //! Carries out the faults of a plan, and undoes them when their window ends.
 
 use super::cluster::{BUSY_DISK_US, Cluster, LATENCY, MOST_NODES, OneWay, name};
+use super::interruption::{Coordinator, Interruption, Outage};
 use super::load::Handle;
 use super::operator::Desk;
 use super::plan::{Fault, Target};
 use super::view::View;
 use super::{os, trace};
+use crate::kafka_workload::Phase;
 use parking_lot::Mutex;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
@@ -16,6 +18,10 @@ const FEWEST_NODES: usize = 3;
 /// Longest wait for the acknowledgement that a power loss follows. There may be none for as
 /// long as a client waits for one.
 const ACKNOWLEDGED_WITHIN: Duration = Duration::from_secs(5);
+
+/// Longest wait for a phase of a transaction. A processor may be in a rebalance, or the outage may
+/// have left no quorum.
+const PHASE_WITHIN: Duration = Duration::from_secs(6);
 
 /// What a fault needs to find its target.
 pub(super) struct Stage<'a> {
@@ -101,8 +107,49 @@ impl Cluster {
             Fault::Join => self.join()?,
             Fault::Leave => self.leave(),
             Fault::Story(story) => self.tell(story, stage)?,
+            Fault::Interruption(interruption) => {
+                self.interrupt(*interruption, stage)?;
+                vec![]
+            }
             _ => self.begin_on_network(fault, node),
         })
+    }
+
+    /// Runs an interruption from its start to its end.
+    fn interrupt(&mut self, interruption: Interruption, stage: &Stage<'_>) -> anyhow::Result<()> {
+        let Interruption { processor, coordinator, outage, latency_ms, from, until } = interruption;
+        let progress = || stage.handle.kafka_progress(processor);
+        let await_phase = |cluster: &mut Self, phase| {
+            let before = progress().count(phase);
+            cluster.until(PHASE_WITHIN, || progress().count(phase) > before)
+        };
+        // After a transaction the processor knows both coordinators.
+        await_phase(self, Phase::Ended)?;
+        let node = match coordinator {
+            Coordinator::Transaction => progress().transaction_coordinator,
+            Coordinator::Group => progress().group_coordinator,
+        };
+        let Some(node) = node else { return Ok(()) };
+        let mut undo = Vec::new();
+        for other in self.all().into_iter().filter(|other| *other != node) {
+            self.set_link_latency(node, other, Duration::from_millis(latency_ms));
+            undo.push(Undo::LinkLatency(node, other));
+        }
+        await_phase(self, from)?;
+        let who = Target::Node(node);
+        let fault = match outage {
+            Outage::Pause => Fault::Pause { who },
+            Outage::Isolate => Fault::Isolate { who },
+            Outage::Kill => Fault::Kill { who },
+            Outage::Stop => Fault::Stop { who },
+        };
+        undo.extend(self.begin(&fault, stage)?);
+        if from == Phase::Ended || await_phase(self, Phase::Ended)? {
+            await_phase(self, until)?;
+        }
+        trace::told("the outage ends");
+        undo.into_iter().for_each(|undo| self.end(undo));
+        Ok(())
     }
 
     fn begin_on_network(&mut self, fault: &Fault, node: u64) -> Vec<Undo> {
@@ -122,7 +169,7 @@ impl Cluster {
                 vec![Undo::Resets]
             }
             Fault::Slow { latency_ms } => {
-                self.sim.set_max_message_latency(Duration::from_millis(latency_ms));
+                self.set_max_latency(Duration::from_millis(latency_ms));
                 vec![Undo::Latency]
             }
             _ => vec![],
@@ -166,7 +213,7 @@ impl Cluster {
             Undo::LinkLatency(one, other) => self.end_link_latency(one, other),
             Undo::Release(one, other) => self.sim.release(one, other),
             Undo::OneWay => self.one_way = None,
-            Undo::Latency => self.sim.set_max_message_latency(LATENCY.1),
+            Undo::Latency => self.set_max_latency(LATENCY.1),
             Undo::DiskSpeed => self.busy_us.store(BUSY_DISK_US.1, Relaxed),
             Undo::Resets => self.resets = None,
             Undo::HealAndRestart(node) => {
@@ -177,6 +224,16 @@ impl Cluster {
             }
             Undo::Heal(node) => self.nodes[&node].disk.files.heal(),
             Undo::Clock(node) => os::set_skew(self.nodes[&node].added, 0),
+        }
+    }
+
+    fn set_max_latency(&self, latency: Duration) {
+        self.sim.set_max_message_latency(latency);
+        // A link that once had a latency of its own no longer follows the default.
+        for one in self.all() {
+            for other in 1..one {
+                self.sim.set_link_max_message_latency(name(one), name(other), latency);
+            }
         }
     }
 

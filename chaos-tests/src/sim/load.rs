@@ -1,30 +1,34 @@
 //! Clients of a simulated cluster: writers of unique values, readers that follow them, a group
-//! that shares what they write, in some runs a bank and a work queue, and after the last fault
-//! readers of everything.
+//! that shares what they write, in some runs a bank, a work queue and Kafka clients, and after the
+//! last fault readers of everything.
 //!
 //! What they see is one history. Only acks=all is an `ok` in it: with less a record may be
 //! lost, but one that was read must stay in its place. After the last fault every partition
 //! must accept a write within a simulated minute.
 
-use super::cluster::bootstrap;
-
+use super::cluster::{TLS_DIR, bootstrap, kafka_bootstrap};
+use super::network::{Links, SimNetwork};
 use super::reader::{Reader, follow};
 use super::trace;
 use super::writer::{Kind, Writer, writer_of};
+use crate::certificates;
 use crate::crew::{self, Crew};
 use crate::history::{Entry, Ordered, Recorder, Run};
+use crate::kafka_workload::{self, Environment, KafkaWorkload, Progress};
 use crate::members::{Habits, Members, Witness};
 use crate::sim::os::now;
-use crate::sim::plan::Extras;
+use crate::sim::plan::{Extras, Fault, Window};
 use crate::sim::shared::{HEALED_WITHIN, Mortal, PARTITIONS, Shared, TOPIC, connect, key};
 use crate::transfers::{self, Bank};
 use anyhow::Context;
 use futures::future::try_join_all;
 use ottla_client::{Acks, Client, HostPort, NewTopic, Producer};
+use ottla_host::Network;
 use ottla_proto::{GROUPS_TOPIC, SHARES_TOPIC, TRANSACTIONS_TOPIC};
 use parking_lot::Mutex;
-use std::sync::Arc;
+use std::path::Path;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 use tokio::task::JoinSet;
 
@@ -72,6 +76,11 @@ impl Handle {
         self.0.acknowledged[partition as usize].load(Relaxed)
     }
 
+    /// The progress of a Kafka processor.
+    pub(super) fn kafka_progress(&self, processor: usize) -> Progress {
+        self.0.kafka_progress.get().map(|all| all.borrow()[processor]).unwrap_or_default()
+    }
+
     /// A function that returns whether the last fault is over.
     pub(super) fn over(&self) -> impl Fn() -> bool + use<> {
         let shared = Arc::clone(&self.0);
@@ -109,6 +118,9 @@ pub(super) struct Load {
     /// See `plan::group_partitions`.
     group_partitions: Option<u32>,
     extras: Extras,
+    links: Links,
+    /// Whether the plan skews a wall clock.
+    clock_jumps: bool,
 }
 
 /// The load of a run, and a handle on it for the code that carries out the faults.
@@ -117,6 +129,8 @@ pub(super) fn load(
     nodes: u64,
     group_partitions: Option<u32>,
     extras: Extras,
+    links: Links,
+    plan: &[Window],
 ) -> (Handle, Load) {
     let idempotent = WRITERS.iter().filter(|(.., kind)| kind.idempotent);
     let ordered = idempotent.map(|(topic, partition, _)| writer_of(&key(topic, *partition)));
@@ -129,8 +143,13 @@ pub(super) fn load(
         recorder: Recorder::new(run),
         failed: Mutex::new(None),
         mortal: Mutex::new(None),
+        kafka_progress: OnceLock::new(),
     });
-    (Handle(Arc::clone(&shared)), Load { shared, nodes, group_partitions, extras })
+    let clock_jumps = plan.iter().any(|window| matches!(window.fault, Fault::Clock { .. }));
+    (
+        Handle(Arc::clone(&shared)),
+        Load { shared, nodes, group_partitions, extras, links, clock_jumps },
+    )
 }
 
 impl Load {
@@ -139,7 +158,7 @@ impl Load {
     pub(super) async fn create_topics(&self, client: &Client) -> anyhow::Result<()> {
         if let Some(partitions) = self.group_partitions {
             created(client, GROUPS_TOPIC, partitions).await?;
-            if self.extras.moves_money {
+            if self.extras.moves_money || self.extras.kafka_clients {
                 created(client, TRANSACTIONS_TOPIC, partitions).await?;
             }
             if self.extras.shares_jobs {
@@ -153,6 +172,11 @@ impl Load {
             created(client, crew::TOPIC, crew::PARTITIONS).await?;
             created(client, crew::DEAD_LETTERS, 1).await?;
         }
+        if self.extras.kafka_clients {
+            for (topic, partitions) in kafka_workload::TOPICS {
+                created(client, topic, partitions).await?;
+            }
+        }
         created(client, TOPIC, PARTITIONS).await?;
         created(client, WEAK_TOPIC, 2).await
     }
@@ -165,6 +189,22 @@ impl Load {
         }
     }
 
+    async fn kafka_clients(&self) -> anyhow::Result<KafkaWorkload> {
+        let mut network: Arc<dyn Network> = Arc::new(SimNetwork::default());
+        if self.links.tls {
+            network = certificates::secure(Path::new(TLS_DIR), network).await?;
+        }
+        let workload = KafkaWorkload::start(Environment {
+            network,
+            bootstrap: kafka_bootstrap(self.nodes),
+            clock_jumps: self.clock_jumps,
+            delays_close: self.links.delays_close,
+            log: Box::new(trace::told),
+        });
+        self.shared.kafka_progress.get_or_init(|| workload.progress());
+        Ok(workload)
+    }
+
     async fn clients(&self, client: &Client) -> anyhow::Result<()> {
         let Self { shared, nodes, .. } = self;
         let members = members(shared, client, &bootstrap(*nodes)).await?;
@@ -174,6 +214,10 @@ impl Load {
         };
         let crew = match self.extras.shares_jobs {
             true => Some(crew(client, &bootstrap(*nodes)).await?),
+            false => None,
+        };
+        let kafka = match self.extras.kafka_clients {
+            true => Some(self.kafka_clients().await?),
             false => None,
         };
         let worker = crew.as_ref().map(Crew::worker);
@@ -193,7 +237,14 @@ impl Load {
             written.context("a writer panicked")??;
         }
         let healed = tokio::time::Instant::now() + HEALED_WITHIN;
-        let figures = members.finish(healed).await.context("the group")?;
+        let group = async { members.finish(healed).await.context("the group") };
+        let kafka = async {
+            if let Some(kafka) = kafka {
+                trace::told(&kafka.finish(healed).await.context("the Kafka clients")?);
+            }
+            Ok(())
+        };
+        let (figures, ()) = tokio::try_join!(group, kafka)?;
         trace::told(&figures.to_string());
         if let Some(bank) = bank {
             let deadline = tokio::time::Instant::now() + HEALED_WITHIN;

@@ -22,6 +22,8 @@
 //! - **Threads**: blocking work and the writer of the Raft log run on the simulated host
 //!   (`ottla_host::blocking`). sled, which has threads and files of its own, is replaced by a
 //!   double in memory.
+//! - **TLS keys** are the exception: they are random, but every message has the same length in
+//!   each run. A run with TLS traces lengths instead of contents.
 //! - **Paths**: errors name files and are sent to clients, so each run has the same paths
 //!   (`/proc/self/cwd/node-1`).
 //!
@@ -40,6 +42,7 @@
 //!   ever instead of healing.
 //! - **Connections that break**: [`SimNetwork`] has both ends of each connection and resets
 //!   them.
+//! - **Slow links**: in some runs every socket has a small send buffer (`send_buffer`).
 //! - **A wrong wall clock**: `os` shifts it for each host.
 //! - **Disks** that fail, fill up or are slow: `commitlog::vfs::sim` and
 //!   `ottla_host::delay_work`. A node may end by itself when its disk fails, and is started
@@ -53,11 +56,12 @@
 //!
 //! Single faults in a row rarely produce what protocols fear most, such as a node that is lost
 //! just before another one learns of a decision. So a fault may also be a story of several
-//! steps (`story`).
+//! steps (`story`), or be timed by a transaction (`interruption`).
 
 mod churn;
 mod cluster;
 mod faults;
+mod interruption;
 mod load;
 mod network;
 mod operator;
@@ -66,12 +70,15 @@ mod plan;
 mod reader;
 mod scenarios;
 mod scene;
+mod send_buffer;
 mod shared;
 mod story;
 mod trace;
 mod view;
 mod writer;
 
+pub use crate::kafka_workload::Phase;
+pub use interruption::{Coordinator, Interruption, Outage};
 pub use network::{Resolver, SimNetwork};
 pub use plan::{Extras, Fault, Target, Window, plan};
 pub use scenarios::{SCENARIOS, Scenario};
@@ -85,6 +92,7 @@ use crate::history::Entry;
 use anyhow::bail;
 use cluster::Cluster;
 use faults::Stage;
+use network::Links;
 use nix::sys::resource::{UsageWho, getrusage};
 use parking_lot::Mutex;
 use std::cell::Cell;
@@ -266,14 +274,20 @@ impl Drop for WorkingIn {
 fn simulate(seed: u64, options: Options, dir: TempDir) -> anyhow::Result<Run> {
     let drawn = || options.nodes.unwrap_or_else(|| plan::nodes(seed));
     let nodes = options.scenario.map_or_else(drawn, |scenario| scenario.nodes);
-    let (plan, lag_ms) = match options.scenario {
+    let (mut plan, lag_ms) = match options.scenario {
         Some(scenario) => (scenario.plan(), scenario.lag_ms),
         None => (plan(seed, nodes, PARTITIONS, options.windows), plan::lag_ms(seed)),
     };
     let name = format!("simulation of seed {seed}");
     let extras = options.scenario.map_or_else(|| Extras::of(seed), |scenario| scenario.extras);
-    let (handle, load) = load::load(name, nodes, plan::group_partitions(seed), extras);
-    let mut cluster = Cluster::new(seed, nodes, lag_ms, dir)?;
+    let links = options.scenario.map_or_else(|| plan::links(seed), |_| Links::PLAIN);
+    if extras.kafka_clients {
+        plan::add_interruptions(seed, &mut plan);
+    }
+    trace::told(&format!("{extras:?}, {links:?}"));
+    let (handle, load) =
+        load::load(name, nodes, plan::group_partitions(seed), extras, links, &plan);
+    let mut cluster = Cluster::new(seed, nodes, lag_ms, links, dir)?;
     let view = Arc::new(Mutex::new(View::default()));
     let seen = Arc::clone(&view);
     let (desk, asked) = operator::desk();

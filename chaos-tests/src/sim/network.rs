@@ -1,6 +1,7 @@
 //! The simulated network, as nodes and clients see it. Everything sent over it is in the
 //! trace.
 
+use super::send_buffer::SendBuffer;
 use super::trace::{self, Event};
 use futures::FutureExt;
 use futures::future::BoxFuture;
@@ -12,7 +13,7 @@ use std::net::SocketAddr;
 use std::pin::Pin;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::sync::{Arc, Weak};
-use std::task::{Context, Poll, Waker};
+use std::task::{Context, Poll, Waker, ready};
 use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::sync::mpsc;
@@ -46,7 +47,28 @@ pub enum Resolver {
 /// As in resolv.conf(5): two attempts of five seconds.
 const GIVEN_UP_AFTER: Duration = Duration::from_secs(10);
 
+/// Properties of all connections of a run.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct Links {
+    /// Whether nodes and Kafka clients connect with TLS.
+    pub(super) tls: bool,
+    /// Size of each socket's send buffer in bytes, if it is bounded.
+    pub(super) send_buffer: Option<usize>,
+    /// Whether nodes learn late that a Kafka client has closed a connection that timed out.
+    pub(super) delays_close: bool,
+}
+
+impl Links {
+    pub(super) const PLAIN: Self = Self { tls: false, send_buffer: None, delays_close: false };
+}
+
+/// Sets the properties of this thread's connections.
+pub(super) fn set_links(links: Links) {
+    LINKS.set(links);
+}
+
 thread_local! {
+    static LINKS: Cell<Links> = const { Cell::new(Links::PLAIN) };
     static RESOLVER: Cell<Resolver> = const { Cell::new(Resolver::Quick) };
 }
 
@@ -80,6 +102,13 @@ struct Traced {
     stream: TcpStream,
     name: String,
     line: Arc<Line>,
+    send_buffer: Option<SendBuffer>,
+}
+
+impl Traced {
+    fn new(stream: TcpStream, name: String, line: Arc<Line>) -> Self {
+        Self { stream, name, line, send_buffer: LINKS.get().send_buffer.map(SendBuffer::new) }
+    }
 }
 
 /// One end of a connection, which can be broken from outside.
@@ -172,12 +201,19 @@ impl AsyncWrite for Traced {
         bytes: &[u8],
     ) -> Poll<io::Result<usize>> {
         self.line.check()?;
+        let bytes = match &mut self.send_buffer {
+            Some(buffer) => &bytes[..ready!(buffer.poll_reserve(context, bytes.len()))],
+            None => bytes,
+        };
         let written = Pin::new(&mut self.stream).poll_write(context, bytes);
         if written.is_pending() {
             self.line.wait(context);
         }
         if let Poll::Ready(Ok(length)) = &written {
-            trace::note(&Event::Sent(&self.name, &bytes[..*length]));
+            trace::note(&match LINKS.get().tls {
+                true => Event::SentOpaque(&self.name, *length),
+                false => Event::Sent(&self.name, &bytes[..*length]),
+            });
         }
         written
     }
@@ -203,7 +239,7 @@ impl Network for SimNetwork {
                     let name = format!("{}:{} > {to}", host_of(from), from.port());
                     trace::note(&Event::Connected(&name));
                     let line = Line::new([host_of(from), host]);
-                    Ok(Stream::new(Traced { stream, name, line }))
+                    Ok(Stream::new(Traced::new(stream, name, line)))
                 }
                 Err(error) => {
                     trace::note(&Event::Refused(&to, &error.to_string()));
@@ -250,7 +286,7 @@ impl Accept for Accepted {
                 );
                 trace::note(&Event::Accepted(&name));
                 let line = Line::new([host_of(local), host_of(from)]);
-                Ok((Stream::new(Traced { stream, name, line }), from))
+                Ok((Stream::new(Traced::new(stream, name, line)), from))
             }
             Some(Err(error)) => Err(error),
             None => Err(io::Error::other("nobody accepts any more")),

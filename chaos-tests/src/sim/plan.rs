@@ -1,7 +1,8 @@
 //! Draws the faults of a run from its seed: one after the other, and none for a quarter of the
 //! time. Pure.
 
-use super::network::Resolver;
+use super::interruption::Interruption;
+use super::network::{Links, Resolver};
 use super::story::{self, Story};
 use rand::rngs::StdRng;
 use rand::seq::IndexedRandom;
@@ -131,6 +132,8 @@ pub enum Fault {
     Leave,
     /// Several faults, one after the other.
     Story(Story),
+    /// An outage that is timed by a Kafka client's transactions.
+    Interruption(Interruption),
 }
 
 impl Fault {
@@ -178,6 +181,7 @@ impl Fault {
             Self::Join => "node joins",
             Self::Leave => "node leaves",
             Self::Story(story) => story.name,
+            Self::Interruption(_) => "interrupted transaction",
         }
     }
 }
@@ -228,18 +232,20 @@ pub struct Extras {
     pub moves_money: bool,
     /// They take jobs from a queue, too.
     pub shares_jobs: bool,
+    /// Kafka-protocol clients run, too.
+    pub kafka_clients: bool,
 }
 
 impl Extras {
     /// Nothing.
-    pub const NONE: Self = Self { moves_money: false, shares_jobs: false };
+    pub const NONE: Self = Self { moves_money: false, shares_jobs: false, kafka_clients: false };
 
     /// What a seed says.
     #[must_use]
     pub(super) fn of(seed: u64) -> Self {
         // Independent of the plan, as above.
         let half = |turned| StdRng::seed_from_u64(!seed.rotate_left(turned)).random_ratio(1, 2);
-        Self { moves_money: half(40), shares_jobs: half(48) }
+        Self { moves_money: half(40), shares_jobs: half(48), kafka_clients: half(56) }
     }
 }
 
@@ -252,6 +258,29 @@ pub(super) fn resolver(seed: u64) -> Resolver {
         0 => Resolver::Dead,
         1 => Resolver::Slow(rng.random_range(100..=2_000)),
         _ => Resolver::Quick,
+    }
+}
+
+/// The connections of a seed.
+#[must_use]
+pub(super) fn links(seed: u64) -> Links {
+    // Independent of the plan, as above.
+    let mut rng = StdRng::seed_from_u64(!seed.rotate_left(8));
+    let tls = rng.random_ratio(1, 4);
+    let is_slow = rng.random_ratio(if tls { 6 } else { 1 }, 8);
+    let send_buffer = is_slow.then(|| rng.random_range(512..=4_096));
+    Links { tls, send_buffer, delays_close: rng.random() }
+}
+
+/// Inserts an [`Interruption`] for every two windows, at random positions.
+pub(super) fn add_interruptions(seed: u64, plan: &mut Vec<Window>) {
+    // Independent of the plan, as above.
+    let mut rng = StdRng::seed_from_u64(!seed.rotate_left(12));
+    for _ in 0..plan.len() / 2 {
+        let fault = Fault::Interruption(Interruption::draw(&mut rng));
+        // The outage is over when its window starts, so delayed messages arrive undisturbed.
+        let lasts = Duration::from_millis(WINDOW_MS.0);
+        plan.insert(rng.random_range(0..=plan.len()), Window { fault, lasts });
     }
 }
 

@@ -2,6 +2,7 @@
 
 use crate::crew::Worker;
 use crate::history::Recorder;
+use crate::kafka_workload::{PROCESSORS, Progress};
 use crate::members::Member;
 use crate::sim::network::SimNetwork;
 use ottla_client::Client;
@@ -9,11 +10,13 @@ use ottla_client::ClientError;
 use ottla_client::ClientOptions;
 use ottla_client::HostPort;
 use parking_lot::Mutex;
-use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 use std::sync::atomic::AtomicU64;
 use std::sync::atomic::Ordering::Relaxed;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
+use tokio::sync::watch;
+
 /// The topic that is written with acks=all.
 pub(crate) const TOPIC: &str = "load";
 
@@ -41,6 +44,8 @@ pub(crate) struct Shared {
     pub(crate) failed: Mutex<Option<String>>,
     /// What runs on a host of its own.
     pub(crate) mortal: Mutex<Option<Mortal>>,
+    /// Set when the Kafka clients start.
+    pub(crate) kafka_progress: OnceLock<watch::Receiver<[Progress; PROCESSORS]>>,
 }
 
 /// Clients that die now and then.

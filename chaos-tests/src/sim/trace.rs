@@ -42,6 +42,8 @@ pub(super) enum Event<'a> {
     Refused(&'a str, &'a str),
     Accepted(&'a str),
     Sent(&'a str, &'a [u8]),
+    /// So many bytes were sent in a run with TLS, whose keys do not follow from the seed.
+    SentOpaque(&'a str, usize),
     /// So many bytes were received. Which ones was recorded when they were sent.
     Received(&'a str, usize),
     Closed(&'a str),
@@ -55,6 +57,7 @@ impl fmt::Display for Event<'_> {
             Self::Refused(connection, why) => write!(f, "{connection} not connected: {why}"),
             Self::Accepted(connection) => write!(f, "{connection} accepted"),
             Self::Sent(connection, bytes) => write!(f, "{connection} sends {}", Bytes(bytes)),
+            Self::SentOpaque(connection, bytes) => write!(f, "{connection} sends {bytes} B"),
             Self::Received(connection, bytes) => write!(f, "{connection} gets {bytes} B"),
             Self::Closed(connection) => write!(f, "{connection} is dropped"),
         }

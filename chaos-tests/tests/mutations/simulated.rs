@@ -6,7 +6,7 @@
 //!
 //! A bug that is too rare in whole clusters is caught by a test of `ottla-replication`, which
 //! the bug's file names (`caught by`) and which must fail. If the file names none, a seed or a
-//! scenario must fail.
+//! scenario must fail. With `caught by seeds` a random seed must fail.
 //!
 //! `cargo test -p ottla-chaos --test mutations simulated -- --ignored --nocapture`; with
 //! `MUTATION=05` only the bugs whose names begin so, with `SEEDS=100` at most so many seeds of
@@ -23,6 +23,9 @@ use std::thread;
 
 /// Seeds for each bug, at most.
 const SEEDS: u64 = 300;
+
+/// After `caught by`: a written scenario is not enough.
+const RANDOM_SEEDS: &str = "seeds";
 
 /// Seeds that are run without a bug, and must be good.
 const WITHOUT: u64 = 20;
@@ -66,7 +69,7 @@ fn every_bug_applies_beside_the_others_and_has_its_switch() {
     for bug in &bugs {
         let switch = format!("ottla_proto::bug(\"{}\")", bug.name);
         assert!(bug.replace.contains(&switch), "{}: no {switch}", bug.name);
-        for catcher in &bug.caught_by {
+        for catcher in bug.caught_by.iter().filter(|catcher| *catcher != RANDOM_SEEDS) {
             let is_story = root().join(SCRIPTS).join(format!("{catcher}.txt")).is_file();
             assert!(is_story || is_shell_test(catcher), "{}: there is no `{catcher}`", bug.name);
         }
@@ -97,8 +100,19 @@ fn simulated_bugs_are_seen() {
     assert_eq!(bad_scenarios(&program, ""), [""; 0], "without any bug");
     let mut missed = Vec::new();
     for bug in bugs.iter().filter(|bug| bug.name.starts_with(&only)) {
-        let (scenarios, seed) =
-            (bad_scenarios(&program, &bug.name), first_bad(&program, &bug.name, seeds));
+        let seed = first_bad(&program, &bug.name, seeds);
+        if let Some(seed) = seed {
+            assert!(
+                !is_bad(&program, "", &["--seed", &seed.to_string()]),
+                "seed {seed} without any bug"
+            );
+        }
+        if bug.caught_by.contains(RANDOM_SEEDS) {
+            eprintln!("{}: seed {seed:?}", bug.name);
+            missed.extend(seed.is_none().then_some(&bug.name));
+            continue;
+        }
+        let scenarios = bad_scenarios(&program, &bug.name);
         let noticed = noticed_by(&copy, bug);
         eprintln!("{}: seed {seed:?}, scenarios {scenarios:?}, tests {noticed:?}", bug.name);
         let is_simulated = seed.is_some() || !scenarios.is_empty();
