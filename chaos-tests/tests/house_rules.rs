@@ -136,17 +136,17 @@ const ARROWS: [(&str, &[&str]); 17] = [
             "ottla-node",
             "ottla-proto",
             "ottla-replication",
+            "ottla-tls",
         ],
     ),
 ];
 
 /// Arrows that only tests follow.
-const TEST_ARROWS: [(&str, &str); 5] = [
+const TEST_ARROWS: [(&str, &str); 4] = [
     ("client", "ottla-coordinator"),
     ("grpc", "ottla-proto"),
     ("cli", "ottla-commitlog"),
     ("chaos-tests", "ottla-access"),
-    ("chaos-tests", "ottla-tls"),
 ];
 
 fn root() -> PathBuf {

@@ -2,12 +2,14 @@
 
 pub(crate) mod controller_connection;
 pub(crate) mod eviction;
+pub(crate) mod graces;
 pub(crate) mod heartbeat_streams;
 pub(crate) mod last_leader;
 pub(crate) mod local_controller;
 
 use crate::context::controller_connection::{KeptConnection, Place};
 use crate::context::eviction::Evicted;
+use crate::context::graces::Graces;
 use crate::context::heartbeat_streams::HeartbeatStreams;
 use crate::context::last_leader::LastLeader;
 use crate::context::local_controller::{LocalController, Queued};
@@ -74,6 +76,7 @@ pub(crate) struct Context {
     pub(crate) starting: watch::Sender<bool>,
     pub(crate) heartbeat_streams: HeartbeatStreams,
     pub(crate) last_leader: LastLeader,
+    pub(crate) graces: Graces,
     /// Set once this node is no longer part of the cluster.
     pub(crate) evicted: watch::Sender<Option<Evicted>>,
     pub(crate) stop: CancellationToken,
@@ -135,6 +138,7 @@ impl Context {
             starting: watch::Sender::new(false),
             heartbeat_streams: HeartbeatStreams::default(),
             last_leader: LastLeader::default(),
+            graces: Graces::new(options.timings),
             evicted: watch::Sender::new(None),
             stop: CancellationToken::new(),
             tasks: TaskTracker::new(),

@@ -1,11 +1,12 @@
 //! Ottla's metadata: the records that describe a cluster, the image that results from
 //! replaying them, and the controller that decides on new records.
 //!
-//! `records`, `image` and `controller` are pure: events bring time, ids and seeds, and records
-//! come out. The other modules run them. Each line may use those above it, and none below:
+//! `records`, `image`, `controller` and `health` are pure: events bring time, ids and seeds, and
+//! decisions come out. The other modules run them. Each line may use only those above it:
 //!
 //! ```text
 //! records ─► image ─► controller   records, the resulting state, and the rules
+//! health                           how far failure detection backs off when a node lacks CPU
 //! quorum                           Raft over openraft: log, snapshots, applied image, network
 //! context                          state shared by the tasks and services of a node
 //! membership                       members of the quorum: joining, votes, removal
@@ -21,6 +22,7 @@ mod broker;
 mod context;
 pub mod controller;
 mod error;
+mod health;
 pub mod image;
 mod membership;
 mod metadata;

@@ -9,7 +9,9 @@ use crate::active_controller::administration::{self, AdminCall};
 use crate::active_controller::client;
 use crate::active_controller::service::ControllerRpc;
 use crate::context::{Context, Way};
-use crate::controller::{AlterPartition, IsrProposal, PartitionOutcome, ReportOffline};
+use crate::controller::{
+    AlterPartition, IsrProposal, PartitionOutcome, Precondition, ReportOffline,
+};
 use crate::error::MetadataError;
 use crate::image::Image;
 use crate::membership::election_bar;
@@ -183,6 +185,12 @@ impl Metadata {
         self.context.broker.subscribe()
     }
 
+    /// How far failure detection has backed off because this node lacks CPU.
+    #[must_use]
+    pub fn grace(&self) -> Duration {
+        self.context.graces.own()
+    }
+
     /// Tells the controller whether this node is still opening logs from before its process
     /// started.
     pub fn set_starting(&self, starting: bool) {
@@ -201,8 +209,27 @@ impl Metadata {
         call: C,
         deadline: Instant,
     ) -> Result<C::Response, ApiError> {
+        self.administer_if(call, None, deadline).await
+    }
+
+    /// The same for a call that this node derived from its image.
+    ///
+    /// # Errors
+    ///
+    /// As [`administer`](Self::administer), and if the precondition no longer holds.
+    pub async fn administer_if<C: AdminCall>(
+        &self,
+        call: C,
+        precondition: Option<Precondition>,
+        deadline: Instant,
+    ) -> Result<C::Response, ApiError> {
+        if self.context.graces.to_request() > 0 {
+            // This node just stalled, and the caller may have given up meanwhile. A read-only round
+            // trip lets its queued cancellation arrive before anything changes.
+            client::read_index(&self.context, deadline).await?;
+        }
         let call = call.into_call();
-        let answer = client::administer(&self.context, call, deadline).await?;
+        let answer = client::administer(&self.context, call, precondition, deadline).await?;
         let mut response = C::response_of(answer).ok_or_else(administration::unknown_answer)?;
         self.context.localize(C::header(&mut response), deadline).await?;
         Ok(response)

@@ -2,7 +2,7 @@
 //! status that the rest of the node watches.
 
 use crate::active_controller::run;
-use crate::broker::{registration, vote_claim};
+use crate::broker::{health_probe, registration, vote_claim};
 use crate::context::eviction::Evicted;
 use crate::context::{Context, Unjoined, Way};
 use crate::error::MetadataError;
@@ -65,6 +65,7 @@ pub(crate) async fn start(
     // On Raft's thread: openraft tells its metrics at every tick, and no other has to wake for it.
     context.tasks.spawn(async move { apart.raft_thread.run(observing).await });
     context.tasks.spawn(run::run(Arc::clone(context), commands));
+    context.tasks.spawn(health_probe::run(Arc::clone(context)));
     context.tasks.spawn(registration::run(Arc::clone(context)));
     context.tasks.spawn(removal_check::run(Arc::clone(context)));
     context.tasks.spawn(address_lookup::look_up(Arc::clone(context)));
@@ -91,13 +92,13 @@ async fn observe(
         // Cloned at once: holding the reference could block openraft.
         let now = metrics.borrow_watched().clone();
         let ended = now.running_state.is_err();
-        let patience = patience(&now, context.options.timings.election_max);
+        let patience = patience(&context, &now);
         let heard = patience.is_none_or(|left| !left.is_zero());
         let leads = now.state.is_leader() && now.vote.is_committed() && !ended && heard;
         let term = *now.vote.leader_id();
         let caught_up = now.last_applied.is_some_and(|applied| applied.leader_id == term);
         let active_term = (leads && caught_up).then_some(term);
-        let may_campaign = allow_campaign(&context, &now);
+        let may_campaign = may_campaign(&context, &now);
         context.addresses.learn(members_of(&now));
         let status = QuorumStatus {
             leader: now.current_leader.filter(|_| !ended && heard).map(NodeId),
@@ -133,15 +134,11 @@ async fn observe(
     });
 }
 
-/// Lets this node stand for election once it has applied the entry it was admitted at.
-fn allow_campaign(context: &Context, metrics: &RaftMetrics<TypeConfig>) -> bool {
+/// A node may stand for election once it has applied the entry it was admitted at.
+fn may_campaign(context: &Context, metrics: &RaftMetrics<TypeConfig>) -> bool {
     let admitted_at = context.admitted_at.load(Ordering::Relaxed);
     let applied = metrics.last_applied.map_or(0, |applied| applied.index);
-    let may = applied >= admitted_at;
-    if let Some(raft) = context.raft.get().filter(|_| may) {
-        raft.runtime_config().elect(true);
-    }
-    may
+    applied >= admitted_at
 }
 
 fn members_of(metrics: &RaftMetrics<TypeConfig>) -> BTreeMap<u64, Peer> {
@@ -158,11 +155,17 @@ fn learners_of(metrics: &RaftMetrics<TypeConfig>) -> Vec<NodeId> {
 /// one and a half timeouts: a busy follower answers late without starting an election. A
 /// cut-off leader cannot commit anything, so continuing would be safe, but its callers would
 /// wait in vain. `None`: this node does not lead, or is the only voter.
-fn patience(metrics: &RaftMetrics<TypeConfig>, election_max: Duration) -> Option<Duration> {
+fn patience(context: &Context, metrics: &RaftMetrics<TypeConfig>) -> Option<Duration> {
     let alone = metrics.membership_config.membership().voter_ids().count() == 1;
     let leads = metrics.state.is_leader() && !alone;
     let heard = metrics.last_quorum_acked.filter(|_| leads)?;
-    Some((election_max * 3 / 2).saturating_sub(heard.into_inner().elapsed()))
+    // Stepping down restarts all sessions. If slow followers caused that regularly, no session
+    // would ever expire.
+    let image = context.image();
+    let unfenced = image.brokers.values().filter(|broker| !broker.fenced);
+    let grace = unfenced.map(|broker| context.graces.for_node(broker.node_id)).max();
+    let timeout = context.options.timings.election_max * 3 / 2 + grace.unwrap_or_default();
+    Some(timeout.saturating_sub(heard.into_inner().elapsed()))
 }
 
 fn voters_of(context: &Context, metrics: &RaftMetrics<TypeConfig>) -> Vec<NodeId> {

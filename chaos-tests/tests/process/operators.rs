@@ -1,5 +1,7 @@
 //! Requests of operators are carried out once, and every node shows the result.
 
+mod delayed;
+
 use anyhow::Context as _;
 use ottla_chaos::process::{Cluster, binary, wait_until};
 use ottla_proto::ApiError;

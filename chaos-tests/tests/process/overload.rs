@@ -1,6 +1,8 @@
 //! Clients write more than the disks can take. Needs root, as `in_a_world` says, and a system
 //! that can slow a disk down.
 
+mod starvation;
+
 use crate::network::{in_a_world, say_not_tried};
 use ottla_chaos::process::world::Disk;
 use ottla_chaos::process::{Cluster, Node, ottla};

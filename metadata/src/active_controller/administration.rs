@@ -12,7 +12,7 @@
 use crate::active_controller::{access_wire, quiesce, wire};
 use crate::context::Context;
 use crate::context::local_controller::Submitted;
-use crate::controller::{Command, Reply, Requested};
+use crate::controller::{Command, Precondition, Reply, Requested};
 use crate::membership::voters;
 use bytes::Bytes;
 use ottla_proto::internal::v1 as internal;
@@ -87,7 +87,11 @@ calls! {
 
 /// Handles a call with the controller on this node. NOT_CONTROLLER if it is not the active
 /// one.
-pub(crate) async fn decide_here(context: &Arc<Context>, call: Call) -> Result<Answer, ApiError> {
+pub(crate) async fn decide_here(
+    context: &Arc<Context>,
+    call: Call,
+    precondition: Option<Precondition>,
+) -> Result<Answer, ApiError> {
     let context = Arc::clone(context);
     match call {
         Call::DescribeQuorum(_) => voters::describe(&context).await.map(Answer::DescribeQuorum),
@@ -97,7 +101,7 @@ pub(crate) async fn decide_here(context: &Arc<Context>, call: Call) -> Result<An
             voters::replace_disk(context, request).await.map(Answer::ReplaceDisk)
         }
         call => {
-            let command = requested(call)?;
+            let command = requested(call, precondition)?;
             context.local_controller.until_active().await?;
             quiesce::prepare(&context, &command).await;
             let submitted = context.local_controller.submit_here(command).await?;
@@ -130,14 +134,19 @@ pub(crate) fn request_id(call: &mut Call) -> Option<&mut Bytes> {
     })
 }
 
-fn requested(mut call: Call) -> Result<Command, ApiError> {
+fn requested(mut call: Call, precondition: Option<Precondition>) -> Result<Command, ApiError> {
     let id = request_id(&mut call).map(std::mem::take).unwrap_or_default();
     let command = command(call)?;
     if id.is_empty() {
         return Ok(command);
     }
     let id = wire::id(RequestId::from_wire(&id), "a request id")?;
-    Ok(Command::Requested(Requested { id, at_ms: unix_ms(), command: Box::new(command) }))
+    Ok(Command::Requested(Requested {
+        id,
+        at_ms: unix_ms(),
+        precondition,
+        command: Box::new(command),
+    }))
 }
 
 /// Milliseconds since the Unix epoch, by this node's clock.

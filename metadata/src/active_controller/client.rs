@@ -6,7 +6,7 @@ use crate::active_controller::{service, wire};
 use crate::context::Context;
 use crate::context::controller_connection::{Client, Place, connect};
 use crate::controller::{
-    AlterPartition, Command, PartitionOutcome, RegisterBroker, Reply, ReportOffline,
+    AlterPartition, Command, PartitionOutcome, Precondition, RegisterBroker, Reply, ReportOffline,
 };
 use ottla_proto::internal::v1 as internal;
 use ottla_proto::v1::ErrorReason;
@@ -103,6 +103,7 @@ where
             outcome => return outcome,
         };
         tokio::select! {
+            biased; // After a freeze everything is ready, and an expired call must not be retried.
             () = tokio::time::sleep_until(deadline) => return Err(in_doubt.unwrap_or(error)),
             () = context.stop.cancelled() => return Err(in_doubt.unwrap_or(error)),
             () = leader_changed(&mut quorum, leader) => {}
@@ -123,13 +124,14 @@ async fn reach(
     if let Some(client) = context.controller_connection.to(node_id, &peer) {
         return Ok(Reached::There(client));
     }
+    let grace = context.graces.for_node(node_id);
     let given_up = |why: &str| {
         let what = format!("node {node_id} took no connection {why}");
         Err(ApiError::new(ErrorReason::ControllerNotAvailable, what))
     };
     tokio::select! {
         biased;
-        client = connect(&context.options.network, node_id, &peer) => client.map(|client| {
+        client = connect(&context.options.network, node_id, &peer, grace) => client.map(|client| {
             context.controller_connection.keep(node_id, peer, &client);
             Reached::There(client)
         }),
@@ -156,7 +158,8 @@ pub(crate) async fn register(
     match place {
         Place::Here => service::register(context, request.clone()).await,
         Place::There(node_id, peer) => {
-            let mut client = connect(&context.options.network, *node_id, peer).await?;
+            let grace = context.graces.for_node(*node_id);
+            let mut client = connect(&context.options.network, *node_id, peer, grace).await?;
             let response = client.register_broker(wire::registration_request(request)).await;
             let response = response.map_err(|status| ApiError::from_status(&status))?;
             Ok(BrokerEpoch(response.into_inner().broker_epoch))
@@ -182,6 +185,7 @@ fn outcome<T>(answer: Result<tonic::Response<T>, Status>) -> Result<T, ApiError>
 pub(crate) async fn administer(
     context: &Arc<Context>,
     mut call: Call,
+    precondition: Option<Precondition>,
     deadline: Instant,
 ) -> Result<Answer, ApiError> {
     if let Some(id) = administration::request_id(&mut call)
@@ -190,12 +194,13 @@ pub(crate) async fn administer(
         *id = RequestId::random().to_wire().into();
     }
     let attempt = |controller| {
-        let call = call.clone();
+        let (call, precondition) = (call.clone(), precondition.clone());
         async move {
             match controller {
-                Reached::Here => administration::decide_here(context, call).await,
+                Reached::Here => administration::decide_here(context, call, precondition).await,
                 Reached::There(mut client) => {
-                    let message = internal::AdministerRequest { call: Some(call) };
+                    let precondition = precondition.map(wire::precondition_to_wire);
+                    let message = internal::AdministerRequest { call: Some(call), precondition };
                     let mut request = tonic::Request::new(message);
                     request.set_timeout(deadline.saturating_duration_since(Instant::now()));
                     let response = outcome(client.administer(request).await)?;

@@ -52,7 +52,7 @@ pub(crate) async fn prepare(context: &Context, command: &Command) {
 }
 
 async fn ask(context: &Context, peer: &Peer, moving: Vec<Leadership>) -> anyhow::Result<usize> {
-    let channel = channel::connect(&context.options.network, peer).await?;
+    let channel = channel::connect(&context.options.network, peer, context.graces.own()).await?;
     let leaderships = moving.into_iter().map(|leadership| internal::Leadership {
         partition: Some(internal::PartitionKey {
             topic_id: leadership.partition.topic.to_wire().into(),

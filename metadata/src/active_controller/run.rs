@@ -13,6 +13,7 @@ use crate::context::Context;
 use crate::context::local_controller::{Queued, Submitted, unknown_fate};
 use crate::controller::{BatchDecision, Command, Controller, ControllerOptions};
 use crate::image::Image;
+use crate::quorum::config::millis;
 use crate::quorum::proposal::{MAX_RECORD_BYTES, fits, parts};
 use crate::quorum::types::{LeaderId, Outcome, Proposal, TypeConfig};
 use crate::records::MetadataRecord;
@@ -81,6 +82,8 @@ struct Active {
     lost: watch::Receiver<Option<LeaderId>>,
     controller: Controller,
     started: Instant,
+    /// When the clock was last read.
+    last_read_ms: u64,
 }
 
 impl Active {
@@ -107,11 +110,19 @@ impl Active {
             }
         }
         let lost = context.local_controller.active.clone();
-        Self { context, term, lost, controller, started: Instant::now() }
+        Self { context, term, lost, controller, started: Instant::now(), last_read_ms: 0 }
     }
 
-    fn now_ms(&self) -> u64 {
-        u64::try_from(self.started.elapsed().as_millis()).unwrap_or(u64::MAX)
+    /// Reads the clock, and extends the sessions up to that time. The clock is read at every tick,
+    /// so after a missed tick this task was stalled: by a lack of CPU, or by a slow proposal.
+    fn advance_clock(&mut self) -> u64 {
+        let now_ms = millis(self.started.elapsed());
+        let gap_ms = now_ms - std::mem::replace(&mut self.last_read_ms, now_ms);
+        let tick_ms = millis(SESSION_TICK);
+        let stalled_ms = if gap_ms >= 2 * tick_ms { gap_ms - tick_ms } else { 0 };
+        let graces = &self.context.graces;
+        self.controller.extend_sessions(stalled_ms, |node| millis(graces.for_node(node)));
+        now_ms
     }
 
     /// Completes when this term is over.
@@ -147,7 +158,8 @@ impl Active {
                     if !self.decide(batch).await {
                         return;
                     }
-                    batch = unattended(self.controller.tick(&self.context.image(), self.now_ms()));
+                    let now_ms = self.advance_clock();
+                    batch = unattended(self.controller.tick(&self.context.image(), now_ms));
                 }
                 _ = balance.tick() => self.balance(),
             }
@@ -226,7 +238,7 @@ impl Active {
     /// their number. A first command that is too large alone gets several entries if it can be
     /// split, and no decision otherwise.
     fn plan(&mut self, image: &Image, batch: &[Queued]) -> (usize, Option<BatchDecision>) {
-        let now = self.now_ms();
+        let now = self.advance_clock();
         let bytes = self.context.options.limits.proposal_bytes;
         let mut taken = batch.len();
         loop {

@@ -63,11 +63,16 @@ pub(crate) async fn register(
 pub(crate) async fn beat(
     context: &Context,
     beat: Heartbeat,
+    grace_ms: u64,
 ) -> Result<internal::HeartbeatResponse, ApiError> {
+    let graces = context.graces.record(&context.image(), beat.node_id, grace_ms).into_iter();
+    let graces = graces
+        .map(|(NodeId(node_id), grace_ms)| internal::BrokerGrace { node_id, grace_ms })
+        .collect();
     let submitted = context.local_controller.submit_here(Command::Heartbeat(beat)).await?;
     match submitted.reply {
         Reply::Heartbeat { fenced, should_shutdown } => {
-            Ok(internal::HeartbeatResponse { fenced, should_shutdown })
+            Ok(internal::HeartbeatResponse { fenced, should_shutdown, graces })
         }
         reply => Err(wire::unexpected(&reply)),
     }
@@ -118,7 +123,7 @@ async fn serve_heartbeats(
         };
         let Ok(Some(request)) = request else { break };
         let heartbeat = wire::heartbeat(&request);
-        let answer = beat(&context, heartbeat).await;
+        let answer = beat(&context, heartbeat, request.grace_ms).await;
         if answer.is_ok() {
             let key = (heartbeat.node_id, heartbeat.broker_epoch);
             if open.as_ref().is_none_or(|(known, _)| *known != key) {
@@ -206,8 +211,10 @@ impl ControllerService for ControllerRpc {
         &self,
         request: Request<internal::AdministerRequest>,
     ) -> Result<Response<internal::AdministerResponse>, Status> {
-        let call = request.into_inner().call.ok_or_else(administration::unknown_call)?;
-        let answer = Some(administration::decide_here(&self.context, call).await?);
+        let internal::AdministerRequest { call, precondition } = request.into_inner();
+        let call = call.ok_or_else(administration::unknown_call)?;
+        let precondition = precondition.map(wire::precondition).transpose()?;
+        let answer = Some(administration::decide_here(&self.context, call, precondition).await?);
         Ok(Response::new(internal::AdministerResponse { answer }))
     }
 }

@@ -4,11 +4,12 @@
 use crate::controller::{
     AlterConfig, AlterPartition, AlterTopicConfig, CancelReassignment, Chosen, Command,
     CreatePartitions, CreateTopic, ElectLeader, Election, Heartbeat, IsrProposal, PartitionOutcome,
-    PartitionState, PlannedTopic, Reassign, RegisterBroker, Reply, ReportOffline,
+    PartitionState, PlannedTopic, Precondition, Reassign, RegisterBroker, Reply, ReportOffline,
 };
 use crate::image::Partition;
 use crate::records::{ConfigResource, FeatureLevel, FeatureLevels};
 use ottla_proto::internal::v1 as internal;
+use ottla_proto::internal::v1::administer_request::Precondition as WirePrecondition;
 use ottla_proto::v1::{self, ErrorReason};
 use ottla_proto::{
     ApiError, BrokerEpoch, DirectoryId, IncarnationId, LeaderEpoch, MetadataOffset, NodeId,
@@ -99,7 +100,11 @@ pub(crate) fn heartbeat(request: &internal::HeartbeatRequest) -> Heartbeat {
     }
 }
 
-pub(crate) fn heartbeat_request(beat: &Heartbeat, starting: bool) -> internal::HeartbeatRequest {
+pub(crate) fn heartbeat_request(
+    beat: &Heartbeat,
+    starting: bool,
+    grace_ms: u64,
+) -> internal::HeartbeatRequest {
     internal::HeartbeatRequest {
         node_id: beat.node_id.0,
         broker_epoch: beat.broker_epoch.0,
@@ -107,6 +112,23 @@ pub(crate) fn heartbeat_request(beat: &Heartbeat, starting: bool) -> internal::H
         want_fence: beat.want_fence,
         want_shutdown: beat.want_shutdown,
         starting,
+        grace_ms,
+    }
+}
+
+pub(crate) fn precondition(wire: WirePrecondition) -> Result<Precondition, ApiError> {
+    Ok(match wire {
+        WirePrecondition::TopicId(bytes) => {
+            Precondition::TopicExists(id(TopicId::from_wire(&bytes), "a topic id")?)
+        }
+        WirePrecondition::ClientQuotas(quotas) => Precondition::ClientQuotas(quotas),
+    })
+}
+
+pub(crate) fn precondition_to_wire(precondition: Precondition) -> WirePrecondition {
+    match precondition {
+        Precondition::TopicExists(id) => WirePrecondition::TopicId(id.to_wire().into()),
+        Precondition::ClientQuotas(quotas) => WirePrecondition::ClientQuotas(quotas),
     }
 }
 

@@ -2,5 +2,6 @@
 //! early election when the controller dies.
 
 mod early_election;
+pub(crate) mod health_probe;
 pub(crate) mod registration;
 pub(crate) mod vote_claim;

@@ -11,10 +11,11 @@ use crate::context::controller_connection::{Place, connect};
 use crate::context::eviction::Evicted;
 use crate::context::heartbeat_streams::OpenStream;
 use crate::controller::{Heartbeat, RegisterBroker};
+use crate::health::MAX_GRACE_MS;
 use crate::status::BrokerStatus;
 use ottla_proto::internal::v1 as internal;
 use ottla_proto::v1::ErrorReason;
-use ottla_proto::{ApiError, BrokerEpoch, MetadataOffset};
+use ottla_proto::{ApiError, BrokerEpoch, MetadataOffset, NodeId};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::mpsc;
@@ -105,6 +106,7 @@ async fn stay(context: &Arc<Context>, place: Place, failures: &mut usize) -> Api
             Ok(answer) => {
                 worked = true;
                 *failures = 0;
+                context.graces.heartbeat_acknowledged();
                 publish(context, epoch, &answer);
                 match wait(context, epoch, &mut link, sent).await {
                     Ok(()) => continue,
@@ -208,13 +210,21 @@ async fn registered(context: &Context, place: &Place) -> Result<BrokerEpoch, Api
         previous_broker_epoch: options.previous_broker_epoch,
         previous_stream_open: false,
     };
-    let within = options.timings.broker_session_timeout;
+    let within = response_timeout(context);
     let register = client::register(context, place, &request);
     let epoch = tokio::time::timeout(within, register).await.unwrap_or_else(|_| Err(silent()))?;
     tracing::info!(%epoch, "registered as a broker");
     let status = BrokerStatus { epoch: Some(epoch), ..BrokerStatus::default() };
     context.broker.send_replace(status);
     Ok(epoch)
+}
+
+/// Reconnecting to a controller that is only slow would delay the next heartbeat further.
+fn response_timeout(context: &Context) -> Duration {
+    let leader = context.quorum.borrow().leader;
+    let of_leader = leader.map(|leader| context.graces.for_node(leader)).unwrap_or_default();
+    let own = Duration::from_millis(context.graces.to_request());
+    context.options.timings.broker_session_timeout + own.max(of_leader)
 }
 
 fn ended() -> ApiError {
@@ -243,13 +253,15 @@ impl Link {
             return Ok(Self::Here(open));
         };
         let open = async {
-            let mut client = connect(&context.options.network, *node_id, peer).await?;
+            // `response_timeout` detects a dead connection; the transport must not give up earlier.
+            let grace = Duration::from_millis(MAX_GRACE_MS);
+            let mut client = connect(&context.options.network, *node_id, peer, grace).await?;
             let (beats, queue) = mpsc::channel(QUEUED_BEATS);
             let answers = client.heartbeat(ReceiverStream::new(queue)).await;
             let answers = answers.map_err(|status| ApiError::from_status(&status))?.into_inner();
             Ok(Self::There { beats, answers: Box::new(answers) })
         };
-        let within = context.options.timings.broker_session_timeout;
+        let within = response_timeout(context);
         tokio::time::timeout(within, open).await.unwrap_or_else(|_| Err(silent()))
     }
 
@@ -277,20 +289,26 @@ impl Link {
             want_fence: false,
             want_shutdown: sent.leaving,
         };
+        let grace_ms = context.graces.to_request();
         let (beats, answers) = match self {
             Self::Here(open) => {
                 open.said(sent.starting);
-                return service::beat(context, beat).await;
+                return service::beat(context, beat, grace_ms).await;
             }
             Self::There { beats, answers } => (beats, answers),
         };
         let exchange = async {
-            let request = wire::heartbeat_request(&beat, sent.starting);
+            let request = wire::heartbeat_request(&beat, sent.starting, grace_ms);
             beats.send(request).await.map_err(|_| ended())?;
             let answer = answers.message().await;
-            answer.map_err(|status| ApiError::from_status(&status))?.ok_or_else(ended)
+            let answer =
+                answer.map_err(|status| ApiError::from_status(&status))?.ok_or_else(ended)?;
+            context
+                .graces
+                .adopt(answer.graces.iter().map(|one| (NodeId(one.node_id), one.grace_ms)));
+            Ok(answer)
         };
-        let within = context.options.timings.broker_session_timeout;
+        let within = response_timeout(context);
         tokio::time::timeout(within, exchange).await.unwrap_or_else(|_| Err(silent()))
     }
 }

@@ -29,7 +29,7 @@ pub(crate) async fn run(context: Arc<Context>) {
             status = quorum.wait_for(learns) => if status.is_err() { return },
         }
         let call = Call::AddVoter(v1::AddVoterRequest { node_id: node.0 });
-        let asked = client::administer(&context, call, Instant::now() + ASKED_WITHIN);
+        let asked = client::administer(&context, call, None, Instant::now() + ASKED_WITHIN);
         if let Err(error) = asked.await {
             tracing::info!(%error, "no vote in the metadata quorum yet");
         }

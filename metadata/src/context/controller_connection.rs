@@ -8,6 +8,7 @@ use ottla_proto::v1::ErrorReason;
 use ottla_proto::{ApiError, MAX_GRPC_MESSAGE_BYTES, NodeId};
 use parking_lot::Mutex;
 use std::sync::Arc;
+use std::time::Duration;
 use tonic::transport::Channel;
 
 /// Where the active controller is.
@@ -24,6 +25,7 @@ pub(crate) async fn connect(
     network: &Arc<dyn Network>,
     node_id: NodeId,
     peer: &Peer,
+    grace: Duration,
 ) -> Result<Client, ApiError> {
     let unreachable = |error: tonic::transport::Error| {
         let source = std::error::Error::source(&error).map(|source| format!(": {source}"));
@@ -31,7 +33,7 @@ pub(crate) async fn connect(
             format!("node {node_id} cannot be reached: {error}{}", source.unwrap_or_default());
         ApiError::new(ErrorReason::ControllerNotAvailable, what)
     };
-    let channel = channel::connect(network, peer).await;
+    let channel = channel::connect(network, peer, grace).await;
     Ok(ControllerServiceClient::new(channel.map_err(unreachable)?)
         .max_decoding_message_size(MAX_GRPC_MESSAGE_BYTES)
         .max_encoding_message_size(MAX_GRPC_MESSAGE_BYTES))

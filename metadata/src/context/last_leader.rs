@@ -18,6 +18,11 @@ impl LastLeader {
         *self.0.lock() = Some((leader, Instant::now()));
     }
 
+    /// How long `leader` has been silent, if it was the last one heard.
+    pub(crate) fn silence_of(&self, leader: NodeId) -> Option<Duration> {
+        self.0.lock().filter(|(last, _)| *last == leader).map(|(_, at)| at.elapsed())
+    }
+
     /// The last leader, and how long it has been silent. Returned once: in a later term of
     /// this node it would be out of date.
     pub(crate) fn take(&self) -> Option<(NodeId, Duration)> {

@@ -125,6 +125,8 @@ pub struct Requested {
     pub id: RequestId,
     /// Time of arrival, in milliseconds since the Unix epoch.
     pub at_ms: u64,
+    /// Checked unless the request was executed before.
+    pub precondition: Option<super::Precondition>,
     /// The command to execute.
     pub command: Box<Command>,
 }

@@ -33,6 +33,7 @@ mod offline;
 mod partitions;
 mod parts;
 mod placement;
+mod precondition;
 mod producer_ids;
 mod reassign;
 mod requests;
@@ -62,6 +63,7 @@ pub use members::{
     unknown as unknown_node,
 };
 pub use offline::MAX_OFFLINE_REPLICAS;
+pub use precondition::Precondition;
 pub use producer_ids::PRODUCER_ID_BLOCK;
 pub use requests::{MAX_REMEMBERED_REQUESTS, REMEMBERED_REQUESTS_MS};
 pub use topics::{DEFAULT_REPLICATION_FACTOR, MAX_TOPIC_NAME_BYTES, check_topic_name};
@@ -130,6 +132,12 @@ impl Controller {
     /// Shortens a broker's session by the time for which it was already silent.
     pub fn was_silent(&mut self, node: NodeId, silence_ms: u64) {
         self.sessions.was_silent(node, silence_ms);
+    }
+
+    /// Extends the sessions. `stalled_ms` is the time since the last call in which the controller
+    /// could not process heartbeats; `grace_ms` gives each broker's current grace.
+    pub fn extend_sessions(&mut self, stalled_ms: u64, grace_ms: impl Fn(NodeId) -> u64) {
+        self.sessions.extend(stalled_ms, grace_ms);
     }
 
     /// Decides one command. The time is in milliseconds of any clock that

@@ -38,10 +38,13 @@ impl Controller {
         request: Requested,
         now_ms: u64,
     ) -> Result<Reply, ApiError> {
-        let Requested { id, at_ms, command } = request;
+        let Requested { id, at_ms, precondition, command } = request;
         let Some(what) = subject(&command) else { return self.run(draft, *command, now_ms) };
         if let Some(done) = draft.image().requests.get(&id) {
             return repeated(draft.image(), id, done, &what, &command);
+        }
+        if let Some(precondition) = precondition {
+            precondition.check(draft.image())?;
         }
         let before = draft.mark();
         let topic_before = topic_named(draft.image(), &command);

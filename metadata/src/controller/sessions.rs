@@ -1,5 +1,8 @@
 //! Broker sessions: when each broker was last heard from. Soft state: a new active controller
 //! starts with a fresh session for every unfenced broker.
+//!
+//! A session is extended by the broker's grace (see `health`), or by the time for which the
+//! controller itself was stalled, whichever is longer.
 
 use crate::image::Image;
 use ottla_proto::{BrokerEpoch, MetadataOffset, NodeId};
@@ -9,12 +12,23 @@ use std::collections::BTreeMap;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Session {
     broker_epoch: BrokerEpoch,
-    /// Time on the caller's clock, in milliseconds, when the session expires.
-    expires_ms: u64,
+    /// Time on the caller's clock, in milliseconds, when the session expires unless it is
+    /// extended. `None`: the process is known to be dead.
+    expires_ms: Option<u64>,
+    grace_ms: u64,
+    /// How long the controller has been stalled since the last heartbeat.
+    stalled_ms: u64,
     /// Metadata records the broker has applied, as of its heartbeats.
     metadata_offset: MetadataOffset,
     /// In controlled shutdown: the metadata offset at which its leaderships had moved.
     moved_at: Option<MetadataOffset>,
+}
+
+impl Session {
+    fn is_live(&self, now_ms: u64) -> bool {
+        let extension_ms = self.grace_ms.max(self.stalled_ms);
+        self.expires_ms.is_some_and(|at| at.saturating_add(extension_ms) > now_ms)
+    }
 }
 
 /// Sessions of all brokers that were heard from.
@@ -46,11 +60,13 @@ impl Sessions {
         metadata_offset: MetadataOffset,
         now_ms: u64,
     ) {
-        let expires_ms = now_ms.saturating_add(self.timeout_ms);
+        let expires_ms = Some(now_ms.saturating_add(self.timeout_ms));
         let known = self.by_node.get(&node).filter(|s| s.broker_epoch == broker_epoch);
         let session = Session {
             broker_epoch,
             expires_ms,
+            grace_ms: known.map_or(0, |s| s.grace_ms),
+            stalled_ms: 0,
             // A repeated registration has no offset, and heartbeats can overtake each other on
             // a reconnect.
             metadata_offset: known
@@ -63,7 +79,15 @@ impl Sessions {
     /// Shortens a session by the time for which the node was silent before it began.
     pub(super) fn was_silent(&mut self, node: NodeId, silence_ms: u64) {
         if let Some(session) = self.by_node.get_mut(&node) {
-            session.expires_ms = session.expires_ms.saturating_sub(silence_ms);
+            session.expires_ms = session.expires_ms.map(|at| at.saturating_sub(silence_ms));
+        }
+    }
+
+    /// Discounts a stall of the controller, and updates the grace of each session.
+    pub(super) fn extend(&mut self, stalled_ms: u64, grace_ms: impl Fn(NodeId) -> u64) {
+        for (node, session) in &mut self.by_node {
+            session.stalled_ms = session.stalled_ms.saturating_add(stalled_ms);
+            session.grace_ms = grace_ms(*node);
         }
     }
 
@@ -74,15 +98,13 @@ impl Sessions {
         if let Some(session) = self.by_node.get_mut(&node)
             && session.broker_epoch == broker_epoch
         {
-            session.expires_ms = 0;
+            session.expires_ms = None;
         }
     }
 
     /// Whether this registration was heard from within the timeout.
     pub(super) fn is_live(&self, node: NodeId, broker_epoch: BrokerEpoch, now_ms: u64) -> bool {
-        self.by_node
-            .get(&node)
-            .is_some_and(|s| s.broker_epoch == broker_epoch && s.expires_ms > now_ms)
+        self.by_node.get(&node).is_some_and(|s| s.broker_epoch == broker_epoch && s.is_live(now_ms))
     }
 
     /// The unfenced brokers whose sessions have expired.
@@ -96,7 +118,7 @@ impl Sessions {
             match self.by_node.get(&broker.node_id) {
                 // The session may belong to a registration that was never committed. Then the
                 // current one has been silent for even longer.
-                Some(session) if session.expires_ms <= now_ms => {
+                Some(session) if !session.is_live(now_ms) => {
                     silent.push((broker.node_id, broker.epoch));
                 }
                 Some(_) => {}
@@ -104,7 +126,7 @@ impl Sessions {
             }
         }
         let watched = |node: &NodeId| image.brokers.get(node).is_some_and(|b| !b.fenced);
-        self.by_node.retain(|node, session| session.expires_ms > now_ms || watched(node));
+        self.by_node.retain(|node, session| session.is_live(now_ms) || watched(node));
         silent
     }
 

@@ -135,7 +135,8 @@ pub(crate) async fn ask(
         has_log,
     };
     let call = async {
-        let channel = channel::connect(&context.options.network, peer).await?;
+        let channel =
+            channel::connect(&context.options.network, peer, context.graces.own()).await?;
         anyhow::Ok(RaftServiceClient::new(channel).introduce(request).await?.into_inner())
     };
     match tokio::time::timeout(ANSWER_TIMEOUT, call).await {

@@ -120,6 +120,8 @@ impl Kafka {
         filter: &AclsFilter,
     ) -> Result<Vec<Arc<Acl>>, ApiError> {
         call.caller.may(Operation::Alter, Resource::CLUSTER)?;
+        // A stale image would miss ACLs, and leave rights in force that the caller revoked.
+        self.context.metadata.current_image(deadline(WITHIN_MS)).await?;
         let found = self.matching(filter)?;
         let remove = found.iter().map(|acl| acl_to_wire(acl)).collect();
         let remove = v1::AlterAclsRequest { remove, ..Default::default() };

@@ -135,8 +135,19 @@ impl Kafka {
         call: &Call,
         request: IncrementalAlterConfigsRequest,
     ) -> IncrementalAlterConfigsResponse {
-        // A change of a list is made from what it is now.
+        self.apply_configs(call, || request).await
+    }
+
+    /// Replacements and changes of lists are derived from the image, so `request` is called only
+    /// after this node has caught up with the controller.
+    async fn apply_configs(
+        &self,
+        call: &Call,
+        request: impl FnOnce() -> IncrementalAlterConfigsRequest,
+    ) -> IncrementalAlterConfigsResponse {
+        let stale = self.context.metadata.current_image(deadline(WITHIN_MS)).await.err();
         let _one_by_one = self.option_changes.lock().await;
+        let request = request();
         let outcome = |(resource_type, resource_name), error: Option<ApiError>| AlteredConfigs {
             error_code: error.as_ref().map_or(ErrorCode::None, code),
             error_message: error.map(|error| error.message),
@@ -149,6 +160,10 @@ impl Kafka {
             others.into_iter().map(|place| outcome(place, Some(repeated()))).collect();
         for resource in singles {
             let place = place(&resource);
+            if stale.is_some() {
+                responses.push(outcome(place, stale.clone()));
+                continue;
+            }
             let (name, configs, validate_only) =
                 (&place.1, resource.configs, request.validate_only);
             let altered = match place.0 {
@@ -184,10 +199,11 @@ impl Kafka {
             let configs = gone.into_iter().chain(set).collect();
             IncrementalResource { resource_type, resource_name, configs }
         };
-        let resources = request.resources.into_iter().map(replace).collect();
-        let validate_only = request.validate_only;
-        let altered = IncrementalAlterConfigsRequest { resources, validate_only };
-        let responses = self.alter_configs(call, altered).await.responses;
+        let altered = || IncrementalAlterConfigsRequest {
+            resources: request.resources.into_iter().map(replace).collect(),
+            validate_only: request.validate_only,
+        };
+        let responses = self.apply_configs(call, altered).await.responses;
         AlterConfigsResponse { throttle_time_ms: 0, responses }
     }
 

@@ -5,6 +5,8 @@ use super::{Call, Kafka, deadline};
 use ottla_access::{Operation, Resource};
 use ottla_kafka::messages::*;
 use ottla_kafka::{Double, ErrorCode};
+use ottla_metadata::controller::Precondition;
+use ottla_metadata::image::Image;
 use ottla_metadata::records::{ClientQuotas, ConfigResource, Quota};
 use ottla_proto::v1::ErrorReason as R;
 use ottla_proto::{ApiError, v1};
@@ -38,7 +40,7 @@ impl Kafka {
                 ..Default::default()
             };
         }
-        let quotas = self.client_quotas();
+        let quotas = self.client_quotas(&self.image());
         let mut found: BTreeMap<&str, Vec<QuotaValue>> = BTreeMap::new();
         for (id, quota, number) in quotas.iter() {
             let value = if number == 0 { UNLIMITED } else { number as f64 };
@@ -90,7 +92,7 @@ impl Kafka {
             (USER, Some(user)) => format!("{}{user}", ClientQuotas::USER),
             _ => return Err(invalid(format!("there are no quotas for this {entity_type}"))),
         };
-        let mut quotas = self.client_quotas();
+        let mut changes = Vec::new();
         for QuotaOperation { key, value: Double(value), remove } in ops {
             let quota = Quota::ALL.into_iter().find(|quota| quota.as_str() == key);
             let quota = quota.ok_or_else(|| {
@@ -103,19 +105,36 @@ impl Kafka {
                 value if *value >= 1.0 => Some(*value as u64),
                 _ => return Err(invalid(format!("a {key} of {value}, expected more than 0"))),
             };
-            quotas.set(&id, quota, number);
+            changes.push((quota, number));
         }
-        let alter = v1::AlterConfigRequest {
-            set: [("client_quotas".to_owned(), quotas.to_string())].into(),
-            validate_only,
-            ..Default::default()
-        };
-        self.context.administer_for(&call.caller, alter, deadline(WITHIN_MS)).await.map(drop)
+        // Compare and swap: another node may change the quotas of other clients concurrently.
+        let (deadline, mut image) = (deadline(WITHIN_MS), self.image());
+        loop {
+            let mut quotas = self.client_quotas(&image);
+            for &(quota, number) in &changes {
+                quotas.set(&id, quota, number);
+            }
+            let alter = v1::AlterConfigRequest {
+                set: [("client_quotas".to_owned(), quotas.to_string())].into(),
+                validate_only,
+                ..Default::default()
+            };
+            let base = Precondition::client_quotas(&image);
+            let altered =
+                self.context.administer_if(&call.caller, alter, Some(base.clone()), deadline);
+            let error = match altered.await {
+                Err(error) if error.reason == R::InvalidRequest => error,
+                outcome => return outcome.map(drop),
+            };
+            image = self.context.metadata.current_image(deadline).await?;
+            if Precondition::client_quotas(&image) == base {
+                return Err(error);
+            }
+        }
     }
 
     /// What is set for the cluster, or else in this node's configuration.
-    fn client_quotas(&self) -> ClientQuotas {
-        let image = self.image();
+    fn client_quotas(&self, image: &Image) -> ClientQuotas {
         let set = image.settings_of(ConfigResource::Cluster).nodes.client_quotas.clone();
         set.unwrap_or_else(|| self.context.quotas.in_force())
     }

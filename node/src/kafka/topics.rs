@@ -6,6 +6,7 @@ use super::{Call, Kafka, deadline, named_once, repeated};
 use ottla_access::{Operation, Resource};
 use ottla_kafka::ErrorCode;
 use ottla_kafka::messages::*;
+use ottla_metadata::controller::Precondition;
 use ottla_proto::v1::ErrorReason as R;
 use ottla_proto::{ApiError, TopicId, v1};
 use std::collections::HashMap;
@@ -155,7 +156,10 @@ impl Kafka {
             }
             let name = topic.name.clone().unwrap_or_default();
             let delete = v1::DeleteTopicRequest { name, ..Default::default() };
-            let failed = self.context.administer_for(&call.caller, delete, deadline).await.err();
+            // By now the name may belong to a newer topic.
+            let same = TopicId::from_wire(&topic.topic_id).map(Precondition::TopicExists);
+            let failed =
+                self.context.administer_if(&call.caller, delete, same, deadline).await.err();
             responses.push(outcome(topic, failed));
         }
         DeleteTopicsResponse { throttle_time_ms: 0, responses }

@@ -98,6 +98,9 @@ impl Collector for Cluster {
         for (name, help, value) in gauges {
             to.encode_descriptor(name, help, None, MetricType::Gauge)?.encode_gauge(&value)?;
         }
+        let help = "Extension of failure detection timeouts because this node lacks CPU";
+        to.encode_descriptor("broker_grace_seconds", help, None, MetricType::Gauge)?
+            .encode_gauge(&self.metadata.grace().as_secs_f64())?;
         let changes = self.changes.so_far();
         let counters = [
             ("isr_shrinks", "Replicas that left the ISR of partitions led here", changes.shrinks),

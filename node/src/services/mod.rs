@@ -33,6 +33,7 @@ use crate::deadline;
 use crate::live::InForce;
 use crate::quotas::{Account, Quotas};
 use ottla_metadata::Metadata;
+use ottla_metadata::controller::Precondition;
 use ottla_metadata::image::Image;
 use ottla_proto::{ApiError, NodeId, v1};
 use std::pin::Pin;
@@ -115,9 +116,20 @@ impl Context {
         call: C,
         deadline: Instant,
     ) -> Result<C::Response, ApiError> {
+        self.administer_if(caller, call, None, deadline).await
+    }
+
+    /// The same for a call that was derived from this node's metadata.
+    pub(crate) async fn administer_if<C: Administrative>(
+        &self,
+        caller: &Caller,
+        call: C,
+        precondition: Option<Precondition>,
+        deadline: Instant,
+    ) -> Result<C::Response, ApiError> {
         call.check(caller)?;
         let told = call.told();
-        let outcome = self.metadata.administer(call, deadline).await;
+        let outcome = self.metadata.administer_if(call, precondition, deadline).await;
         if let Some(change) = told {
             caller.audit(&change, &outcome);
         }

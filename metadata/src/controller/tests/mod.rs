@@ -25,6 +25,7 @@ stories!(
     heartbeat,
     controlled_shutdown,
     fencing,
+    starvation,
     alter_partition,
     topics,
     recreated,

@@ -127,7 +127,7 @@ fn as_many_requests_are_remembered_as_are_allowed() {
         };
         let id = RequestId(Uuid::from_u128(1_000_000 + id as u128));
         let command = Box::new(Command::AlterTopicConfig(change));
-        let request = Command::Requested(Requested { id, at_ms: 0, command });
+        let request = Command::Requested(Requested { id, precondition: None, at_ms: 0, command });
         let decision = world.controller.decide(&world.image, request, 0);
         decision.reply.expect("an option");
         for record in &decision.records {

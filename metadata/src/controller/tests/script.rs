@@ -123,6 +123,11 @@ impl Stage {
             }
             "given" => self.given(&step),
             "wait" => self.now_ms += step.word(1).parse::<u64>().expect("milliseconds"),
+            // The controller's own stall, and a broker's grace: `extend stalled=500 3=2000`.
+            "extend" => {
+                let grace = |node: NodeId| step.number(&node.to_string()).unwrap_or(0);
+                self.controller.extend_sessions(step.number("stalled").unwrap_or(0), grace);
+            }
             // Another release: `release 1..2`.
             "release" => {
                 self.levels = levels(step.word(1));
@@ -205,7 +210,7 @@ impl Stage {
         let command = self.command(step);
         let Some(id) = step.number("request") else { return command };
         let (id, at_ms) = (RequestId(Uuid::from_u128(id)), self.now_ms);
-        Command::Requested(Requested { id, at_ms, command: Box::new(command) })
+        Command::Requested(Requested { id, precondition: None, at_ms, command: Box::new(command) })
     }
 
     fn epoch_of(&self, node: NodeId) -> BrokerEpoch {

@@ -222,7 +222,12 @@ impl World {
 
     fn request(&mut self, command: Command) -> Command {
         let (id, at_ms) = (RequestId(self.new_id()), self.now_ms);
-        let request = Command::Requested(Requested { id, at_ms, command: Box::new(command) });
+        let request = Command::Requested(Requested {
+            id,
+            precondition: None,
+            at_ms,
+            command: Box::new(command),
+        });
         self.requests.push(request.clone());
         request
     }

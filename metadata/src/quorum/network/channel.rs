@@ -25,7 +25,7 @@ pub(crate) const MAX_RAFT_MESSAGE_BYTES: usize =
     2 * crate::quorum::storage::log_files::MAX_ENTRY_BYTES;
 
 /// Connection settings for `peer`. Fails only if its host is not a valid host name.
-fn endpoint(peer: &Peer) -> Result<Endpoint, tonic::transport::Error> {
+fn endpoint(peer: &Peer, grace: Duration) -> Result<Endpoint, tonic::transport::Error> {
     let host = &peer.host;
     // A bare IPv6 address needs brackets in a URI.
     let uri = if host.contains(':') && !host.starts_with('[') {
@@ -34,9 +34,9 @@ fn endpoint(peer: &Peer) -> Result<Endpoint, tonic::transport::Error> {
         format!("http://{host}:{}", peer.port)
     };
     Ok(Endpoint::from_shared(uri)?
-        .connect_timeout(CONNECT_TIMEOUT)
+        .connect_timeout(CONNECT_TIMEOUT + grace)
         .http2_keep_alive_interval(KEEPALIVE_INTERVAL)
-        .keep_alive_timeout(KEEPALIVE_TIMEOUT)
+        .keep_alive_timeout(KEEPALIVE_TIMEOUT + grace)
         .keep_alive_while_idle(true))
 }
 
@@ -46,13 +46,14 @@ pub(crate) fn lazy(
     network: &Arc<dyn Network>,
     peer: &Peer,
 ) -> Result<Channel, tonic::transport::Error> {
-    Ok(ottla_host::lazy_channel(network, &endpoint(peer)?))
+    Ok(ottla_host::lazy_channel(network, &endpoint(peer, Duration::ZERO)?))
 }
 
-/// Opens a separate connection to `peer` now.
+/// Opens a separate connection to `peer` now. `grace` extends its timeouts.
 pub(crate) async fn connect(
     network: &Arc<dyn Network>,
     peer: &Peer,
+    grace: Duration,
 ) -> Result<Channel, tonic::transport::Error> {
-    ottla_host::channel(network, &endpoint(peer)?).await
+    ottla_host::channel(network, &endpoint(peer, grace)?).await
 }
