@@ -70,6 +70,7 @@ mod options;
 pub mod processing;
 mod producer;
 mod queue;
+mod raw_fetch;
 mod reassign;
 mod settings;
 mod shares;

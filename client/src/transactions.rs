@@ -26,6 +26,24 @@ impl Admin {
         Ok(all)
     }
 
+    /// Delays the end of all transactions for `pause`, at most 5 s; zero resumes them. Returns each
+    /// node's response: `TransactionService.PauseCommits` describes what they prove.
+    ///
+    /// # Errors
+    ///
+    /// A node that is not fenced cannot be reached, or rejects the request. The others have paused.
+    pub async fn pause_commits(
+        &self,
+        pause: Duration,
+    ) -> Result<Vec<v1::PauseCommitsResponse>, ClientError> {
+        let pause_ms = u32::try_from(pause.as_millis()).unwrap_or(u32::MAX);
+        let call = |connection: Connection, timeout: Duration| async move {
+            let request = with_timeout(v1::PauseCommitsRequest { pause_ms }, timeout);
+            connection.transactions().pause_commits(request).await.map(Response::into_inner)
+        };
+        whole(self.ask_every_node(call).await?)
+    }
+
     /// A transactional id with its producer and its last transaction.
     ///
     /// # Errors

@@ -4,13 +4,15 @@ use crate::markers::MarkerWriter;
 use crate::open::Open;
 use crate::shards::{self, Shards};
 use crate::transaction_shard::{
-    self as shard, Asked, TransactionAnswer, TransactionRefusal, TransactionRequest,
+    self as shard, Asked, Operation, TransactionAnswer, TransactionRefusal, TransactionRequest,
 };
 use crate::transactions::{OpenTransactions, Transaction, TransactionOptions, TransactionalId};
 use ottla_metadata::image::Image;
+use ottla_proto::v1::CommitProgress;
 use ottla_proto::{PartitionId, TRANSACTIONS_TOPIC};
 use ottla_replication::Replicas;
 use std::sync::Arc;
+use tokio::time::Instant;
 
 /// The coordinator of the transactional ids whose partitions this node leads.
 #[derive(Clone)]
@@ -59,7 +61,7 @@ impl TransactionCoordinator {
         id: &TransactionalId,
         request: TransactionRequest,
     ) -> Result<TransactionAnswer, TransactionRefusal> {
-        let of = Some((Arc::clone(id), request));
+        let of = Operation::Request(Arc::clone(id), request);
         self.shards
             .ask(self.shards.place(id)?, |reply| Asked { of, has_waited: false, reply })
             .await
@@ -71,12 +73,23 @@ impl TransactionCoordinator {
         self.open.sum()
     }
 
+    /// Delays the end of this node's transactions. Returns the progress of each partition whose
+    /// leadership is confirmed.
+    pub async fn pause_commits(&self, until: Instant) -> Vec<CommitProgress> {
+        let pause = |reply| Asked { of: Operation::PauseUntil(until), has_waited: false, reply };
+        let asked = self.shards.led().into_iter().map(|id| self.shards.ask(id, pause));
+        let progress = |answer| match answer {
+            Ok(TransactionAnswer::Paused(progress)) => Some(progress),
+            _ => None,
+        };
+        futures::future::join_all(asked).await.into_iter().filter_map(progress).collect()
+    }
+
     /// All that this node coordinates, by name.
     pub async fn list(&self) -> Vec<(TransactionalId, Transaction)> {
-        let asked =
-            self.shards.led().into_iter().map(|id| {
-                self.shards.ask(id, |reply| Asked { of: None, has_waited: false, reply })
-            });
+        let asked = self.shards.led().into_iter().map(|id| {
+            self.shards.ask(id, |reply| Asked { of: Operation::List, has_waited: false, reply })
+        });
         let answers = futures::future::join_all(asked).await;
         let all = answers.into_iter().filter_map(|answer| match answer {
             Ok(TransactionAnswer::Transactions(all)) => Some(all),

@@ -6,7 +6,8 @@
 //! node has taken over.
 //!
 //! A request that comes before the last transaction of its id is complete waits here until it is:
-//! mostly for the markers, a few milliseconds.
+//! mostly for the markers, a few milliseconds. So does the end of a transaction while a backup has
+//! paused commits.
 
 use crate::log::{Led, wall_ms};
 use crate::markers::{MarkerWriter, Marking};
@@ -19,14 +20,14 @@ use crate::transactions::{
     TransactionOptions, TransactionalId, Transactions,
 };
 use futures::FutureExt as _;
-use ottla_proto::v1::ErrorReason as R;
+use ottla_proto::v1::{CommitProgress, ErrorReason as R};
 use ottla_proto::{ApiError, LeaderEpoch, MAX_BATCH_BYTES, PartitionId, TRANSACTIONS_TOPIC};
 use ottla_replication::{LocalPartition, Replicas};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::{mpsc, watch};
-use tokio::time::{Interval, MissedTickBehavior, interval};
+use tokio::time::{Instant, Interval, MissedTickBehavior, interval, sleep_until};
 
 /// Requests decided in one turn: as many as arrive during a disk sync at some 100,000 a second.
 const REQUESTS_PER_TURN: usize = 512;
@@ -74,6 +75,8 @@ pub enum TransactionAnswer {
     Transaction(Box<Transaction>),
     /// All that this node coordinates in a partition.
     Transactions(Vec<(TransactionalId, Transaction)>),
+    /// The state of a partition's commits when they were paused or resumed.
+    Paused(CommitProgress),
 }
 
 /// Why a request about a transaction was not carried out.
@@ -94,9 +97,14 @@ impl From<ApiError> for TransactionRefusal {
 
 type Caller = shards::Caller<TransactionAnswer, TransactionRefusal>;
 
+pub(crate) enum Operation {
+    Request(TransactionalId, TransactionRequest),
+    List,
+    PauseUntil(Instant),
+}
+
 pub(crate) struct Asked {
-    /// `None`: about all.
-    pub(crate) of: Option<(TransactionalId, TransactionRequest)>,
+    pub(crate) of: Operation,
     pub(crate) has_waited: bool,
     pub(crate) reply: Caller,
 }
@@ -123,6 +131,7 @@ pub(crate) async fn run(
         };
         match led.read(&mut state, replay).await {
             Ok(()) => {
+                let Some(status) = led.status(&state) else { continue };
                 let mut marking = Marking::new(Arc::clone(&markers), epoch);
                 for (id, prepared) in transactions.prepared() {
                     marking.begin(Arc::clone(id), prepared.clone());
@@ -130,7 +139,17 @@ pub(crate) async fn run(
                 let mut expiry = interval(EXPIRY_INTERVAL);
                 expiry.set_missed_tick_behavior(MissedTickBehavior::Delay);
                 let (open, waiting) = (open.share(id), Vec::new());
-                let shard = Shard { led, transactions, marking, state, expiry, open, waiting };
+                let shard = Shard {
+                    led,
+                    transactions,
+                    marking,
+                    state,
+                    expiry,
+                    open,
+                    waiting,
+                    paused_until: None,
+                    commit_version: status.log_end,
+                };
                 if shard.serve(&mut mailbox).await {
                     return;
                 }
@@ -155,6 +174,12 @@ struct Shard {
     open: Share,
     /// Until the transaction before is complete. As many as wait for an answer anywhere.
     waiting: Vec<Asked>,
+    /// Cleared only in a turn that decides all waiting requests, so that an end is never still
+    /// waiting after its retry was decided.
+    paused_until: Option<Instant>,
+    /// The log end offset at loading, plus the commits since. Each commit writes a record, so this
+    /// never decreases, even across coordinators.
+    commit_version: u64,
 }
 
 /// What one turn has decided, not yet written.
@@ -192,7 +217,8 @@ impl Shard {
                 }
             };
             let mut turn = Turn::default();
-            if !work.told.is_empty() {
+            let resumed = self.paused_until.take_if(|until| *until <= Instant::now()).is_some();
+            if resumed || !work.told.is_empty() {
                 // In arrival order: an earlier Init must not fence the producer of a later one.
                 work.asked.splice(..0, self.waiting.drain(..));
             }
@@ -225,11 +251,17 @@ impl Shard {
         let ended =
             |now: &LocalPartition| now.leading().is_none_or(|status| status.leader_epoch != epoch);
         let mut work = Work::default();
+        let paused_until = self.paused_until;
+        let resume = async {
+            sleep_until(paused_until?).await;
+            Some(())
+        };
         tokio::select! {
             biased;
             _ = self.state.wait_for(ended) => return Err(false),
             told = self.marking.next() => work.told.push(told),
             _ = self.expiry.tick() => work.expires = true,
+            Some(()) = resume => {}
             count = mailbox.recv_many(&mut work.asked, REQUESTS_PER_TURN) => if count == 0 {
                 return Err(true);
             },
@@ -244,6 +276,7 @@ impl Shard {
     fn decide(&mut self, turn: &mut Turn, fact: Option<Fact>) {
         let Some(fact) = fact else { return };
         if let Some(Transaction { state: State::Prepare(prepared), .. }) = &fact.transaction {
+            self.commit_version += u64::from(prepared.outcome.is_commit());
             turn.prepared.push((Arc::clone(&fact.id), prepared.clone()));
         }
         let (key, value) = fact.encode();
@@ -259,12 +292,23 @@ impl Shard {
                 let message = "too much is being decided at this moment";
                 Err(TransactionRefusal::Node(ApiError::new(R::Overloaded, message)))
             }
-            None => {
+            Operation::PauseUntil(until) => {
+                self.paused_until = Some(*until);
+                Ok(TransactionAnswer::Paused(CommitProgress {
+                    partition: self.led.id.index,
+                    commit_version: self.commit_version,
+                    completing: self
+                        .transactions
+                        .prepared()
+                        .any(|(_, one)| one.outcome.is_commit()),
+                }))
+            }
+            Operation::List => {
                 let all = self.transactions.iter();
                 let all = all.map(|(id, transaction)| (Arc::clone(id), transaction.clone()));
                 Ok(TransactionAnswer::Transactions(all.collect()))
             }
-            Some((id, request)) => {
+            Operation::Request(id, request) => {
                 let (id, request) = (Arc::clone(id), request.clone());
                 match self.answer_about(turn, &id, request) {
                     Err(TransactionError::Concurrent) => {
@@ -312,6 +356,9 @@ impl Shard {
             }
             TransactionRequest::End(end, fresh) => {
                 let (producer, fact) = self.transactions.end(id, end, fresh, now_ms)?;
+                if fact.is_some() && self.paused_until.is_some() {
+                    return Err(TransactionError::Concurrent);
+                }
                 self.decide(turn, fact);
                 Ok(TransactionAnswer::Producer(producer))
             }

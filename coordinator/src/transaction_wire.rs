@@ -78,7 +78,7 @@ impl TransactionAnswer {
             }
             Self::Transaction(found) => Some(Answer::Transaction(value(&found))),
             // Nobody asks another node for all.
-            Self::Done | Self::Transactions(_) => None,
+            Self::Done | Self::Transactions(_) | Self::Paused(_) => None,
         };
         wire::CoordinateResponse { answer }
     }

@@ -1,5 +1,7 @@
 //! A backup of one cluster, restored into another: every record, option and group.
 
+mod transactions;
+
 use crate::figures::sum;
 use crate::plain::{ottla, succeeded};
 use anyhow::Context as _;

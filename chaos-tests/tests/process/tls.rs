@@ -2,7 +2,7 @@
 
 use anyhow::Context as _;
 use ottla_access::{CLUSTER_NAME, Operation, Permission, ResourceKind};
-use ottla_chaos::process::{Cluster, binary, wait_until};
+use ottla_chaos::process::{Cluster, binary, ottla, wait_until};
 use ottla_client::{
     Client, ClientOptions, Consumer, HostPort, OwnFiles, Producer, ProducerOptions, ProducerRecord,
     StartPosition, TlsFiles, TopicPartition, v1,
@@ -109,6 +109,8 @@ async fn a_running_cluster_is_secured() -> anyhow::Result<()> {
         (Operation::Write, ResourceKind::Topic, "t"),
         (Operation::Read, ResourceKind::Topic, "t"),
         (Operation::Describe, ResourceKind::Cluster, CLUSTER_NAME),
+        (Operation::DescribeConfigs, ResourceKind::Topic, "t"),
+        (Operation::DescribeConfigs, ResourceKind::Cluster, CLUSTER_NAME),
     ];
     let acls = rights.map(|(operation, kind, name)| v1::Acl {
         kind: kind.code().into(),
@@ -138,6 +140,12 @@ async fn a_running_cluster_is_secured() -> anyhow::Result<()> {
         assert_eq!(record.offset, number);
         assert_eq!(record.value.as_deref(), Some(number.to_string().as_bytes()));
     }
+    // She may not pause commits, and can back up her topic all the same.
+    let (dir, ca) = (path("backup"), path("ca.pem"));
+    let (certificate, key) = (path("alice.pem"), path("alice.key"));
+    let tls = ["--tls-ca", &ca, "--tls-certificate", &certificate, "--tls-key", &key];
+    let backup = ottla(&cluster.bootstrap(), &[&["backup", "create", &dir], &tls[..]].concat())?;
+    assert_eq!(backup["topics"][0]["records"], written);
     let refused = secured.admin().delete_topic("t").await.expect_err("alice may not");
     assert_eq!(refused.reason(), Some(v1::ErrorReason::AccessDenied), "{refused}");
     let options =

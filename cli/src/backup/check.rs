@@ -12,6 +12,7 @@ use std::path::{Path, PathBuf};
 #[derive(Default)]
 pub(super) struct Checked {
     pub(super) damages: Vec<Damage>,
+    pub(super) has_transactions: bool,
     /// By topic and partition.
     mappings: BTreeMap<(String, u32), Mapping>,
 }
@@ -42,12 +43,14 @@ pub(super) fn check(
                 dir: partition_dir(dir, topic.folder(), entry.partition),
                 mapping: Mapping::new(entry.from, offsets),
                 records: 0,
+                has_transactions: false,
                 next_offset: 0,
                 progress,
             };
             if let Err(damage) = pass.run(entry) {
                 checked.damages.push(damage);
             }
+            checked.has_transactions |= pass.has_transactions;
             checked.mappings.insert((topic.name.clone(), entry.partition), pass.mapping);
         }
     }
@@ -59,6 +62,7 @@ struct Pass<'a> {
     dir: PathBuf,
     mapping: Mapping,
     records: u64,
+    has_transactions: bool,
     /// Records at lower offsets would be out of order.
     next_offset: u64,
     progress: &'a Progress,
@@ -90,6 +94,7 @@ impl Pass<'_> {
                     return Err(reader.damage(format!("offset {found} after {after}")));
                 }
                 self.next_offset = header.next_offset();
+                self.has_transactions |= header.is_transactional();
             }
             let passed = self.mapping.pass(&header, &batch);
             self.records += passed.map_err(|reason| reader.damage(reason))?;

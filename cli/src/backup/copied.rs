@@ -1,185 +1,270 @@
-//! Copies one partition to files: which offset is next, which records count, and when the copy
-//! is complete.
+//! Copies one partition to files, in passes: up to the last stable offset, and then the *tail*
+//! from there to the cut.
 //!
-//! Not its job: which node to ask (`source`).
+//! The tail can have committed transactions behind an open one, and transactions that committed
+//! after the cut. A read-committed fetch would hide the former and return the latter. So the tail
+//! is read uncommitted, twice: first for the markers, then for the records.
 
 use super::batches::BatchWriter;
-use super::manifest::PartitionEntry;
+use super::manifest::{PartitionEntry, file_name};
 use super::mapping::{has_records, records_from};
 use super::source::{Fetched, Log};
+use super::uncommitted::Uncommitted;
+use bytes::Bytes;
 use ottla_cli::progress::Progress;
-use ottla_node::inspect::BatchHeader;
+use ottla_client::v1::IsolationLevel::{ReadCommitted, ReadUncommitted};
+use ottla_node::inspect::{BatchHeader, batch_headers};
+use std::io;
+use std::path::PathBuf;
 
-/// Passes over a compacted partition, at most. Each reads what was written during the one
-/// before, so a copy that takes more would never end.
-const MAX_STRETCHES: u32 = 100;
-
-/// A partition, and how much of it is copied.
+/// A partition, and how much of it is copied. No file is open between two passes.
+#[derive(Clone)]
 pub(super) struct Copied {
-    from: u64,
-    /// The next offset to read.
-    position: u64,
+    dir: PathBuf,
+    /// Its `until` is the next offset to read.
+    pub(super) entry: PartitionEntry,
+    pub(super) has_transactions: bool,
     /// The offset after the last batch written.
-    end: u64,
-    records: u64,
-    newest_timestamp_ms: Option<i64>,
-    writer: BatchWriter,
+    written_until: u64,
 }
 
 impl Copied {
-    pub(super) fn new(from: u64, writer: BatchWriter) -> Self {
-        Self { from, position: from, end: 0, records: 0, newest_timestamp_ms: None, writer }
+    pub(super) fn new(dir: PathBuf, partition: u32, from: u64) -> io::Result<Self> {
+        std::fs::create_dir_all(&dir)?;
+        let entry = PartitionEntry {
+            partition,
+            from,
+            until: from,
+            records: 0,
+            newest_timestamp_ms: None,
+            files: Vec::new(),
+        };
+        Ok(Self { dir, entry, has_transactions: false, written_until: 0 })
     }
 
-    /// Reads all that is committed now. Returns whether the copy is complete.
-    ///
-    /// In a compacted log it may not be: compaction can remove a record before it is read,
-    /// because a later record has the same key. So passes go on to where the log ends by then,
-    /// until one has no gaps. Every record that was removed has a successor below the end of
-    /// that pass. So no key is lost, and each is at least as new as when the copy began.
-    pub(super) async fn read(
+    /// Copies the committed records below a last stable offset.
+    pub(super) async fn copy_stable(
         &mut self,
-        log: &mut impl Log,
-        is_compacted: bool,
+        log: &impl Log,
+        until: u64,
+        progress: &Progress,
+    ) -> anyhow::Result<()> {
+        self.copy(log, until, None, progress).await.map(drop)
+    }
+
+    /// Copies the records that were committed when `cut` was the high watermark. Returns false if
+    /// compaction or retention removed any record of the tail first.
+    pub(super) async fn copy_tail(
+        &mut self,
+        log: &impl Log,
+        cut: u64,
         progress: &Progress,
     ) -> anyhow::Result<bool> {
-        for _ in 0..MAX_STRETCHES {
-            let until = log.end().await?;
-            let (begun, before) = (self.position, self.records);
-            while self.position < until {
-                let fetched = log.fetch(self.position).await?;
-                progress.add(self.take(fetched)?);
+        let (mut uncommitted, mut position) = (Uncommitted::default(), self.entry.until);
+        while position < cut {
+            let Fetched::Batches { batches, next_offset, .. } =
+                log.fetch(position, ReadUncommitted).await?
+            else {
+                return Ok(false);
+            };
+            for found in batch_headers(&batches) {
+                let (header, range) = found?;
+                if header.base_offset < cut {
+                    uncommitted.observe(&header, &batches.slice(range))?;
+                }
             }
-            let lacks_nothing = self.records - before == self.position - begun;
-            if lacks_nothing || !is_compacted {
-                return Ok(true);
-            }
+            position = next_offset;
         }
-        Ok(false)
+        let offsets = cut.saturating_sub(self.entry.until);
+        Ok(self.copy(log, cut, Some(&uncommitted), progress).await? >= offsets)
     }
 
-    /// Writes the new batches, and returns their bytes.
-    fn take(&mut self, fetched: Fetched) -> anyhow::Result<u64> {
-        let (mut batches, next_offset) = match fetched {
-            Fetched::Batches { batches, next_offset } => (batches, next_offset),
-            // Retention has deleted what was asked for.
-            Fetched::StartsAt(start) => {
-                self.position = start;
-                return Ok(0);
-            }
-        };
-        let mut written = 0;
-        while !batches.is_empty() {
-            let header = BatchHeader::parse(&batches)?;
-            anyhow::ensure!(header.total_len() <= batches.len(), "a node sent half a batch");
-            let batch = batches.split_to(header.total_len());
-            if header.base_offset < self.end {
-                // A placeholder that compaction has enlarged since.
-                let is_new = has_records(&header) && header.next_offset() > self.end;
-                anyhow::ensure!(!is_new, "a node sent offset {} twice", header.base_offset);
-                continue;
-            }
-            // Only into the page cache: files are synced when they are finished.
-            self.writer.append(&header, &batch)?;
-            written += batch.len() as u64;
-            self.end = header.next_offset();
-            if has_records(&header) {
-                let newest = self.newest_timestamp_ms.max(Some(header.max_timestamp));
-                self.newest_timestamp_ms = newest;
-                self.records +=
-                    records_from(&header, &batch, self.from).map_err(anyhow::Error::msg)?;
-            }
-        }
-        self.position = next_offset.max(self.end);
-        Ok(written)
+    /// Deletes the files that were written since `earlier`.
+    pub(super) fn discard_since(&self, earlier: &Self) -> io::Result<()> {
+        let mut files = self.entry.files.iter().skip(earlier.entry.files.len());
+        files.try_for_each(|file| std::fs::remove_file(self.dir.join(file_name(file.base_offset))))
     }
 
-    pub(super) fn finish(self, partition: u32) -> anyhow::Result<PartitionEntry> {
-        let Self { from, position, records, newest_timestamp_ms, writer, .. } = self;
-        let files = writer.finish()?;
-        let until = position;
-        Ok(PartitionEntry { partition, from, until, records, newest_timestamp_ms, files })
+    /// Returns the number of records read, including markers and uncommitted records.
+    async fn copy(
+        &mut self,
+        log: &impl Log,
+        until: u64,
+        tail: Option<&Uncommitted>,
+        progress: &Progress,
+    ) -> anyhow::Result<u64> {
+        if self.entry.until >= until {
+            return Ok(0);
+        }
+        let isolation = if tail.is_some() { ReadUncommitted } else { ReadCommitted };
+        let (mut writer, mut read) = (BatchWriter::create(self.dir.clone())?, 0);
+        while self.entry.until < until {
+            let position = self.entry.until;
+            let (batches, listed, next_offset) = match log.fetch(position, isolation).await? {
+                Fetched::Batches { batches, aborted, next_offset } => {
+                    (batches, Uncommitted::listed(&aborted), next_offset)
+                }
+                Fetched::StartsAt(start) => {
+                    self.entry.until = start;
+                    continue;
+                }
+            };
+            for found in batch_headers(&batches) {
+                let (header, range) = found?;
+                // Compaction merges placeholders, so one may overlap what is already copied.
+                let overlaps = header.is_placeholder() && header.base_offset < position;
+                if overlaps || header.base_offset >= until {
+                    continue;
+                }
+                read += u64::from(header.record_count);
+                if !tail.unwrap_or(&listed).contains(&header) {
+                    progress.add(range.len() as u64);
+                    self.append(&mut writer, &header, &batches.slice(range))?;
+                }
+            }
+            self.entry.until = self.entry.until.max(next_offset.min(until));
+        }
+        self.entry.files.extend(writer.finish()?);
+        Ok(read)
+    }
+
+    fn append(
+        &mut self,
+        writer: &mut BatchWriter,
+        header: &BatchHeader,
+        batch: &Bytes,
+    ) -> anyhow::Result<()> {
+        let entry = &mut self.entry;
+        anyhow::ensure!(
+            header.base_offset >= self.written_until,
+            "a node sent offset {} twice",
+            header.base_offset
+        );
+        writer.append(header, batch)?;
+        self.written_until = header.next_offset();
+        entry.until = entry.until.max(self.written_until);
+        if has_records(header) {
+            entry.newest_timestamp_ms = entry.newest_timestamp_ms.max(Some(header.max_timestamp));
+            entry.records += records_from(header, batch, entry.from).map_err(anyhow::Error::msg)?;
+            self.has_transactions |= header.is_transactional();
+        }
+        Ok(())
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::backup::batches::BatchReader;
     use crate::backup::batches::tests::{batch, placeholder};
-    use bytes::Bytes;
+    use bytes::BytesMut;
     use ottla_cli::progress::Unit;
+    use ottla_client::v1::IsolationLevel;
+    use ottla_commitlog::format::{
+        BatchOptions, EndTxnMarker, NewRecord, ProducerSequence, TxnOutcome, encode_batch,
+        encode_marker,
+    };
 
-    #[test]
-    fn batches_are_taken_once_and_counted_from_the_start() {
+    /// A log that returns two batches for each fetch.
+    impl<const N: usize> Log for [Bytes; N] {
+        async fn fetch(&self, offset: u64, _: IsolationLevel) -> anyhow::Result<Fetched> {
+            let header = |batch: &Bytes| BatchHeader::parse(batch).expect("a header");
+            if offset < header(&self[0]).base_offset {
+                return Ok(Fetched::StartsAt(header(&self[0]).base_offset));
+            }
+            let rest = self.iter().filter(|batch| header(batch).next_offset() > offset);
+            let found: Vec<Bytes> = rest.take(2).cloned().collect();
+            let next_offset = header(found.last().expect("below the end")).next_offset();
+            Ok(Fetched::Batches {
+                batches: found.concat().into(),
+                aborted: Vec::new(),
+                next_offset,
+            })
+        }
+    }
+
+    fn at(offset: u64, batch: &[u8]) -> Bytes {
+        let mut batch = BytesMut::from(batch);
+        batch[..8].copy_from_slice(&offset.to_be_bytes());
+        batch.freeze()
+    }
+
+    fn data(offset: u64, id: i64) -> Bytes {
+        let producer = Some(ProducerSequence { id, epoch: 0, base_sequence: 0 });
+        let options = BatchOptions { producer, transactional: true, ..BatchOptions::default() };
+        at(offset, &encode_batch(&[NewRecord::default()], &options).expect("a batch"))
+    }
+
+    fn marker(offset: u64, id: i64, kind: TxnOutcome) -> Bytes {
+        at(offset, &encode_marker(&EndTxnMarker { kind, coordinator_epoch: 0 }, id, 0, 0))
+    }
+
+    fn start(from: u64) -> (tempfile::TempDir, Copied, Progress) {
         let dir = tempfile::tempdir().expect("a directory");
-        let writer = BatchWriter::create(dir.path().join("p")).expect("a directory");
-        let mut copied = Copied::new(5, writer);
-        let fetched = |batches: &[Bytes], next_offset| Fetched::Batches {
-            batches: batches.concat().into(),
-            next_offset,
-        };
+        let copied = Copied::new(dir.path().to_owned(), 0, from).expect("a directory");
+        (dir, copied, Progress::new(Unit::Bytes, None, false))
+    }
+
+    /// The base offsets of the batches with records in the files.
+    fn written(copied: &Copied) -> Vec<u64> {
+        let mut offsets = Vec::new();
+        for file in &copied.entry.files {
+            let mut reader = BatchReader::open(&copied.dir, file).expect("a file");
+            while let Some((header, _)) = reader.next().expect("undamaged") {
+                offsets.extend(has_records(&header).then_some(header.base_offset));
+            }
+        }
+        offsets
+    }
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn batches_are_taken_once_and_counted_from_the_start() {
+        let (_dir, mut copied, progress) = start(5);
         let first = [batch(4, &[0, 1, 2]), placeholder(7, 9)];
-        let bytes = first.iter().map(|batch| batch.len() as u64).sum::<u64>();
-        assert_eq!(copied.take(fetched(&first, 10)).expect("taken"), bytes);
-        assert_eq!((copied.records, copied.position), (2, 10), "4 was deleted");
-        // Compaction has merged two placeholders in the meantime.
-        let second = [placeholder(7, 12), batch(13, &[0, 3])];
-        assert_eq!(copied.take(fetched(&second, 17)).expect("taken"), second[1].len() as u64);
-        assert_eq!((copied.records, copied.position), (4, 17));
-        copied.take(fetched(&[batch(16, &[0, 1])], 18)).expect_err("16 was there already");
-        assert_eq!(copied.take(Fetched::StartsAt(30)).expect("taken"), 0);
-        assert_eq!(copied.position, 30);
-        let entry = copied.finish(3).expect("finished");
-        assert_eq!((entry.partition, entry.from, entry.until, entry.records), (3, 5, 30, 4));
-        assert_eq!(entry.files.len(), 1);
+        copied.copy_stable(&first, 10, &progress).await.expect("copied");
+        assert_eq!((copied.entry.records, copied.entry.until), (2, 10), "4 was deleted");
+        let merged = [placeholder(7, 12), batch(13, &[0, 3])];
+        copied.copy_stable(&merged, 17, &progress).await.expect("copied");
+        copied.copy_stable(&[batch(16, &[0, 1])], 18, &progress).await.expect_err("16 twice");
+        copied.copy_stable(&[batch(30, &[0])], 20, &progress).await.expect("retention was faster");
+        assert_eq!((copied.entry.records, copied.entry.until), (4, 30));
+        assert_eq!(written(&copied), [4, 13]);
     }
 
-    /// A log with one record in each batch, by offset, as it is at each request.
-    struct Script {
-        ends: Vec<u64>,
-        fetches: Vec<(u64, Vec<u64>, u64)>,
-    }
-
-    impl Log for Script {
-        async fn end(&mut self) -> anyhow::Result<u64> {
-            Ok(self.ends.remove(0))
-        }
-
-        async fn fetch(&mut self, offset: u64) -> anyhow::Result<Fetched> {
-            let (asked, there, next_offset) = self.fetches.remove(0);
-            assert_eq!(offset, asked);
-            let batches: Vec<Bytes> = there.iter().map(|offset| batch(*offset, &[0])).collect();
-            Ok(Fetched::Batches { batches: batches.concat().into(), next_offset })
+    #[tokio::test(flavor = "multi_thread")]
+    async fn a_tail_has_the_transactions_that_committed_before_the_cut() {
+        let log = [
+            data(0, 1),
+            data(1, 2),
+            marker(2, 2, TxnOutcome::Commit),
+            data(3, 2),
+            batch(4, &[0]),
+            marker(5, 2, TxnOutcome::Abort),
+            data(6, 2),
+            marker(7, 2, TxnOutcome::Commit),
+            marker(8, 1, TxnOutcome::Commit),
+        ];
+        let cuts: [(u64, &[u64]); 5] =
+            [(2, &[]), (3, &[1]), (7, &[1, 4]), (8, &[1, 4, 6]), (9, &[0, 1, 4, 6])];
+        for (cut, expected) in cuts {
+            let (_dir, mut copied, progress) = start(0);
+            assert!(copied.copy_tail(&log, cut, &progress).await.expect("copied"), "no gaps");
+            assert_eq!((&written(&copied)[..], copied.entry.until), (expected, cut));
         }
     }
 
-    async fn read(script: &mut Script, is_compacted: bool) -> (bool, u64, u64) {
-        let dir = tempfile::tempdir().expect("a directory");
-        let writer = BatchWriter::create(dir.path().join("p")).expect("a directory");
-        let mut copied = Copied::new(0, writer);
-        let progress = Progress::new(Unit::Bytes, None, false);
-        let enough = copied.read(script, is_compacted, &progress).await.expect("read");
-        (enough, copied.records, copied.position)
-    }
-
-    /// The record at 3 was there when the copy began. Before it was read the one at 4 replaced
-    /// it, and that one was replaced by 6. The last pass, 6 to 8, has no gaps.
-    #[tokio::test]
-    async fn a_compacted_log_is_read_on_until_nothing_is_missing() {
-        let stretches = || Script {
-            ends: vec![4, 6, 8],
-            fetches: vec![(0, vec![0, 2], 3), (3, vec![], 4), (4, vec![5], 6), (6, vec![6, 7], 8)],
-        };
-        let mut compacted = stretches();
-        assert_eq!(read(&mut compacted, true).await, (true, 5, 8));
-        assert!(compacted.fetches.is_empty());
-        // In a log that is not compacted the end at the start is the end, whatever is missing.
-        assert_eq!(read(&mut stretches(), false).await, (true, 2, 4));
-        let mut at_rest = Script { ends: vec![3, 3], fetches: vec![(0, vec![0, 2], 3)] };
-        assert_eq!(read(&mut at_rest, true).await, (true, 2, 3));
-        let ends = (1..=100).map(|n| 2 * n).collect();
-        let fetches = (0..100).map(|n| (2 * n, vec![2 * n], 2 * n + 2)).collect();
-        let mut hopeless = Script { ends, fetches };
-        assert_eq!(read(&mut hopeless, true).await, (false, 100, 200));
+    /// The record at 1 was replaced by the one at 3, which is behind the cut.
+    #[tokio::test(flavor = "multi_thread")]
+    async fn a_tail_that_lost_records_is_detected_and_can_be_copied_again() {
+        let (dir, mut copied, progress) = start(0);
+        let log = [batch(0, &[0, 2]), batch(3, &[0])];
+        let mut attempt = copied.clone();
+        assert!(!attempt.copy_tail(&log, 3, &progress).await.expect("copied"));
+        attempt.discard_since(&copied).expect("deleted");
+        assert_eq!(dir.path().read_dir().expect("lists").count(), 0);
+        copied.copy_stable(&log, 3, &progress).await.expect("copied");
+        assert!(copied.copy_tail(&log, 4, &progress).await.expect("copied"));
+        assert_eq!(written(&copied), [0, 3]);
+        assert!(!copied.copy_tail(&[batch(5, &[0])], 6, &progress).await.expect("4 was deleted"));
     }
 }

@@ -1,35 +1,38 @@
 //! `ottla backup create`: writes topics, their options and the groups' offsets to files.
 
-use super::batches::BatchWriter;
 use super::copied::Copied;
+use super::cut::{self, Cut};
 use super::error::BackupError;
-use super::manifest::{
-    FORMAT, GroupEntry, Manifest, OffsetEntry, PartitionEntry, TopicEntry, partition_dir,
-};
-use super::source::{Nodes, Source};
-use super::{Selection, summary, topics_json};
+use super::manifest::{FORMAT, Manifest, PartitionEntry, TopicEntry, partition_dir, topic_dir};
+use super::source::Source;
+use super::{PARTIAL_WARNING, Selection, summary, topics_json, warn};
 use crate::connection::Connection;
 use anyhow::Context as _;
 use bytes::Bytes;
 use futures::stream::{self, StreamExt as _, TryStreamExt as _};
 use ottla_cli::output::{self, Format};
 use ottla_cli::progress::{Progress, Unit};
-use ottla_client::{Admin, Client, StartPosition, TopicDescription, v1};
-use ottla_proto::{TopicId, is_internal_topic};
+use ottla_client::{Client, StartPosition, v1};
+use ottla_proto::TopicId;
 use serde_json::json;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::time::SystemTime;
+
+/// Each round reads what was written during the previous one, so a copy that needs more would
+/// never end.
+const MAX_ROUNDS: u32 = 100;
 
 /// Partitions read at once. Together with the size of an answer it bounds the memory.
 const PARTITIONS_AT_ONCE: usize = 8;
 
 /// Back up topics, their options, and the offsets of groups, to a directory.
 ///
-/// Copies what is committed when a partition's turn comes, batch by batch as it is stored, while
-/// producers and consumers go on. The directory must be empty or new. The backup is complete once
-/// manifest.json exists.
+/// Copies committed records, batch by batch as they are stored, while producers and consumers
+/// continue. Transaction commits pause briefly near the end, so that the backup has each
+/// transaction entirely or not at all. The directory must be empty or new. The backup is complete
+/// once manifest.json exists.
 #[derive(clap::Args)]
 #[command(after_help = "\
 Examples:
@@ -44,6 +47,10 @@ pub(super) struct Create {
     #[command(flatten)]
     selection: Selection,
 
+    /// Do not pause transaction commits. The backup may then have only part of a transaction.
+    #[arg(long)]
+    no_pause: bool,
+
     #[command(flatten)]
     pub(super) connection: Connection,
 }
@@ -53,11 +60,19 @@ pub(super) async fn run(args: &Create) -> anyhow::Result<ExitCode> {
     let admin = client.admin();
     let cluster_id = admin.cluster_info().await?.header.unwrap_or_default().cluster_id;
     let created_at = humantime::format_rfc3339_millis(SystemTime::now()).to_string();
-    let topics = topics(&admin, &args.selection).await?;
-    // Before the ends of the partitions are read, so that no group is beyond them.
-    let groups = groups(&admin, &args.selection, &topics).await?;
+    let (topics, _) = cut::topics(&admin, &args.selection).await?;
+    // Rejects a wrong pattern before anything is copied.
+    args.selection.groups(admin.list_groups().await?.iter().map(|group| &*group.group))?;
     prepare(&args.dir)?;
-    let topics = copy(args, &client, topics).await?;
+    let progress = Progress::new(Unit::Bytes, None, true);
+    let copier = Copier { args, client: &client, progress, topics, stable: BTreeMap::new() };
+    let (cut, copies) = Box::pin(copier.run()).await?;
+    let warnings = warnings(&cut, &copies);
+    let mut entries = copies.into_iter().map(|copied| copied.entry);
+    let entry = |topic: &v1::TopicMetadata| {
+        topic_entry(topic, entries.by_ref().take(topic.partitions.len()).collect())
+    };
+    let topics = cut.topics.iter().map(entry).collect();
     let manifest = Manifest {
         format: FORMAT,
         created_at,
@@ -65,10 +80,11 @@ pub(super) async fn run(args: &Create) -> anyhow::Result<ExitCode> {
         cluster_id,
         cluster_options: super::cluster_options(&admin).await?,
         topics,
-        groups,
+        groups: cut.groups,
         sha256: String::new(),
     };
     manifest.save(&args.dir)?;
+    warn(&warnings);
     match args.connection.format {
         Format::Text => {
             let what = summary(&manifest.topics, manifest.groups.len());
@@ -79,6 +95,7 @@ pub(super) async fn run(args: &Create) -> anyhow::Result<ExitCode> {
             "cluster_id": manifest.cluster_id,
             "topics": topics_json(&manifest.topics),
             "groups": manifest.groups.iter().map(|group| &group.group).collect::<Vec<_>>(),
+            "warnings": warnings,
         }))?,
     }
     Ok(ExitCode::SUCCESS)
@@ -95,67 +112,17 @@ fn prepare(dir: &Path) -> anyhow::Result<()> {
     }
 }
 
-async fn topics(admin: &Admin, selection: &Selection) -> anyhow::Result<Vec<TopicDescription>> {
-    let listed = admin.list_topics().await?.into_iter().map(|topic| topic.name);
-    let names: Vec<String> = listed.filter(|name| !is_internal_topic(name)).collect();
-    let chosen = selection.topics(names.iter().map(String::as_str))?;
-    let describe = |name: &str| {
-        let (admin, name) = (admin.clone(), name.to_owned());
-        async move { admin.describe_topic(&name).await }
-    };
-    let described = stream::iter(chosen.into_iter().map(describe)).buffered(PARTITIONS_AT_ONCE);
-    Ok(described.try_collect().await?)
-}
-
-/// What the groups have committed for these topics.
-async fn groups(
-    admin: &Admin,
-    selection: &Selection,
-    topics: &[TopicDescription],
-) -> anyhow::Result<Vec<GroupEntry>> {
-    let ids: BTreeSet<&Bytes> = topics.iter().map(|topic| &topic.topic.topic_id).collect();
-    let names: Vec<String> =
-        admin.list_groups().await?.into_iter().map(|group| group.group).collect();
-    let mut entries = Vec::new();
-    for group in selection.groups(names.iter().map(String::as_str))? {
-        let described = admin.describe_group(group).await;
-        let described = described.with_context(|| format!("group {group}"))?;
-        let of_these = described.offsets.into_iter().filter(|at| ids.contains(&at.topic_id));
-        let mut offsets: Vec<OffsetEntry> = of_these.map(offset_entry).collect();
-        offsets.sort_by(|a, b| (&a.topic, a.partition).cmp(&(&b.topic, b.partition)));
-        if !offsets.is_empty() {
-            entries.push(GroupEntry { group: group.to_owned(), offsets });
-        }
+fn warnings(cut: &Cut, copies: &[Copied]) -> Vec<String> {
+    if cut.groups.is_empty() && !copies.iter().any(|copied| copied.has_transactions) {
+        return Vec::new();
     }
-    Ok(entries)
-}
-
-fn offset_entry(committed: v1::CommittedOffset) -> OffsetEntry {
-    let v1::CommittedOffset { topic, partition, offset, metadata, .. } = committed;
-    OffsetEntry { topic, partition, offset, metadata }
-}
-
-async fn copy(
-    args: &Create,
-    client: &Client,
-    topics: Vec<TopicDescription>,
-) -> anyhow::Result<Vec<TopicEntry>> {
-    let nodes = Nodes::new(client.clone(), args.connection.timeout);
-    let progress = Progress::new(Unit::Bytes, None, true);
-    let copy = Copy { dir: &args.dir, client, nodes: &nodes, progress: &progress };
-    let jobs =
-        topics.iter().flat_map(|topic| topic.topic.partitions.iter().map(move |p| (topic, p)));
-    let jobs = jobs.map(|(topic, partition)| copy.partition(topic, partition.partition));
-    let mut copied = stream::iter(jobs).buffered(PARTITIONS_AT_ONCE);
-    let mut entries = Vec::new();
-    for topic in &topics {
-        let mut partitions = Vec::new();
-        for _ in &topic.topic.partitions {
-            partitions.push(copied.try_next().await?.context("a partition for each job")?);
-        }
-        entries.push(topic_entry(&topic.topic, partitions));
-    }
-    Ok(entries)
+    let not_paused = cut.not_paused.map(|reason| {
+        format!(
+            "commits were not paused ({reason}): the backup may have only part of a transaction, \
+             or a group offset without its output"
+        )
+    });
+    not_paused.into_iter().chain(cut.is_partial.then(|| PARTIAL_WARNING.to_owned())).collect()
 }
 
 fn topic_entry(topic: &v1::TopicMetadata, partitions: Vec<PartitionEntry>) -> TopicEntry {
@@ -170,39 +137,102 @@ fn topic_entry(topic: &v1::TopicMetadata, partitions: Vec<PartitionEntry>) -> To
     }
 }
 
-struct Copy<'a> {
-    dir: &'a Path,
+struct Copier<'a> {
+    args: &'a Create,
     client: &'a Client,
-    nodes: &'a Nodes,
-    progress: &'a Progress,
+    progress: Progress,
+    topics: Vec<v1::TopicMetadata>,
+    /// What is copied below the last stable offsets, by topic id and partition. It is part of
+    /// every later cut.
+    stable: BTreeMap<(Bytes, u32), Copied>,
 }
 
-impl Copy<'_> {
-    async fn partition(
-        &self,
-        topic: &TopicDescription,
-        partition: u32,
-    ) -> anyhow::Result<PartitionEntry> {
-        let name = &*topic.topic.name;
-        let id = topic.topic.topic_id.clone();
-        let from = self.client.offset_of(name, partition, StartPosition::Start).await?;
-        let dir = partition_dir(self.dir, name, partition);
-        let writer = BatchWriter::create(dir.clone());
-        let mut copied = Copied::new(from, writer.with_context(|| dir.display().to_string())?);
-        let mut source = Source::new(self.nodes, name, id, partition);
-        let read = copied.read(&mut source, is_compacted(topic), self.progress).await;
-        if !read.with_context(|| dir.display().to_string())? {
-            return Err(
-                BackupError::CompactedMeanwhile { topic: name.to_owned(), partition }.into()
-            );
+impl Copier<'_> {
+    /// Returns the cut, and the copy of each of its partitions.
+    ///
+    /// Compaction can remove a record before it is read. Before the cut that is harmless, because
+    /// the record that replaced it is in the cut. A gap in a tail takes another round.
+    async fn run(mut self) -> anyhow::Result<(Cut, Vec<Copied>)> {
+        let mut round = 1;
+        loop {
+            self.stable = self.copy_stable().await?;
+            let Create { selection, no_pause, connection, .. } = self.args;
+            let cut = match no_pause {
+                true => Cut::read(self.client, selection, Some("--no-pause")).await?,
+                false => Cut::take(self.client, selection, connection.timeout).await?,
+            };
+            self.set_topics(cut.topics.clone())?;
+            let tails = self.copy_tails(&cut).await?;
+            let gap = cut::partitions(&cut.topics).zip(&tails).find(|(_, tail)| !tail.is_complete);
+            let Some(((topic, partition), _)) = gap else {
+                return Ok((cut, tails.into_iter().map(|tail| tail.after).collect()));
+            };
+            if round == MAX_ROUNDS {
+                let topic = topic.name.clone();
+                return Err(BackupError::CompactedMeanwhile { topic, partition }.into());
+            }
+            tails.iter().try_for_each(|tail| tail.after.discard_since(&tail.before))?;
+            round += 1;
         }
-        copied.finish(partition).with_context(|| dir.display().to_string())
+    }
+
+    async fn copy_stable(&self) -> anyhow::Result<BTreeMap<(Bytes, u32), Copied>> {
+        let jobs = cut::partitions(&self.topics).map(|(topic, partition)| async move {
+            let (source, mut copied) = self.open(topic, partition).await?;
+            let until = source.offset(StartPosition::End).await?;
+            let done = copied.copy_stable(&source, until, &self.progress).await;
+            done.with_context(|| format!("copying {}-{partition}", topic.name))?;
+            Ok(((topic.topic_id.clone(), partition), copied))
+        });
+        stream::iter(jobs).buffer_unordered(PARTITIONS_AT_ONCE).try_collect().await
+    }
+
+    async fn copy_tails(&self, cut: &Cut) -> anyhow::Result<Vec<Tail>> {
+        let ends = cut::partitions(&cut.topics).zip(&cut.high_watermarks);
+        let jobs = ends.map(|((topic, partition), &end)| async move {
+            let (source, before) = self.open(topic, partition).await?;
+            let mut after = before.clone();
+            let done = after.copy_tail(&source, end, &self.progress).await;
+            let is_complete =
+                done.with_context(|| format!("copying {}-{partition}", topic.name))?;
+            Ok(Tail { before, after, is_complete })
+        });
+        stream::iter(jobs).buffered(PARTITIONS_AT_ONCE).try_collect().await
+    }
+
+    async fn open<'a>(
+        &'a self,
+        topic: &'a v1::TopicMetadata,
+        partition: u32,
+    ) -> anyhow::Result<(Source<'a>, Copied)> {
+        let timeout = self.args.connection.timeout;
+        let source = Source { client: self.client, topic, partition, timeout };
+        if let Some(copied) = self.stable.get(&(topic.topic_id.clone(), partition)) {
+            return Ok((source, copied.clone()));
+        }
+        let from = source.offset(StartPosition::Start).await?;
+        let dir = partition_dir(&self.args.dir, &topic.name, partition);
+        let copied = Copied::new(dir.clone(), partition, from);
+        Ok((source, copied.with_context(|| dir.display().to_string())?))
+    }
+
+    /// Also removes the files of topics that were deleted or re-created since they were copied.
+    fn set_topics(&mut self, topics: Vec<v1::TopicMetadata>) -> anyhow::Result<()> {
+        let ids: BTreeSet<&Bytes> = topics.iter().map(|topic| &topic.topic_id).collect();
+        for deleted in self.topics.iter().filter(|topic| !ids.contains(&topic.topic_id)) {
+            let dir = topic_dir(&self.args.dir, &deleted.name);
+            std::fs::remove_dir_all(&dir).with_context(|| dir.display().to_string())?;
+        }
+        self.topics = topics;
+        Ok(())
     }
 }
 
-fn is_compacted(topic: &TopicDescription) -> bool {
-    let policy = topic.options.iter().find(|option| option.name == "cleanup.policy");
-    policy.is_some_and(|policy| policy.value.split(',').any(|part| part.trim() == "compact"))
+/// A partition's copy before and after its tail was added.
+struct Tail {
+    before: Copied,
+    after: Copied,
+    is_complete: bool,
 }
 
 #[cfg(test)]

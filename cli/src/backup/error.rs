@@ -73,8 +73,8 @@ pub(super) enum BackupError {
     NotOurs { offset: u64 },
 
     #[error(
-        "{topic}-{partition} is compacted quicker than it is read: raise min.compaction.lag.ms, \
-         and try again"
+        "{topic}-{partition} is compacted or deleted faster than it is read: raise \
+         min.compaction.lag.ms or its retention, and try again"
     )]
     CompactedMeanwhile { topic: String, partition: u32 },
 }

@@ -197,8 +197,12 @@ fn is_name(topic: &str) -> bool {
     !topic.is_empty() && topic.chars().all(is_plain) && ![".", ".."].contains(&topic)
 }
 
+pub(super) fn topic_dir(dir: &Path, topic: &str) -> PathBuf {
+    dir.join("topics").join(topic)
+}
+
 pub(super) fn partition_dir(dir: &Path, topic: &str, partition: u32) -> PathBuf {
-    dir.join("topics").join(topic).join(partition.to_string())
+    topic_dir(dir, topic).join(partition.to_string())
 }
 
 /// Named like a segment, so that `ottla log dump` reads it.

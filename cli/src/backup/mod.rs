@@ -3,11 +3,10 @@
 //!
 //! **Create.** The files hold record batches as the leader has them on disk, compressed and
 //! with the producer's CRC. So damage anywhere between that disk and the next one is found,
-//! and the files are segments that `ottla log dump` and Kafka's tools can read. Each partition
-//! ends where it is committed when its turn comes. A backup is no snapshot of all partitions
-//! at one moment, as there is no order between partitions anyway. Groups' offsets are read
-//! first, so none is beyond what is copied. The manifest is written last: a directory without
-//! one is no backup. Compacted topics need several passes (`copied`).
+//! and the files are segments that `ottla log dump` and Kafka's tools can read. Most records are
+//! copied first. Then a cut is taken while no transaction commits (`cut`, `barrier`), and each
+//! partition is copied up to it (`copied`). The manifest is written last: a directory without one
+//! is no backup.
 //!
 //! **Restore.** A new partition begins at offset 0, and its leader assigns the offsets. To
 //! keep the old ones, a restore would have to write filler records up to the first offset and
@@ -40,10 +39,12 @@
 //!
 //! Not its job: a copy of a node's disk, which replicas are for.
 
+mod barrier;
 mod batches;
 mod check;
 mod copied;
 mod create;
+mod cut;
 mod error;
 mod fill;
 mod journal;
@@ -53,6 +54,7 @@ mod restore;
 mod source;
 mod target;
 mod there;
+mod uncommitted;
 mod verify;
 
 use clap::Subcommand;
@@ -94,6 +96,16 @@ pub(crate) async fn run(args: Args) -> anyhow::Result<ExitCode> {
         Command::Create(args) => create::run(&args).await,
         Command::Restore(args) => restore::run(args).await,
         Command::Verify(args) => tokio::task::block_in_place(|| verify::run(&args)),
+    }
+}
+
+/// A log does not record which other partitions a transaction wrote to, so any subset may split one.
+const PARTIAL_WARNING: &str = "some topics or groups are left out: a transaction that also wrote \
+    to them is incomplete, and a group offset may lack its output";
+
+fn warn(warnings: &[String]) {
+    for warning in warnings {
+        ottla_cli::failure::diagnose(&format!("ottla: warning: {warning}"));
     }
 }
 

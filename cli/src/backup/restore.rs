@@ -13,7 +13,7 @@ use super::fill::Filler;
 use super::journal::{Journal, Known, Line, Purpose};
 use super::manifest::{GroupEntry, Manifest, TopicEntry};
 use super::target::{Stage, Target};
-use super::{Selection, as_given, summary, topics_json};
+use super::{PARTIAL_WARNING, Selection, as_given, summary, topics_json, warn};
 use crate::connection::Connection;
 use crate::produce::INTERRUPTED;
 use anyhow::Context as _;
@@ -84,6 +84,7 @@ pub(super) struct Restore {
 
 pub(super) async fn run(args: Restore) -> anyhow::Result<ExitCode> {
     let mut manifest = Manifest::load(&args.dir)?;
+    let all_groups = manifest.groups.len();
     let topics = chosen(&args, &mut manifest)?;
     let bytes = topics.iter().map(TopicEntry::bytes).sum();
     let progress = Progress::new(Unit::Bytes, Some(bytes), true);
@@ -94,6 +95,9 @@ pub(super) async fn run(args: Restore) -> anyhow::Result<ExitCode> {
         return Err(BackupError::Damaged { dir, problems }.into());
     }
     let groups = Group::all(&manifest.groups, &checked)?;
+    let is_partial = topics.len() < manifest.topics.len() || groups.len() < all_groups;
+    let may_split = is_partial && (checked.has_transactions || !groups.is_empty());
+    let warnings = Vec::from_iter(may_split.then(|| PARTIAL_WARNING.to_owned()));
     let client = args.connection.client().await?;
     let cluster_options = args.cluster_options.then_some(&manifest.cluster_options);
     let feature_level = client.admin().cluster_info().await?.feature_level;
@@ -101,6 +105,7 @@ pub(super) async fn run(args: Restore) -> anyhow::Result<ExitCode> {
     let begun = Begun::look(&args, &manifest, &target).await?;
     let left = || groups.iter().filter(|group| !begun.groups.contains(&group.name));
     target.check(&begun.stage, left().map(|group| &*group.name)).await?;
+    warn(&warnings);
     if !args.dry_run {
         tokio::select! {
             done = carry_out(&args, &target, &begun, left()) => done.map_err(unfinished)?,
@@ -110,7 +115,7 @@ pub(super) async fn run(args: Restore) -> anyhow::Result<ExitCode> {
             }
         }
     }
-    show(&args, &topics, &groups)?;
+    show(&args, &topics, &groups, &warnings)?;
     Ok(ExitCode::SUCCESS)
 }
 
@@ -296,7 +301,12 @@ impl Group {
     }
 }
 
-fn show(args: &Restore, topics: &[TopicEntry], groups: &[Group]) -> anyhow::Result<()> {
+fn show(
+    args: &Restore,
+    topics: &[TopicEntry],
+    groups: &[Group],
+    warnings: &[String],
+) -> anyhow::Result<()> {
     match args.connection.format {
         Format::Text => {
             let done = if args.dry_run { "would restore" } else { "restored" };
@@ -307,6 +317,7 @@ fn show(args: &Restore, topics: &[TopicEntry], groups: &[Group]) -> anyhow::Resu
             "restored": !args.dry_run,
             "topics": topics_json(topics),
             "groups": groups.iter().map(Group::json).collect::<Vec<_>>(),
+            "warnings": warnings,
         }))?,
     }
     Ok(())

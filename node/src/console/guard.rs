@@ -107,8 +107,8 @@ mod tests {
             AlterTopicConfig AlterUser CancelJobs CancelReassignments CommitOffsets \
             CreatePartitions CreateTopic DeleteGroup DeleteRecords DeleteShareGroup DeleteTopic \
             DeleteUser DrainNode ElectLeader EndTransaction Heartbeat InitProducerId \
-            InitTransactions Produce ProduceStream ReassignPartitions RemoveNode ReplaceDisk \
-            UpgradeFeatures Work";
+            InitTransactions PauseCommits Produce ProduceStream ReassignPartitions RemoveNode \
+            ReplaceDisk UpgradeFeatures Work";
         assert_eq!(refused.join(" "), changing);
     }
 

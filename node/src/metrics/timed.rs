@@ -36,7 +36,7 @@ fn kind(path: &str) -> Option<Kind> {
     let (service, method) = path.strip_prefix("/ottla.v1.")?.split_once('/')?;
     match (service, method) {
         ("LogService", "DeleteRecords")
-        | ("TransactionService", "AbortTransaction")
+        | ("TransactionService", "AbortTransaction" | "PauseCommits")
         | ("TopicService" | "ClusterService" | "AccessService", _) => Some(Kind::Admin),
         ("LogService", "ListOffsets")
         | ("MetadataService", "GetMetadata")

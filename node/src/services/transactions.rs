@@ -9,12 +9,17 @@ use ottla_coordinator::transactions::{End, Init, Producer, State, Transaction, T
 use ottla_coordinator::{TransactionAnswer, TransactionCoordinator, TransactionRequest};
 use ottla_proto::v1::transaction_service_server::TransactionService;
 use ottla_proto::v1::{self, ErrorReason as R};
-use ottla_proto::{ApiError, PartitionId};
+use ottla_proto::{ApiError, PartitionId, TRANSACTIONS_TOPIC};
 use std::collections::BTreeSet;
+use std::time::Duration;
+use tokio::time::{Instant, timeout_at};
 use tonic::{Request, Response, Status};
 
 /// How long a transaction may take whose producer does not say, as in Kafka's clients.
 const DEFAULT_TIMEOUT_MS: u32 = 60_000;
+
+/// Well below the request timeouts of clients, so that a pause only delays their commits.
+const MAX_PAUSE_MS: u32 = 5_000;
 
 pub(crate) struct TransactionCalls {
     pub(crate) context: Context,
@@ -158,6 +163,28 @@ impl TransactionService for TransactionCalls {
             partitions: partitions.collect(),
             coordinator_id: leader.map_or(0, |leader| leader.0),
         }))
+    }
+
+    async fn pause_commits(
+        &self,
+        request: Request<v1::PauseCommitsRequest>,
+    ) -> Result<Response<v1::PauseCommitsResponse>, Status> {
+        let deadline = deadline::of(request.metadata(), 0);
+        self.context.caller(&request).may(Operation::Alter, Resource::CLUSTER)?;
+        let pause_ms = request.get_ref().pause_ms;
+        if pause_ms > MAX_PAUSE_MS {
+            let message = format!("a pause of {pause_ms} ms, expected at most {MAX_PAUSE_MS}");
+            return Err(ApiError::new(R::InvalidRequest, message).into());
+        }
+        let until = Instant::now() + Duration::from_millis(pause_ms.into());
+        let paused = timeout_at(deadline, self.transactions.coordinator.pause_commits(until));
+        let late = |_| ApiError::new(R::RequestTimedOut, "a coordinator did not respond in time");
+        let partitions = paused.await.map_err(late)?;
+        let image = self.context.metadata.current_image(deadline).await?;
+        let partition_count =
+            image.topic_by_name(TRANSACTIONS_TOPIC).map_or(0, |topic| topic.partitions);
+        let header = self.context.header();
+        Ok(Response::new(v1::PauseCommitsResponse { header, partition_count, partitions }))
     }
 
     async fn abort_transaction(

@@ -214,6 +214,7 @@ fn table() -> Vec<(&'static str, Bytes, Needs)> {
             transactional_id(O::Describe),
         ),
         ("ottla.v1.TransactionService/AbortTransaction", nothing(), cluster(O::Alter)),
+        ("ottla.v1.TransactionService/PauseCommits", nothing(), cluster(O::Alter)),
         ("ottla.v1.ShareGroupService/Work", body(work), group(O::Read)),
         ("ottla.v1.ShareGroupService/ListShareGroups", nothing(), Nothing),
         (

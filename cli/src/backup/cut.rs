@@ -1,0 +1,132 @@
+//! The cut: the topics, group offsets and high watermarks at which a backup ends.
+
+use super::Selection;
+use super::barrier::without_commits;
+use super::manifest::{GroupEntry, OffsetEntry};
+use anyhow::Context as _;
+use bytes::Bytes;
+use futures::stream::{self, StreamExt as _, TryStreamExt as _};
+use ottla_client::{Admin, Client, ClientError, StartPosition, v1};
+use ottla_proto::is_internal_topic;
+use ottla_proto::v1::ErrorReason as R;
+use std::collections::BTreeSet;
+use std::time::Duration;
+use tokio::time::{Instant, sleep};
+
+/// Commits are paused during these requests, so many are in flight.
+const CONCURRENT_REQUESTS: usize = 64;
+
+const MIN_BACKOFF: Duration = Duration::from_millis(100);
+
+pub(super) struct Cut {
+    pub(super) topics: Vec<v1::TopicMetadata>,
+    /// In the order of [`partitions`].
+    pub(super) high_watermarks: Vec<u64>,
+    pub(super) groups: Vec<GroupEntry>,
+    /// Whether the selection leaves out any topic or group.
+    pub(super) is_partial: bool,
+    /// Why commits were not paused, so that the cut may split transactions.
+    pub(super) not_paused: Option<&'static str>,
+}
+
+impl Cut {
+    /// Takes a cut that splits no transaction, if the cluster lets this client pause commits.
+    pub(super) async fn take(
+        client: &Client,
+        selection: &Selection,
+        timeout: Duration,
+    ) -> anyhow::Result<Self> {
+        let started = Instant::now();
+        let reason = loop {
+            let attempt = Instant::now();
+            let error =
+                match without_commits(&client.admin(), Self::read(client, selection, None)).await {
+                    Ok(cut) => return Ok(cut),
+                    Err(error) => error,
+                };
+            match error.downcast_ref().and_then(ClientError::reason) {
+                Some(R::FeatureLevelTooLow) => break "a node runs an older release",
+                Some(R::AccessDenied) => break "that needs the right Alter on the cluster",
+                // Leaves at least half of the time to producers.
+                _ if started.elapsed() < timeout => sleep(attempt.elapsed().max(MIN_BACKOFF)).await,
+                _ => {
+                    return Err(
+                        error.context("no consistent cut (--no-pause backs up without one)")
+                    );
+                }
+            }
+        };
+        Self::read(client, selection, Some(reason)).await
+    }
+
+    /// Reads the group offsets first, so that the records they follow, and the output written
+    /// before they were committed, are below the high watermarks.
+    pub(super) async fn read(
+        client: &Client,
+        selection: &Selection,
+        not_paused: Option<&'static str>,
+    ) -> anyhow::Result<Self> {
+        let admin = client.admin();
+        let listed = admin.list_groups().await?;
+        let names = selection.groups(listed.iter().map(|group| &*group.group))?;
+        let offsets = concurrently(names.iter().map(async |group| {
+            let described = admin.describe_group(group).await;
+            anyhow::Ok(described.with_context(|| format!("group {group}"))?.offsets)
+        }))
+        .await?;
+        let (topics, omits_topics) = topics(&admin, selection).await?;
+        let ends = partitions(&topics)
+            .map(|(topic, index)| client.offset_of(&topic.name, index, StartPosition::End));
+        let high_watermarks = concurrently(ends).await?;
+        let ids = topics.iter().map(|topic| &topic.topic_id).collect();
+        let groups = names
+            .iter()
+            .zip(offsets)
+            .filter_map(|(group, offsets)| group_entry(group, offsets, &ids))
+            .collect();
+        let is_partial = omits_topics || names.len() < listed.len();
+        Ok(Self { topics, high_watermarks, groups, is_partial, not_paused })
+    }
+}
+
+/// The selected topics, and whether there are others.
+pub(super) async fn topics(
+    admin: &Admin,
+    selection: &Selection,
+) -> anyhow::Result<(Vec<v1::TopicMetadata>, bool)> {
+    let listed = admin.list_topics().await?.into_iter().map(|topic| topic.name);
+    let names: Vec<String> = listed.filter(|name| !is_internal_topic(name)).collect();
+    let selected = selection.topics(names.iter().map(String::as_str))?;
+    let described = concurrently(selected.iter().map(|name| admin.describe_topic(name))).await?;
+    Ok((described.into_iter().map(|one| one.topic).collect(), selected.len() < names.len()))
+}
+
+pub(super) fn partitions(
+    topics: &[v1::TopicMetadata],
+) -> impl Iterator<Item = (&v1::TopicMetadata, u32)> {
+    topics.iter().flat_map(|topic| topic.partitions.iter().map(move |one| (topic, one.partition)))
+}
+
+async fn concurrently<T, E>(
+    requests: impl Iterator<Item = impl Future<Output = Result<T, E>>>,
+) -> Result<Vec<T>, E> {
+    stream::iter(requests).buffered(CONCURRENT_REQUESTS).try_collect().await
+}
+
+/// A group's offsets in these topics, if it has any.
+fn group_entry(
+    group: &str,
+    committed: Vec<v1::CommittedOffset>,
+    topic_ids: &BTreeSet<&Bytes>,
+) -> Option<GroupEntry> {
+    let entry = |v1::CommittedOffset { topic, partition, offset, metadata, .. }| OffsetEntry {
+        topic,
+        partition,
+        offset,
+        metadata,
+    };
+    let selected = committed.into_iter().filter(|at| topic_ids.contains(&at.topic_id));
+    let mut offsets: Vec<OffsetEntry> = selected.map(entry).collect();
+    offsets.sort_by(|a, b| (&a.topic, a.partition).cmp(&(&b.topic, b.partition)));
+    (!offsets.is_empty()).then(|| GroupEntry { group: group.to_owned(), offsets })
+}
