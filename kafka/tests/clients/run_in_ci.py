@@ -265,8 +265,12 @@ class Cluster:
                 self.kafka.append(event["kafka"])
             elif event["event"] == "ready":
                 self.bootstrap = event["bootstrap"]
-        # It goes on telling what becomes of its nodes.
-        threading.Thread(target=self.process.stdout.read, daemon=True).start()
+        threading.Thread(target=self.follow_restarts, daemon=True).start()
+
+    def follow_restarts(self):
+        for event in map(json.loads, self.process.stdout):
+            if event["event"] == "node":
+                self.pids[event["node"]] = event["pid"]
 
     def command(self, *arguments):
         run([self.ottla, *arguments, "--bootstrap", self.bootstrap])

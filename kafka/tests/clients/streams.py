@@ -40,7 +40,8 @@ class Instance:
     """One of the application, with a state directory of its own."""
 
     def __init__(self, name: str, kafka: str, directory: pathlib.Path) -> None:
-        options = ["-Xmx256m", "-XX:TieredStopAtLevel=1", "-cp", f"{TARGET / 'streams'}/lib/*"]
+        options = ["-Xmx256m", "-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC"]
+        options += ["-cp", f"{TARGET / 'streams'}/lib/*"]
         program = str(HERE / "streams" / "WordCount.java")
         command = ["java", *options, program, kafka, str(directory / name)]
         with open(directory / f"{name}.log", "a") as log:
@@ -116,11 +117,15 @@ def count(cluster: Cluster, directory: pathlib.Path) -> str | None:
             instance.end(signal.SIGTERM)
 
 
-def main() -> None:
+def install() -> None:
     folder = TARGET / "streams"
     folder.mkdir(parents=True, exist_ok=True)
     shutil.copy(HERE / "streams" / "pom.xml", folder)
     run(["mvn", "-q", "-B", "dependency:copy-dependencies", "-DoutputDirectory=lib"], cwd=folder)
+
+
+def main() -> None:
+    install()
     directory = pathlib.Path(tempfile.mkdtemp(prefix="ottla-streams-"))
     begun = time.monotonic()
     cluster = Cluster(binary(), str(directory / "nodes"))

@@ -27,6 +27,9 @@ controller.listener.names=CONTROLLER
 log.dirs={directory}/data
 offsets.topic.replication.factor=1
 offsets.topic.num.partitions=1
+transaction.state.log.replication.factor=1
+transaction.state.log.min.isr=1
+transaction.state.log.num.partitions=1
 # As ours, so that nothing waits for long.
 auto.create.topics.enable=true
 group.initial.rebalance.delay.ms=300

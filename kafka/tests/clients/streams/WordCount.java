@@ -1,10 +1,12 @@
 import java.util.List;
 import java.util.Properties;
+import org.apache.kafka.common.TopicPartition;
 import org.apache.kafka.common.serialization.Serdes;
 import org.apache.kafka.streams.KafkaStreams;
 import org.apache.kafka.streams.StreamsBuilder;
 import org.apache.kafka.streams.StreamsConfig;
 import org.apache.kafka.streams.kstream.Materialized;
+import org.apache.kafka.streams.processor.StateRestoreListener;
 import org.apache.kafka.streams.state.Stores;
 
 /** Counts the words of one topic, exactly once, and writes each new count to another. */
@@ -34,6 +36,19 @@ public final class WordCount {
                 .to("counts");
 
         var streams = new KafkaStreams(builder.build(), settings);
+        streams.setStateListener((state, before) -> System.out.println("event: " + state));
+        streams.setGlobalStateRestoreListener(new StateRestoreListener() {
+            @Override
+            public void onRestoreStart(TopicPartition changelog, String store, long from, long to) {
+                System.out.println("event: restoring " + changelog + " from " + from);
+            }
+
+            @Override
+            public void onBatchRestored(TopicPartition changelog, String store, long to, long count) {}
+
+            @Override
+            public void onRestoreEnd(TopicPartition changelog, String store, long count) {}
+        });
         Runtime.getRuntime().addShutdownHook(new Thread(streams::close));
         streams.start();
     }

@@ -380,3 +380,23 @@ def delete_groups(peer: Peer, version: int) -> None:
     ask("no name", "")
     ask("none")
     group.describe("deleted")
+
+
+@case("TxnOffsetCommit", lowest=3)
+def transactional_offsets_in_a_rebalance(peer: Peer, version: int) -> None:
+    topic, group, name = peer.topic(), Group(peer), peer.named("producer")
+    peer.quietly("FindCoordinator", HIGHEST, KeyType=1, CoordinatorKeys=[name])
+    new = peer.quietly("InitProducerId", HIGHEST, TransactionalId=name, TransactionTimeoutMs=60_000)
+    producer = {field: new[field] for field in ["ProducerId", "ProducerEpoch"]}
+    producer |= {"TransactionalId": name, "GroupId": group.name}
+    peer.ask("added", "AddOffsetsToTxn", HIGHEST, **producer)
+    first = group.enter("first")
+    topics = [{"Name": topic, "Partitions": [{"PartitionIndex": 0, "CommittedOffset": 1}]}]
+
+    def commit(step: str, member: str, generation: int) -> None:
+        sender = {"MemberId": member, "GenerationIdOrMemberEpoch": generation}
+        peer.ask(step, "TxnOffsetCommit", version, Topics=topics, **producer, **sender)
+
+    commit("before the assignment", first["MemberId"], first["GenerationId"])
+    commit("of another generation", first["MemberId"], first["GenerationId"] + 1)
+    commit("of an unknown member", "stranger", first["GenerationId"])
