@@ -55,6 +55,6 @@ pub trait JobLog: Send + Sync {
     ) -> BoxFuture<'static, Result<Read, ApiError>>;
 
     /// Writes a dead letter. True: it is committed, or its job is gone. False comes after a pause,
-    /// as an error of `read` does.
+    /// as an error of `read` does. Nothing is written before the future is polled.
     fn bury(&self, letter: DeadLetter) -> BoxFuture<'static, bool>;
 }

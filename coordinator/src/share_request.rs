@@ -22,6 +22,8 @@ pub enum ShareRequest {
         /// Partitions of which it has no job, whatever was leased to it: the node that would have
         /// told it is not asked any more.
         has_none_of: BTreeSet<PartitionId>,
+        /// Version of the metadata in which the sender leads `only`; 0: unknown.
+        metadata_offset: u64,
     },
     /// What became of jobs, and a worker's wish for others.
     Settle {
@@ -34,6 +36,8 @@ pub enum ShareRequest {
     },
     /// A worker is gone.
     Leave(MemberId),
+    /// A worker is gone, but its leases stay valid.
+    Detach(MemberId),
     /// Other options. With `true` all others get their defaults.
     Alter(Box<v1::ShareGroupOptions>, bool),
     /// The records of these partitions are jobs, also before a worker asks for them. With the

@@ -21,10 +21,10 @@ use crate::shards::until_led;
 use crate::share_request::ShareRequest;
 use crate::share_state::{Entry, State};
 use crate::share_writes::{Answers, Batches, Caller, Lost, Wish, Writes};
-use crate::shares::{Fact, Handed, Millis, Queue, read_job};
+use crate::shares::{Fact, Handed, LeaseId, Millis, Queue, read_job};
 use linger::Linger;
 use ottla_metadata::image::Image;
-use ottla_proto::{ApiError, Offset, PartitionId, SHARES_TOPIC};
+use ottla_proto::{ApiError, Offset, PartitionId, RequestId, SHARES_TOPIC};
 use ottla_replication::{LocalPartition, Replicas};
 use std::collections::{BTreeMap, BTreeSet, HashSet};
 use std::sync::Arc;
@@ -130,6 +130,8 @@ struct Shard {
     writing: HashSet<(Place, Offset)>,
     writes: Writes,
     linger: Linger,
+    /// Starts at random, so that it differs from the ids of earlier coordinators.
+    lease_id: LeaseId,
     /// Jobs whose workers stopped waiting for them just before they came.
     returned: Vec<(GroupId, Handed)>,
 }
@@ -169,6 +171,7 @@ impl Shard {
         silence.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let mut images = led.replicas.images();
         images.mark_changed();
+        let (_, random) = RequestId::random().0.as_u64_pair();
         Self {
             images,
             groups: remembered.begin(clock.now()),
@@ -187,6 +190,7 @@ impl Shard {
             letters: JoinSet::new(),
             writing: HashSet::new(),
             linger: Linger::default(),
+            lease_id: random as LeaseId,
             returned: Vec::new(),
         }
     }

@@ -119,7 +119,7 @@ impl<T> Entry<T> {
             return false;
         }
         match verdict {
-            Verdict::Extend | Verdict::Return => {}
+            Verdict::Extend | Verdict::Renew | Verdict::Return => {}
             Verdict::Accept => _ = self.causes.remove(&place),
             Verdict::Release(_) | Verdict::Reject => {
                 cause.truncate(cause.floor_char_boundary(MAX_CAUSE_BYTES));
@@ -233,7 +233,7 @@ mod tests {
             200,
             0,
         );
-        queue.take(1, 100, 0);
+        queue.take(1, 100, 9, 0);
         let mut state = State::default();
         let mut write = |changes: Vec<Change>| {
             for change in changes {

@@ -20,7 +20,7 @@ fn verdict(of: Verdict) -> (v1::Verdict, Option<u64>) {
         Verdict::Accept => (v1::Verdict::Accept, None),
         Verdict::Release(pause) => (v1::Verdict::Release, pause),
         Verdict::Reject => (v1::Verdict::Reject, None),
-        Verdict::Extend => (v1::Verdict::Extend, None),
+        Verdict::Extend | Verdict::Renew => (v1::Verdict::Extend, None),
         Verdict::Return => (v1::Verdict::Return, None),
     }
 }
@@ -53,7 +53,8 @@ fn settlement(one: Settlement) -> wire::ShareSettlement {
         verdict: verdict.into(),
         pause_ms,
         cause: one.cause,
-        ..Default::default()
+        lease_id: one.of.lease.id,
+        keeps_owner: one.verdict == Verdict::Renew,
     }
 }
 
@@ -61,11 +62,12 @@ fn handed(
     of: Option<wire::SharePartitionKey>,
     offset: u64,
     deliveries: u32,
+    id: u32,
 ) -> Result<Handed, ApiError> {
     // No job has more.
     let deliveries = u16::try_from(deliveries).unwrap_or(u16::MAX);
     let partition = read_partition(of)?;
-    Ok(Handed { partition, lease: Leased { offset, deliveries } })
+    Ok(Handed { partition, lease: Leased { offset, deliveries, id } })
 }
 
 fn leases(taken: Vec<Taken>) -> Vec<wire::ShareLease> {
@@ -73,15 +75,16 @@ fn leases(taken: Vec<Taken>) -> Vec<wire::ShareLease> {
         partition: partition(one.partition),
         offset: one.lease.offset,
         deliveries: one.lease.deliveries.into(),
-        lease_id: 0,
+        lease_id: one.lease.id,
     };
     taken.into_iter().map(lease).collect()
 }
 
 /// Without their records: the node that asked reads them itself.
 fn read_leases(all: Vec<wire::ShareLease>) -> Result<Vec<Taken>, ApiError> {
-    let read =
-        |one: wire::ShareLease| Ok((handed(one.partition, one.offset, one.deliveries)?, None));
+    let read = |one: wire::ShareLease| {
+        Ok((handed(one.partition, one.offset, one.deliveries, one.lease_id)?, None))
+    };
     all.into_iter().map(read).collect()
 }
 
@@ -90,25 +93,28 @@ impl ShareRequest {
     /// job.
     #[must_use]
     pub fn encode(self, group: &GroupId, wait_ms: u32) -> wire::ShareRequest {
+        let keeps_leases = matches!(self, Self::Detach(_));
         let request = match self {
             Self::Join(member, Member { client_id, host, partitions }) => {
                 let (member_id, partitions) = (member.to_string(), lists(&partitions));
                 Request::Join(wire::ShareJoin { member_id, client_id, host, partitions })
             }
-            Self::Take { member, most, only, has_none_of } => Request::Take(wire::ShareTake {
-                member_id: member.to_string(),
-                most: u32::try_from(most).unwrap_or(u32::MAX),
-                wait_ms,
-                partitions: only.map(|only| lists(&only)).unwrap_or_default(),
-                has_none_of: lists(&has_none_of),
-                metadata_offset: 0,
-            }),
+            Self::Take { member, most, only, has_none_of, metadata_offset } => {
+                Request::Take(wire::ShareTake {
+                    member_id: member.to_string(),
+                    most: u32::try_from(most).unwrap_or(u32::MAX),
+                    wait_ms,
+                    partitions: only.map(|only| lists(&only)).unwrap_or_default(),
+                    has_none_of: lists(&has_none_of),
+                    metadata_offset,
+                })
+            }
             Self::Settle { member, settlements, take } => Request::Settle(wire::ShareSettle {
                 member_id: member.to_string(),
                 settlements: settlements.into_iter().map(settlement).collect(),
                 take: u32::try_from(take).unwrap_or(u32::MAX),
             }),
-            Self::Leave(member) => Request::Leave(member.to_string()),
+            Self::Leave(member) | Self::Detach(member) => Request::Leave(member.to_string()),
             Self::Alter(options, replace) => {
                 let (group, options) = (group.to_string(), Some(*options));
                 Request::Alter(v1::AlterShareGroupRequest {
@@ -142,6 +148,7 @@ impl ShareRequest {
         wire::ShareRequest {
             group: group.to_string(),
             request: Some(request),
+            keeps_leases,
             ..Default::default()
         }
     }
@@ -166,19 +173,24 @@ impl ShareRequest {
                     most: take.most as usize,
                     only: (!only.is_empty()).then_some(only),
                     has_none_of: partitions(take.has_none_of).map_err(malformed)?,
+                    metadata_offset: take.metadata_offset,
                 }
             }
             Request::Settle(wire::ShareSettle { member_id, settlements, take }) => {
                 let read = |one: wire::ShareSettlement| {
                     Ok::<_, ApiError>(Settlement {
-                        of: handed(one.partition, one.offset, one.deliveries)?,
-                        verdict: read_verdict(one.verdict, one.pause_ms)?,
+                        of: handed(one.partition, one.offset, one.deliveries, one.lease_id)?,
+                        verdict: match read_verdict(one.verdict, one.pause_ms)? {
+                            Verdict::Extend if one.keeps_owner => Verdict::Renew,
+                            verdict => verdict,
+                        },
                         cause: one.cause,
                     })
                 };
                 let settlements = settlements.into_iter().map(read).collect::<Result<_, _>>()?;
                 Self::Settle { member: member_id.into(), settlements, take: take as usize }
             }
+            Request::Leave(member) if asked.keeps_leases => Self::Detach(member.into()),
             Request::Leave(member) => Self::Leave(member.into()),
             Request::Alter(v1::AlterShareGroupRequest { options, replace, .. }) => {
                 Self::Alter(Box::new(options.unwrap_or_default()), replace)

@@ -71,6 +71,7 @@ class Worker:
             partition=job.partition,
             offset=job.record.offset,
             deliveries=job.deliveries,
+            lease_id=job.lease_id,
             verdict=shares.VERDICT_ACCEPT,
         )
         self.unanswered[self.next_id] = done

@@ -1,6 +1,7 @@
 //! Work queues of real processes: each job is done once it was accepted, and not before, whichever
 //! nodes and workers are killed.
 
+mod delayed;
 mod limits;
 mod quotas;
 mod topics;

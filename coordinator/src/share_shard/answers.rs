@@ -7,6 +7,7 @@ use crate::share_request::{Settlement, ShareAnswer, ShareRequest};
 use crate::share_state::Entry;
 use crate::share_writes::{Answers, Handing, Wish};
 use crate::shares::What;
+use ottla_metadata::records::FeatureLevel;
 use ottla_proto::ApiError;
 use ottla_proto::v1::ErrorReason as R;
 use std::collections::VecDeque;
@@ -23,11 +24,15 @@ impl Shard {
             return;
         };
         let answer = match request {
-            ShareRequest::Take { member, most, only, has_none_of } => {
+            ShareRequest::Take { member, most, mut only, mut has_none_of, metadata_offset } => {
                 let now = self.clock.now();
                 if let Some(entry) = self.groups.get_mut(&id)
                     && entry.group.hear(&member, now)
                 {
+                    if let Some(led) = &mut only {
+                        entry.group.fence_fetch(&member, led, metadata_offset);
+                        has_none_of.retain(|partition| led.contains(partition));
+                    }
                     entry.group.give_back(&member, &has_none_of, now);
                     entry.waiting.push_back(Taker { member, most, only, wish: Wish::Waits, reply });
                     turn.active.insert(id);
@@ -78,6 +83,12 @@ impl Shard {
             ShareRequest::Leave(member) => {
                 if let Some(entry) = self.groups.get_mut(id) {
                     entry.group.leave(&member, now);
+                }
+                Ok(ShareAnswer::Done)
+            }
+            ShareRequest::Detach(member) => {
+                if let Some(entry) = self.groups.get_mut(id) {
+                    entry.group.detach(&member);
                 }
                 Ok(ShareAnswer::Done)
             }
@@ -132,6 +143,10 @@ impl Shard {
     /// Gives ready jobs to the workers that wait, to each about the same number.
     pub(super) fn hand_out(&mut self, turn: &mut Turn) {
         let now = self.clock.now();
+        // A turn leases a job at most once, so its leases can share an id.
+        self.lease_id = self.lease_id.wrapping_add(1).max(1);
+        let can_store = self.images.borrow().feature_level >= FeatureLevel::QUEUE_TOPICS;
+        let lease_id = if can_store { self.lease_id } else { 0 };
         for (id, taker) in turn.settled.drain(..) {
             // Others have waited longer.
             if let Some(entry) = self.groups.get_mut(&id) {
@@ -154,7 +169,7 @@ impl Shard {
                 }
                 let most = ready.div_ceil(entry.waiting.len() + 1).min(taker.most);
                 let only = taker.only.as_ref();
-                let handed = entry.group.hand_out(&taker.member, most, only, now);
+                let handed = entry.group.hand_out(&taker.member, most, only, lease_id, now);
                 if handed.is_empty() {
                     without.push_back(taker);
                     continue;

@@ -1,9 +1,11 @@
 //! What follows from what has happened to queues in a turn.
 
-use super::{HELD_BYTES, Letter, Place, Shard, Turn};
+use super::{HELD_BYTES, Letter, Place, RETRY_BACKOFF, Shard, Turn};
 use crate::jobs::{DeadLetter, From};
+use crate::share_request::ShareAnswer;
 use crate::shares::{DeadLetters, Queue, What};
 use futures::FutureExt as _;
+use tokio::sync::oneshot;
 
 /// Blocks that may differ from what is written before they are written without a request: some
 /// hundred kilobytes.
@@ -61,7 +63,7 @@ impl Shard {
                 self.unwritten.insert(place);
             }
         }
-        with_dead.iter().for_each(|place| self.bury(place));
+        with_dead.iter().for_each(|place| self.bury(turn, place));
         let is_urgent = turn.is_urgent || self.linger.is_over();
         if turn.answers.is_empty() && !is_urgent && blocks < UNWRITTEN_BLOCKS {
             return;
@@ -79,7 +81,7 @@ impl Shard {
     }
 
     /// Has dead letters written for jobs that nobody could do.
-    fn bury(&mut self, place: &Place) {
+    fn bury(&mut self, turn: &mut Turn, place: &Place) {
         let (id, partition) = place;
         let Some(entry) = self.groups.get_mut(id) else { return };
         let to = entry.group.options().dead_letters.clone();
@@ -107,7 +109,17 @@ impl Shard {
             };
             let place = place.clone();
             let offset = lease.offset;
-            self.letters.spawn(written.map(move |is_written| Letter { place, offset, is_written }));
+            // The letter waits for the turn's commit. A replaced coordinator sees leases expire
+            // whose jobs its successor has accepted.
+            let (reply, committed) = oneshot::channel();
+            turn.answers.replies.push((reply, Ok(ShareAnswer::Done)));
+            self.letters.spawn(async move {
+                let is_committed = matches!(committed.await, Ok(Ok(_)));
+                if !is_committed {
+                    tokio::time::sleep(RETRY_BACKOFF).await;
+                }
+                Letter { place, offset, is_written: is_committed && written.await }
+            });
         }
     }
 

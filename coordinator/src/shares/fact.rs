@@ -51,7 +51,7 @@ fn job(kept: &Kept) -> wire::OpenJob {
     let (state, due_ms) = match kept.state {
         KeptState::Waiting => (State::Waiting, 0),
         KeptState::Later(due) => (State::Later, due),
-        KeptState::Leased => (State::Leased, 0),
+        KeptState::Leased(_) => (State::Leased, 0),
         KeptState::Dead => (State::Dead, 0),
         KeptState::Cancelled => (State::Cancelled, 0),
     };
@@ -62,7 +62,7 @@ fn job(kept: &Kept) -> wire::OpenJob {
         rank: kept.rank,
         state: state.into(),
         due_ms,
-        lease_id: 0,
+        lease_id: if let KeptState::Leased(id) = kept.state { id } else { 0 },
     }
 }
 
@@ -70,7 +70,7 @@ fn read_job(job: wire::OpenJob) -> Result<Kept, UnreadableFact> {
     let state = match State::try_from(job.state).map_err(|_| UnreadableFact::Unknown)? {
         State::Waiting => KeptState::Waiting,
         State::Later => KeptState::Later(job.due_ms),
-        State::Leased => KeptState::Leased,
+        State::Leased => KeptState::Leased(job.lease_id),
         State::Dead => KeptState::Dead,
         State::Cancelled => KeptState::Cancelled,
     };

@@ -3,7 +3,7 @@
 use super::kept::Change;
 use super::options::GroupOptions;
 use super::queue::{Leased, NotLeased, Queue, Verdict};
-use super::{Millis, Worker};
+use super::{LeaseId, Millis, Worker};
 use crate::groups::MemberId;
 use ottla_proto::PartitionId;
 use std::collections::{BTreeMap, BTreeSet};
@@ -29,6 +29,8 @@ struct Known {
     member: Member,
     number: Worker,
     heard: Millis,
+    /// For each partition, the newest metadata offset at which its leader has fetched for it.
+    fetched_at: BTreeMap<PartitionId, u64>,
 }
 
 /// A job for a worker.
@@ -197,7 +199,12 @@ impl Group {
             }
             None => {
                 self.last_number += 1;
-                let known = Known { member, number: self.last_number, heard: now };
+                let known = Known {
+                    member,
+                    number: self.last_number,
+                    heard: now,
+                    fetched_at: BTreeMap::new(),
+                };
                 self.workers.insert(id.clone(), known);
             }
         }
@@ -224,9 +231,30 @@ impl Group {
     pub fn leave(&mut self, id: &MemberId, now: Millis) {
         let all = self.queues.keys().copied().collect();
         self.give_back(id, &all, now);
+        self.detach(id);
+    }
+
+    /// Removes a worker, but not its leases: they are settled, taken over or expire.
+    pub fn detach(&mut self, id: &MemberId) {
         if let Some(known) = self.workers.remove(id) {
             self.no_longer_wants(&known.member);
         }
+    }
+
+    /// Removes the partitions that a member has since fetched through a later leader. The sender
+    /// led them at `metadata_offset`; 0: unknown.
+    pub fn fence_fetch(
+        &mut self,
+        id: &MemberId,
+        led: &mut BTreeSet<PartitionId>,
+        metadata_offset: u64,
+    ) {
+        let Some(known) = self.workers.get_mut(id).filter(|_| metadata_offset > 0) else { return };
+        led.retain(|partition| {
+            let newest = known.fetched_at.entry(*partition).or_default();
+            *newest = metadata_offset.max(*newest);
+            *newest == metadata_offset
+        });
     }
 
     /// Others get at once what a worker has of these partitions.
@@ -272,6 +300,7 @@ impl Group {
         id: &MemberId,
         most: usize,
         only: Option<&BTreeSet<PartitionId>>,
+        lease_id: LeaseId,
         now: Millis,
     ) -> Vec<Handed> {
         let Some(known) = self.workers.get(id) else { return Vec::new() };
@@ -288,7 +317,7 @@ impl Group {
             && let Some(queue) = self.queues.get_mut(&partition)
         {
             let count = if self.options.has_priorities { 1 } else { most - handed.len() };
-            let leased = queue.take(number, count, now);
+            let leased = queue.take(number, count, lease_id, now);
             handed.extend(leased.into_iter().map(|lease| Handed { partition, lease }));
             self.served = Some(partition);
             self.touched.insert(partition);

@@ -1,6 +1,6 @@
 //! What is remembered of a queue, in blocks: a change of a job writes only those near it.
 
-use super::{KeyHash, Millis};
+use super::{KeyHash, LeaseId, Millis};
 use ottla_proto::Offset;
 use std::collections::BTreeMap;
 
@@ -31,7 +31,7 @@ pub enum KeptState {
     /// Somebody may take it from this time on.
     Later(Millis),
     /// A worker has it. How long is not remembered: its lease begins anew.
-    Leased,
+    Leased(LeaseId),
     /// Its dead letter is to be written.
     Dead,
     /// It is not read yet, and will be done then.

@@ -14,8 +14,8 @@
 //! ```
 //!
 //! - A lease is no lock: it ends with its time, and the job goes to somebody else, even if the
-//!   first worker still works on it. What it says afterwards is refused: offset and number of
-//!   deliveries name a lease.
+//!   first worker still works on it. What it says afterwards is refused: offset, number of
+//!   deliveries and [`LeaseId`] name a lease.
 //! - Only open jobs take memory, so one that is slow, or due next year, holds nothing else up.
 //! - Jobs with the same key are out one at a time, in their order, if the group wants that. One
 //!   that is tried again later has those behind it wait.
@@ -51,6 +51,10 @@ pub type Millis = u64;
 
 /// Number of a worker, unique as long as its coordinator. 0: one of an earlier coordinator.
 pub type Worker = u32;
+
+/// Distinguishes leases with the same offset and delivery count, which recur after a job is
+/// returned and in a re-created group or topic. 0: unknown.
+pub type LeaseId = u32;
 
 /// Hash of a record's key.
 pub type KeyHash = std::num::NonZeroU64;

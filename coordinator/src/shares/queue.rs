@@ -3,7 +3,7 @@
 use super::kept::{Change, Head, Kept, KeptState, Remembered, block_of, offsets_of};
 use super::order::Order;
 use super::repeats::Repeats;
-use super::{KeyHash, Millis, QueueOptions, Worker};
+use super::{KeyHash, LeaseId, Millis, QueueOptions, Worker};
 use ottla_proto::Offset;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -32,6 +32,8 @@ pub struct Leased {
     pub offset: Offset,
     /// How often it was delivered, this time included.
     pub deliveries: u16,
+    /// 0 matches any lease with this delivery count.
+    pub id: LeaseId,
 }
 
 /// What a worker says of its job.
@@ -43,8 +45,11 @@ pub enum Verdict {
     Release(Option<Millis>),
     /// Nobody can do it.
     Reject,
-    /// It takes longer: the lease begins anew.
+    /// It takes longer: the lease begins anew, and belongs to this worker from now on.
     Extend,
+    /// The same from a worker that had the lease before. If its client has moved the lease to a new
+    /// stream since, this request was delayed, and the lease stays with the new one.
+    Renew,
     /// It was never begun with: as if it had not been delivered.
     Return,
 }
@@ -58,6 +63,8 @@ pub struct NotLeased(pub Leased);
 #[derive(Clone, Copy, Debug)]
 struct Open {
     deliveries: u16,
+    /// Of its latest lease.
+    lease_id: LeaseId,
     key: Option<KeyHash>,
     rank: Millis,
     state: State,
@@ -73,11 +80,20 @@ enum State {
     Dead,
 }
 
+impl Open {
+    /// The worker that has this lease, if it is the current one.
+    fn owner_of(&self, lease: Leased) -> Option<Worker> {
+        let State::Leased(owner, _) = self.state else { return None };
+        let is_same = self.deliveries == lease.deliveries && [0, self.lease_id].contains(&lease.id);
+        is_same.then_some(owner)
+    }
+}
+
 impl State {
-    fn kept(self) -> KeptState {
+    fn kept(self, lease_id: LeaseId) -> KeptState {
         match self {
             Self::Ready | Self::Behind => KeptState::Waiting,
-            Self::Leased(..) => KeptState::Leased,
+            Self::Leased(..) => KeptState::Leased(lease_id),
             Self::Later(due) => KeptState::Later(due),
             Self::Dead => KeptState::Dead,
         }
@@ -152,10 +168,11 @@ impl Queue {
             }
             _ => self.order.enter(key, offset),
         };
-        self.insert(offset, Open { deliveries, key, rank, state: State::Behind });
+        let lease_id = if let KeptState::Leased(id) = state { id } else { 0 };
+        self.insert(offset, Open { deliveries, lease_id, key, rank, state: State::Behind });
         match state {
             KeptState::Later(due) => self.becomes(offset, State::Later(due)),
-            KeptState::Leased => {
+            KeptState::Leased(_) => {
                 self.becomes(offset, State::Leased(0, now + u64::from(self.options.lease_ms)));
             }
             KeptState::Dead => self.becomes(offset, State::Dead),
@@ -192,7 +209,7 @@ impl Queue {
                 deliveries: job.deliveries,
                 key: job.key,
                 rank: job.rank,
-                state: job.state.kept(),
+                state: job.state.kept(job.lease_id),
             };
             let cancelled = |offset: &Offset| Kept {
                 offset: *offset,
@@ -305,7 +322,10 @@ impl Queue {
                 continue;
             }
             let is_first = self.order.enter(key, offset);
-            self.insert(offset, Open { deliveries: 0, key, rank, state: State::Behind });
+            self.insert(
+                offset,
+                Open { deliveries: 0, lease_id: 0, key, rank, state: State::Behind },
+            );
             match due.filter(|due| *due > now) {
                 Some(due) => self.becomes(offset, State::Later(due)),
                 None if is_first => self.becomes(offset, State::Ready),
@@ -340,16 +360,17 @@ impl Queue {
     }
 
     /// Leases up to `most` jobs to a worker.
-    pub fn take(&mut self, worker: Worker, most: usize, now: Millis) -> Vec<Leased> {
+    pub fn take(&mut self, worker: Worker, most: usize, id: LeaseId, now: Millis) -> Vec<Leased> {
         let most = most.min(self.options.max_leased.saturating_sub(self.leased.len()));
         let taken: Vec<Offset> = self.ready.iter().take(most).map(|(_, offset)| *offset).collect();
         let until = now + u64::from(self.options.lease_ms);
         let lease = |offset| {
             let job = self.open.get_mut(&offset)?;
             job.deliveries = job.deliveries.saturating_add(1);
+            job.lease_id = id;
             let deliveries = job.deliveries;
             self.becomes(offset, State::Leased(worker, until));
-            Some(Leased { offset, deliveries })
+            Some(Leased { offset, deliveries, id })
         };
         taken.into_iter().filter_map(lease).collect()
     }
@@ -365,10 +386,9 @@ impl Queue {
         verdict: Verdict,
         now: Millis,
     ) -> Result<(), NotLeased> {
-        let Leased { offset, deliveries } = lease;
-        let is_it =
-            |job: &Open| matches!(job.state, State::Leased(..)) && job.deliveries == deliveries;
-        let job = self.open.get(&offset).copied().filter(is_it).ok_or(NotLeased(lease))?;
+        let offset = lease.offset;
+        let job = self.open.get(&offset).copied().ok_or(NotLeased(lease))?;
+        let owner = job.owner_of(lease).ok_or(NotLeased(lease))?;
         match verdict {
             Verdict::Accept => self.done(offset),
             Verdict::Reject => self.becomes(offset, State::Dead),
@@ -376,7 +396,8 @@ impl Queue {
                 let pause = pause.unwrap_or_else(|| self.options.pause_ms(job.deliveries));
                 self.again(offset, job, pause, now);
             }
-            Verdict::Extend => {
+            Verdict::Extend | Verdict::Renew => {
+                let worker = if verdict == Verdict::Renew && owner != 0 { owner } else { worker };
                 let until = now + u64::from(self.options.lease_ms);
                 self.becomes(offset, State::Leased(worker, until));
             }
@@ -388,7 +409,7 @@ impl Queue {
     /// The worker never heard of its lease: it was no delivery.
     pub fn take_back(&mut self, lease: Leased) {
         let Some(job) = self.open.get_mut(&lease.offset) else { return };
-        if matches!(job.state, State::Leased(..)) && job.deliveries == lease.deliveries {
+        if job.owner_of(lease).is_some() {
             job.deliveries -= 1;
             self.becomes(lease.offset, State::Ready);
         }
@@ -431,7 +452,7 @@ impl Queue {
     pub fn dead(&self) -> impl Iterator<Item = Leased> {
         self.dead.iter().filter_map(|offset| {
             let deliveries = self.open.get(offset)?.deliveries;
-            Some(Leased { offset: *offset, deliveries })
+            Some(Leased { offset: *offset, deliveries, id: 0 })
         })
     }
 
@@ -523,8 +544,9 @@ impl Queue {
         let Some(job) = self.open.get_mut(&offset) else { return };
         let (rank, before) = (job.rank, std::mem::replace(&mut job.state, state));
         // A successor sees from the stored time that the job is due.
-        let fell_due = matches!(before, State::Later(_)) && state.kept() == KeptState::Waiting;
-        if before.kept() != state.kept() && !fell_due {
+        let fell_due =
+            matches!(before, State::Later(_)) && state.kept(job.lease_id) == KeptState::Waiting;
+        if before.kept(job.lease_id) != state.kept(job.lease_id) && !fell_due {
             self.changed.insert(block_of(offset));
         }
         match before {

@@ -26,7 +26,7 @@ fn key(number: u64) -> Option<KeyHash> {
 }
 
 fn at(offset: Offset, deliveries: u16) -> Leased {
-    Leased { offset, deliveries }
+    Leased { offset, deliveries, id: 0 }
 }
 
 /// The next coordinator's queue, as far as this one has written.
@@ -49,8 +49,8 @@ fn offsets(leased: &[Leased]) -> Vec<Offset> {
 #[test]
 fn each_job_goes_to_one_worker_and_its_end_is_told_once() {
     let mut queue = queue(4);
-    assert_eq!(offsets(&queue.take(1, 2, 0)), [0, 1]);
-    assert_eq!(offsets(&queue.take(2, 9, 0)), [2, 3]);
+    assert_eq!(offsets(&queue.take(1, 2, 0, 0)), [0, 1]);
+    assert_eq!(offsets(&queue.take(2, 9, 0, 0)), [2, 3]);
     queue.settle(2, at(2, 1), Verdict::Accept, 0).expect("it has it");
     assert_eq!(queue.settle(2, at(2, 1), Verdict::Accept, 0), Err(NotLeased(at(2, 1))));
     assert_eq!(queue.start(), 0, "0 is open");
@@ -63,14 +63,25 @@ fn each_job_goes_to_one_worker_and_its_end_is_told_once() {
 #[test]
 fn a_lease_ends_with_its_time_and_can_be_longer() {
     let mut queue = queue(2);
-    queue.take(1, 2, 0);
+    queue.take(1, 2, 0, 0);
     queue.settle(1, at(1, 1), Verdict::Extend, 600).expect("in time");
     assert_eq!(queue.next_time(), Some(1_000));
     queue.tick(1_000);
     assert_eq!(queue.settle(1, at(0, 1), Verdict::Accept, 1_000), Err(NotLeased(at(0, 1))));
-    assert_eq!(queue.take(2, 9, 1_000), [at(0, 2)]);
+    assert_eq!(queue.take(2, 9, 0, 1_000), [at(0, 2)]);
     assert_eq!(queue.settle(1, at(0, 1), Verdict::Accept, 1_000), Err(NotLeased(at(0, 1))));
     queue.settle(1, at(1, 1), Verdict::Accept, 1_500).expect("it was extended");
+}
+
+#[test]
+fn a_returned_lease_is_not_its_successor_even_after_a_failover() {
+    let mut queue = queue(1);
+    let first = queue.take(1, 1, 7, 0)[0];
+    queue.settle(1, first, Verdict::Return, 0).expect("it has it");
+    let second = queue.take(2, 1, 8, 0)[0];
+    let mut queue = next_of(&mut queue, &mut Remembered::default(), 0);
+    assert_eq!(queue.settle(1, first, Verdict::Return, 0), Err(NotLeased(first)));
+    queue.settle(2, second, Verdict::Accept, 0).expect("it has it");
 }
 
 /// The pauses between the deliveries grow. Behind them others go on.
@@ -79,14 +90,14 @@ fn what_fails_too_often_is_dead_until_it_is_buried() {
     let mut queue = queue(2);
     for (now, deliveries, next) in [(0, 1, 100), (100, 2, 300)] {
         queue.tick(now);
-        assert_eq!(queue.take(1, 1, now), [at(0, deliveries)]);
+        assert_eq!(queue.take(1, 1, 0, now), [at(0, deliveries)]);
         queue.settle(1, at(0, deliveries), Verdict::Release(None), now).expect("it has it");
         assert_eq!(queue.next_time(), Some(next));
     }
-    assert_eq!(offsets(&queue.take(2, 9, 200)), [1], "it does not wait");
+    assert_eq!(offsets(&queue.take(2, 9, 0, 200)), [1], "it does not wait");
     queue.settle(2, at(1, 1), Verdict::Reject, 200).expect("it has it");
     queue.tick(300);
-    queue.take(1, 1, 300);
+    queue.take(1, 1, 0, 300);
     queue.gone(1, 300);
     assert_eq!(queue.dead().collect::<Vec<_>>(), [at(0, 3), at(1, 1)]);
     assert_eq!(queue.start(), 0);
@@ -100,13 +111,13 @@ fn jobs_of_one_key_are_out_one_at_a_time() {
     let mut queue = empty();
     let keys = [7, 7, 8, 7].into_iter().zip(0..);
     queue.read(keys.map(|(of, offset)| Job { offset, key: key(of), ..Job::default() }), 4, 0);
-    assert_eq!(offsets(&queue.take(1, 9, 0)), [0, 2]);
+    assert_eq!(offsets(&queue.take(1, 9, 0, 0)), [0, 2]);
     queue.settle(1, at(0, 1), Verdict::Release(None), 0).expect("it has it");
-    assert!(queue.take(1, 9, 50).is_empty(), "the second waits for the first");
+    assert!(queue.take(1, 9, 0, 50).is_empty(), "the second waits for the first");
     queue.tick(100);
-    assert_eq!(offsets(&queue.take(1, 9, 100)), [0]);
+    assert_eq!(offsets(&queue.take(1, 9, 0, 100)), [0]);
     queue.settle(1, at(0, 2), Verdict::Accept, 100).expect("it has it");
-    assert_eq!(offsets(&queue.take(1, 9, 100)), [1]);
+    assert_eq!(offsets(&queue.take(1, 9, 0, 100)), [1]);
 }
 
 /// A job is due in an hour. Everything behind it is done meanwhile, and another coordinator need
@@ -116,14 +127,14 @@ fn a_job_that_is_due_later_holds_nothing_up() {
     let mut queue = empty();
     let due = |offset| (offset == 0).then_some(3_600_000);
     queue.read((0..100).map(|offset| Job { offset, due: due(offset), ..Job::default() }), 100, 0);
-    while let [lease] = queue.take(1, 1, 0)[..] {
+    while let [lease] = queue.take(1, 1, 0, 0)[..] {
         queue.settle(1, lease, Verdict::Accept, 0).expect("it has it");
     }
     let mut queue = next_of(&mut queue, &mut Remembered::default(), 0);
     assert_eq!((queue.start(), queue.next(), queue.counts()), (0, 100, [0, 0, 1, 0]));
-    assert!(queue.take(1, 9, 0).is_empty());
+    assert!(queue.take(1, 9, 0, 0).is_empty());
     queue.tick(3_600_000);
-    assert_eq!(queue.take(1, 9, 3_600_000), [at(0, 1)]);
+    assert_eq!(queue.take(1, 9, 0, 3_600_000), [at(0, 1)]);
 }
 
 #[test]
@@ -149,22 +160,22 @@ fn a_successor_resumes_after_any_part_of_a_large_write() {
 #[test]
 fn a_worker_keeps_its_job_when_the_coordinator_changes() {
     let (mut queue, mut remembered) = (queue(3), Remembered::default());
-    assert_eq!(queue.take(1, 2, 0), [at(0, 1), at(1, 1)]);
+    assert_eq!(queue.take(1, 2, 0, 0), [at(0, 1), at(1, 1)]);
     let mut queue = next_of(&mut queue, &mut remembered, 500);
-    assert_eq!(queue.take(7, 9, 500), [at(2, 1)]);
+    assert_eq!(queue.take(7, 9, 0, 500), [at(2, 1)]);
     queue.settle(7, at(2, 1), Verdict::Accept, 500).expect("it has it");
     queue.settle(7, at(0, 1), Verdict::Accept, 600).expect("it has it still");
     queue.tick(1_500);
-    assert_eq!(queue.take(7, 9, 1_500), [at(1, 2)]);
+    assert_eq!(queue.take(7, 9, 0, 1_500), [at(1, 2)]);
     // One that the worker never heard of was none.
     queue.take_back(at(1, 2));
-    assert_eq!(queue.take(7, 9, 1_500), [at(1, 2)]);
+    assert_eq!(queue.take(7, 9, 0, 1_500), [at(1, 2)]);
 }
 
 #[test]
 fn what_retention_has_taken_is_not_waited_for() {
     let mut queue = queue(4);
-    queue.take(1, 2, 0);
+    queue.take(1, 2, 0, 0);
     queue.truncated(3);
     assert_eq!((queue.start(), queue.next_time()), (3, None));
     assert_eq!(queue.settle(1, at(0, 1), Verdict::Accept, 0), Err(NotLeased(at(0, 1))));
@@ -176,11 +187,11 @@ fn what_retention_has_taken_is_not_waited_for() {
 #[test]
 fn a_job_can_be_cancelled() {
     let mut queue = queue(3);
-    queue.take(1, 1, 0);
+    queue.take(1, 1, 0, 0);
     assert!(!queue.cancel(0) && queue.cancel(1) && !queue.cancel(1) && queue.cancel(5));
     let mut queue = next_of(&mut queue, &mut Remembered::default(), 0);
     queue.read((3..7).map(|offset| Job { offset, ..Job::default() }), 7, 0);
-    assert_eq!(offsets(&queue.take(1, 9, 0)), [2, 3, 4, 6]);
+    assert_eq!(offsets(&queue.take(1, 9, 0, 0)), [2, 3, 4, 6]);
     assert_eq!(queue.skip(10), 3, "none that is worked on, and three that were not read");
     assert_eq!(queue.next(), 10);
 }
@@ -191,12 +202,12 @@ fn a_job_that_is_sent_again_is_done_once() {
     let mut queue = empty();
     let job = |offset, sent| Job { offset, id: Some((9, sent)), ..Job::default() };
     queue.read([job(0, 5_000), job(1, 5_999)], 2, 6_000);
-    assert_eq!(offsets(&queue.take(1, 9, 6_000)), [0]);
+    assert_eq!(offsets(&queue.take(1, 9, 0, 6_000)), [0]);
     queue.settle(1, at(0, 1), Verdict::Accept, 6_000).expect("it has it");
     let mut remembered = Remembered::default();
     let mut queue = next_of(&mut queue, &mut remembered, 6_000);
     queue.read([job(2, 5_999), job(3, 6_000)], 4, 6_000);
-    assert_eq!(offsets(&queue.take(1, 9, 6_000)), [3]);
+    assert_eq!(offsets(&queue.take(1, 9, 0, 6_000)), [3]);
     queue.read([], 4, 9_000);
     queue.settle(1, at(3, 1), Verdict::Accept, 9_000).expect("it has it");
     next_of(&mut queue, &mut remembered, 9_000);
@@ -211,7 +222,7 @@ fn a_repeat_is_known_however_late_it_is_read() {
     queue.read([job(0, 9, 5_000)], 1, 3_600_000);
     queue.read([Job { offset: 1, ..Job::default() }], 2, 3_600_000);
     queue.read([job(2, 9, 5_999), job(3, 8, 7_000)], 4, 3_600_000);
-    assert_eq!(offsets(&queue.take(1, 9, 3_600_000)), [0, 1, 3]);
+    assert_eq!(offsets(&queue.take(1, 9, 0, 3_600_000)), [0, 1, 3]);
     let Some(Change::Block { ids, .. }) = queue.changes().pop() else { panic!("no block") };
     assert_eq!(ids, [(3, 8, 7_000)], "the log is beyond the first one's window");
 }
@@ -236,7 +247,7 @@ fn a_silent_worker_has_its_job_as_long_as_its_lease_says() {
     group.set_options(GroupOptions { queue, ..GroupOptions::default() });
     group.join(&slow, member(&[partition(0)]), 0);
     group.note_ready();
-    assert_eq!(places(group.hand_out(&slow, 1, None, 0)), [(0, 0)]);
+    assert_eq!(places(group.hand_out(&slow, 1, None, 0, 0)), [(0, 0)]);
     assert!(group.forget_silent(599_999).is_empty());
     group.queue(partition(0)).expect("it was added").tick(600_000);
     assert_eq!(group.forget_silent(600_000), [slow]);
@@ -249,7 +260,7 @@ fn a_worker_can_be_spared_only_if_no_job_would_wait_for_it() {
     group.join(&one, member(&[partition(0)]), 0);
     group.note_ready();
     assert!(!group.can_spare(&one, [&other]), "jobs are ready");
-    for job in group.hand_out(&one, 2, None, 0) {
+    for job in group.hand_out(&one, 2, None, 0, 0) {
         assert!(!group.can_spare(&one, [&other]), "it has a job");
         group.settle(&one, job, Verdict::Accept, 0).expect("it has it");
     }
@@ -271,7 +282,7 @@ fn priorities_count_across_partitions() {
     group.set_options(GroupOptions { queue, has_priorities: true, ..GroupOptions::default() });
     group.join(&worker, member(&[0, 1].map(partition)), 0);
     group.note_ready();
-    assert_eq!(places(group.hand_out(&worker, 9, None, 0)), [(1, 0), (0, 1), (1, 1), (0, 0)]);
+    assert_eq!(places(group.hand_out(&worker, 9, None, 0, 0)), [(1, 0), (0, 1), (1, 1), (0, 0)]);
 }
 
 /// Headers say what a record is as a job. A higher priority is worth a minute.
@@ -320,20 +331,23 @@ fn a_group_shares_its_partitions_among_its_workers() {
     group.add(two, queue(3));
     group.note_ready();
     assert_eq!(group.ready(), 6);
-    assert_eq!(places(group.hand_out(&all, 1, None, 0)), [(1, 0)]);
-    assert_eq!(places(group.hand_out(&all, 1, None, 0)), [(2, 0)]);
-    assert_eq!(places(group.hand_out(&few, 9, None, 0)), [(2, 1), (2, 2)]);
+    assert_eq!(places(group.hand_out(&all, 1, None, 0, 0)), [(1, 0)]);
+    assert_eq!(places(group.hand_out(&all, 1, None, 0, 0)), [(2, 0)]);
+    assert_eq!(places(group.hand_out(&few, 9, None, 0, 0)), [(2, 1), (2, 2)]);
     let only = BTreeSet::from([two]);
-    assert!(group.hand_out(&all, 9, Some(&only), 0).is_empty());
+    assert!(group.hand_out(&all, 9, Some(&only), 0, 0).is_empty());
     group.give_back(&few, &BTreeSet::from([one]), 0);
     group.note_ready();
-    assert!(group.hand_out(&all, 9, Some(&only), 0).is_empty(), "they are of the other partition");
+    assert!(
+        group.hand_out(&all, 9, Some(&only), 0, 0).is_empty(),
+        "they are of the other partition"
+    );
     group.give_back(&few, &only, 0);
     group.note_ready();
-    assert_eq!(places(group.hand_out(&few, 9, None, 0)), [(2, 1), (2, 2)]);
+    assert_eq!(places(group.hand_out(&few, 9, None, 0, 0)), [(2, 1), (2, 2)]);
     group.leave(&few, 0);
     group.note_ready();
-    assert_eq!(places(group.hand_out(&all, 9, Some(&only), 0)), [(2, 1), (2, 2)]);
+    assert_eq!(places(group.hand_out(&all, 9, Some(&only), 0, 0)), [(2, 1), (2, 2)]);
     assert!(group.is_wanted(two) && !group.hear(&few, 0));
     group.leave(&all, 0);
     assert!(!group.is_wanted(one));
@@ -410,8 +424,8 @@ impl World {
     }
 
     fn take(&mut self, worker: Worker, most: usize) {
-        for lease in self.queue.take(worker, most, self.now) {
-            let Leased { offset, deliveries } = lease;
+        for lease in self.queue.take(worker, most, 0, self.now) {
+            let Leased { offset, deliveries, .. } = lease;
             assert!(!self.ended.contains(&offset), "{offset} has ended");
             assert!(
                 World::job(offset).due.is_none_or(|due| due <= self.now),

@@ -5,6 +5,7 @@
 
 mod dead_letter;
 pub(crate) mod keeper;
+mod leases;
 mod recent;
 mod records;
 mod worker;
@@ -17,6 +18,7 @@ use crate::leaders::Leaders;
 use ottla_coordinator::groups::GroupId;
 use ottla_coordinator::{ShareAnswer, ShareCoordinator, ShareRequest};
 use ottla_metadata::Metadata;
+use ottla_metadata::image::Image;
 use ottla_proto::v1::ErrorReason as R;
 use ottla_proto::{ApiError, Leader, SHARES_TOPIC};
 use std::sync::Arc;
@@ -28,6 +30,9 @@ const ASK_AGAIN: Duration = Duration::from_millis(20);
 
 /// How much longer than a worker waits for a job a coordinator's answer may take.
 const ANSWER: Duration = Duration::from_secs(5);
+
+/// How long a replaced coordinator may take to respond. A live one does so immediately.
+const HANDOVER: Duration = Duration::from_secs(1);
 
 #[derive(Clone)]
 pub(crate) struct Shares {
@@ -112,7 +117,13 @@ impl Shares {
         let wait_ms = u32::try_from(wait.as_millis()).unwrap_or(u32::MAX);
         let mut request = tonic::Request::new(request.encode(group, wait_ms));
         request.set_timeout(wait + ANSWER);
-        let answer = self.leaders.shares(coordinator)?.share(request).await;
+        let mut client = self.leaders.shares(coordinator)?;
+        // Waiting for a frozen coordinator would delay the retry until the client has moved on.
+        let answer = tokio::select! {
+            biased;
+            answer = client.share(request) => answer,
+            error = self.replaced(coordinator, group) => return Err(error),
+        };
         let answer = answer.map_err(|status| match ApiError::from_status(&status) {
             // The connection broke.
             ApiError { reason: R::Internal, message, .. } => {
@@ -121,6 +132,21 @@ impl Shares {
             error => error,
         })?;
         ShareAnswer::decode(answer.into_inner())
+    }
+
+    /// Completes shortly after another node has become the group's coordinator.
+    async fn replaced(&self, coordinator: &Leader, group: &GroupId) -> ApiError {
+        let is_replaced = |image: &Arc<Image>| {
+            let partition = ShareCoordinator::partition_of(image, group);
+            let partition = partition.and_then(|id| image.partitions.get(&id));
+            partition.is_some_and(|now| {
+                now.leader_epoch > coordinator.epoch && now.leader != Some(coordinator.node_id)
+            })
+        };
+        // Fails only when this node stops.
+        drop(self.metadata.images().wait_for(is_replaced).await);
+        sleep(HANDOVER).await;
+        ApiError::new(R::LeadershipLost, "the coordinator was replaced before it responded")
     }
 }
 

@@ -1,6 +1,7 @@
 //! A worker of a share group, as a node knows it: takes jobs for it, with their records, and says
 //! what became of them.
 
+use super::leases::Leases;
 use super::{Shares, unexpected};
 use crate::access::Caller;
 use futures::stream::{FuturesOrdered, TryStreamExt as _};
@@ -41,6 +42,7 @@ pub(crate) struct Worker {
     lease_ms: AtomicU32,
     /// Leases of the take in progress, which the client has not received.
     undelivered: Mutex<Vec<Handed>>,
+    leases: Mutex<Leases>,
 }
 
 impl Worker {
@@ -54,8 +56,8 @@ impl Worker {
     ) -> Self {
         let member = Mutex::new(Member { client_id, host, partitions: BTreeSet::new() });
         let (id, lease_ms) = (ottla_coordinator::member_id(), AtomicU32::new(0));
-        let (group, undelivered) = (group.into(), Mutex::default());
-        Self { shares, caller, group, id, topics, member, lease_ms, undelivered }
+        let (group, undelivered, leases) = (group.into(), Mutex::default(), Mutex::default());
+        Self { shares, caller, group, id, topics, member, lease_ms, undelivered, leases }
     }
 
     /// Fails once the caller has lost its login, or its right to the group or to a topic.
@@ -71,8 +73,15 @@ impl Worker {
     }
 
     /// The jobs of the last take are being sent to the client.
-    pub(crate) fn mark_delivered(&self) {
+    pub(crate) fn mark_delivered(&self, jobs: &[v1::SharedJob]) {
         self.undelivered.lock().clear();
+        let mut leases = self.leases.lock();
+        jobs.iter().for_each(|job| leases.add(job));
+    }
+
+    /// Ties a client's settlement to the lease that it received.
+    pub(crate) fn resolve(&self, topic: String, settlement: Settlement) -> Settlement {
+        self.leases.lock().resolve(topic, settlement)
     }
 
     fn note_taken(&self, taken: &[Taken]) {
@@ -145,6 +154,7 @@ impl Worker {
                 most,
                 only: None,
                 has_none_of: BTreeSet::new(),
+                metadata_offset: 0,
             };
             match self.ask(request, WAIT).await {
                 Ok(ShareAnswer::Taken(taken, lease_ms)) => {
@@ -185,7 +195,7 @@ impl Worker {
                     partition: handed.partition.index,
                     deliveries: handed.lease.deliveries.into(),
                     record: Some(record),
-                    lease_id: 0,
+                    lease_id: handed.lease.id,
                 }))
             }
         });
@@ -272,9 +282,10 @@ impl Worker {
         (settled.collect(), taken)
     }
 
-    /// Its jobs go to others.
-    pub(crate) async fn leave(&self) {
-        let left = self.ask(ShareRequest::Leave(self.id.clone()), WITHIN).await;
+    /// Leaves the group. Its jobs go to others, unless it keeps their leases for its next stream.
+    pub(crate) async fn leave(&self, keeps_leases: bool) {
+        let request = if keeps_leases { ShareRequest::Detach } else { ShareRequest::Leave };
+        let left = self.ask(request(self.id.clone()), WITHIN).await;
         if let Err(error) = left {
             tracing::debug!(group = %self.group, %error, "a worker's leases end by themselves");
         }

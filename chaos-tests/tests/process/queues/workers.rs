@@ -15,7 +15,7 @@ use v1::share_group_service_client::ShareGroupServiceClient;
 
 /// A `Work` stream for the queue and the topic of one name.
 pub(crate) struct WorkStream {
-    pub(crate) requests: mpsc::UnboundedSender<v1::WorkRequest>,
+    requests: mpsc::UnboundedSender<v1::WorkRequest>,
     responses: Streaming<v1::WorkResponse>,
 }
 

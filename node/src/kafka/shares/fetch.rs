@@ -263,6 +263,7 @@ impl Kafka {
             // is over when the partition gets another leader.
             has_none_of: &led - &session.served,
             only: Some(led.clone()),
+            metadata_offset: image.offset.0,
         };
         let mut taken = self.ask_shares(group, take.clone(), until).await;
         if taken.as_ref().is_err_and(|error| error.reason == R::UnknownMember) {
@@ -282,9 +283,9 @@ impl Kafka {
             Err(error) if error.is_retriable() || error.is_indefinite() => (Vec::new(), 0),
             Err(error) => return Err(code(&error)),
         };
-        let mut by_partition: BTreeMap<PartitionId, BTreeMap<u64, u16>> = BTreeMap::new();
+        let mut by_partition: BTreeMap<PartitionId, BTreeMap<u64, Leased>> = BTreeMap::new();
         for (Handed { partition, lease }, _) in taken {
-            by_partition.entry(partition).or_default().insert(lease.offset, lease.deliveries);
+            by_partition.entry(partition).or_default().insert(lease.offset, lease);
         }
         let limit = usize::try_from(request.max_bytes).unwrap_or(0).clamp(1, MAX_BATCH_BYTES);
         // If the right ended during the wait, all jobs are returned, and the next request fails.
@@ -295,10 +296,10 @@ impl Kafka {
             let batches = self.batches_of(call, &image, id, &leases, room).await;
             let (records, end) = batches.unwrap_or_default();
             room = room.saturating_sub(records.len());
-            let (read, unread): (BTreeMap<u64, u16>, BTreeMap<u64, u16>) =
+            let (read, unread): (BTreeMap<u64, Leased>, BTreeMap<u64, Leased>) =
                 leases.into_iter().partition(|(offset, _)| *offset < end);
-            returned.extend(unread.into_iter().map(|(offset, deliveries)| Settlement {
-                of: Handed { partition: id, lease: Leased { offset, deliveries } },
+            returned.extend(unread.into_values().map(|lease| Settlement {
+                of: Handed { partition: id, lease },
                 verdict: Verdict::Return,
                 cause: String::new(),
             }));
@@ -321,7 +322,7 @@ impl Kafka {
         call: &Call,
         image: &Image,
         id: PartitionId,
-        leases: &BTreeMap<u64, u16>,
+        leases: &BTreeMap<u64, Leased>,
         room: usize,
     ) -> Result<(Bytes, u64), ApiError> {
         let unknown = || ApiError::new(R::UnknownTopic, "the topic was deleted");
@@ -360,9 +361,9 @@ impl Kafka {
 }
 
 /// Jobs that follow each other and were delivered as often, together.
-fn ranges(leases: &BTreeMap<u64, u16>) -> Vec<AcquiredRecords> {
+fn ranges(leases: &BTreeMap<u64, Leased>) -> Vec<AcquiredRecords> {
     let mut ranges: Vec<AcquiredRecords> = Vec::new();
-    for (offset, deliveries) in leases {
+    for (offset, Leased { deliveries, .. }) in leases {
         let offset = offset_number(*offset);
         let delivery_count = i16::try_from(*deliveries).unwrap_or(i16::MAX);
         match ranges.last_mut() {

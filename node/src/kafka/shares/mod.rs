@@ -99,7 +99,9 @@ impl Kafka {
         let mut sessions = call.shares.lock().await;
         if member_epoch < 0 {
             sessions.members.remove(&key);
-            self.ask_shares(&group, ShareRequest::Leave(member), deadline).await?;
+            // Only the end of a session releases jobs. A client keeps its member id when it
+            // rejoins, so a delayed heartbeat would release the jobs of its next session.
+            self.ask_shares(&group, ShareRequest::Detach(member), deadline).await?;
             return Ok((member_epoch, None));
         }
         let known = sessions.members.get_mut(&key);

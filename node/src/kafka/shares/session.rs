@@ -16,7 +16,7 @@ pub(super) struct Session {
     /// Those of them that the member was given jobs of, if there were any.
     pub(super) served: BTreeSet<PartitionId>,
     /// Deliveries of the jobs that the member has.
-    pub(super) held: BTreeMap<(PartitionId, u64), u16>,
+    pub(super) held: BTreeMap<(PartitionId, u64), Leased>,
 }
 
 fn verdict(kind: i8) -> Option<Verdict> {
@@ -43,18 +43,18 @@ impl Session {
             let last = u64::try_from(last).ok().filter(|last| *last >= first)?;
             let kinds = &batch.acknowledge_types;
             let held = self.held.range((id, first)..=(id, last));
-            let held: Vec<(u64, u16)> = held.map(|((_, offset), of)| (*offset, *of)).collect();
+            let held: Vec<(u64, Leased)> = held.map(|((_, offset), of)| (*offset, *of)).collect();
             if held.is_empty() {
                 return None;
             }
-            for (offset, deliveries) in held {
+            for (offset, lease) in held {
                 let index = usize::try_from(offset - first).ok()?;
                 let kind = if kinds.len() == 1 { kinds.first() } else { kinds.get(index) };
                 let verdict = verdict(*kind?)?;
                 if verdict != Verdict::Extend {
                     self.held.remove(&(id, offset));
                 }
-                let of = Handed { partition: id, lease: Leased { offset, deliveries } };
+                let of = Handed { partition: id, lease };
                 all.push(Settlement { of, verdict, cause: String::new() });
             }
         }
@@ -64,8 +64,8 @@ impl Session {
     /// All that is left, for others.
     pub(super) fn rest(&mut self) -> Vec<Settlement> {
         let held = std::mem::take(&mut self.held).into_iter();
-        let release = |((partition, offset), deliveries)| Settlement {
-            of: Handed { partition, lease: Leased { offset, deliveries } },
+        let release = |((partition, _), lease)| Settlement {
+            of: Handed { partition, lease },
             verdict: Verdict::Release(Some(0)),
             cause: String::new(),
         };

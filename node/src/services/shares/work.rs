@@ -82,9 +82,7 @@ pub(super) fn serve(
         let leave = async {
             if !stop.is_cancelled() {
                 worker.return_undelivered(0).await;
-                if expired.is_none() {
-                    worker.leave().await;
-                }
+                worker.leave(expired.is_some()).await;
             }
         };
         // A client that does not read must not delay the release of its jobs.
@@ -197,7 +195,7 @@ impl Stream<'_> {
                 }
             }
             if !answer.jobs.is_empty() {
-                self.worker.mark_delivered();
+                self.worker.mark_delivered(&answer.jobs);
             }
             credit = credit.saturating_sub(answer.jobs.len());
             if lease_ms != self.worker.lease_ms() {
@@ -301,7 +299,8 @@ fn read(worker: &Worker, image: &Image, one: v1::Settlement) -> Result<Settlemen
     }
     let partition = partition_of(image, &one.topic, one.partition)?;
     let deliveries = u16::try_from(one.deliveries).unwrap_or(u16::MAX);
-    let lease = Leased { offset: one.offset, deliveries };
+    let lease = Leased { offset: one.offset, deliveries, id: one.lease_id };
     let verdict = read_verdict(one.verdict, one.pause_ms)?;
-    Ok(Settlement { of: Handed { partition, lease }, verdict, cause: one.cause })
+    let settlement = Settlement { of: Handed { partition, lease }, verdict, cause: one.cause };
+    Ok(worker.resolve(one.topic, settlement))
 }
