@@ -48,7 +48,6 @@ REPLICAS = "two replicas have an acknowledged record, if there are two"
 NAMES = "names of topics that differ in `.` and `_` alone are different names"
 REPEATED = "a topic may be grown to as many partitions as it has"
 NAMELESS = "a group has a name"
-GONE = "a group without members and offsets is gone"
 HASTY = "a session may be shorter than six seconds"
 OFFSETS = "no offset is negative"
 HEARTBEATS = "members are heard more often"
@@ -100,10 +99,6 @@ ALL = [
     Accepted("find coordinator", "without a name.*", NAMELESS),
     Accepted("fetch offsets", "no name of the group.*", NAMELESS),
     Accepted("d* groups", "no name.*", NAMELESS),
-    Accepted("live in a group", "listed, empty.*", GONE, ours=ABSENT),
-    Accepted("live in a group", "described, empty.*", GONE),
-    Accepted("static members", "described, all are gone.*", GONE),
-    Accepted("delete groups", "empty, and an unknown one.*.ErrorCode", GONE, 0, 69),
     Accepted("join group refused", "session of a second.*", HASTY),
     Accepted("commit offsets", "*negative.*.ErrorCode", OFFSETS, 0, 1),
     Accepted("*members*", "*.HeartbeatIntervalMs", HEARTBEATS),

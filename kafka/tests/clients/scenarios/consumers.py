@@ -7,7 +7,15 @@ import time
 import streams
 
 from . import nemesis
-from .clients import CURRENT, JAVA_3, Feeder, Loop, in_parallel, next_offsets, wait_until
+from .clients import (
+    CURRENT,
+    JAVA_3,
+    Feeder,
+    Loop,
+    in_parallel,
+    next_offsets,
+    wait_until,
+)
 
 PARTITIONS = 4
 

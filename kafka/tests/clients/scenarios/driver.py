@@ -9,6 +9,9 @@ from confluent_kafka import Consumer, KafkaException, Producer, TopicPartition
 HANDLES = {}
 OUTPUT = threading.Lock()
 
+# Seconds for sending offsets: the default transaction timeout.
+TIMEOUT = 60
+
 
 class ProducerHandle:
     def __init__(self, settings):
@@ -31,7 +34,7 @@ class ProducerHandle:
 
     def send_offsets(self, consumer, *pairs):
         source = HANDLES[consumer]
-        self.producer.send_offsets_to_transaction(source.offsets(pairs), source.metadata)
+        self.producer.send_offsets_to_transaction(source.offsets(pairs), source.metadata, TIMEOUT)
 
     def close(self):
         self.producer.purge()

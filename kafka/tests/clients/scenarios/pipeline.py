@@ -7,7 +7,16 @@ import threading
 import time
 
 from . import nemesis
-from .clients import CURRENT, LIBRDKAFKA, ClientError, Feeder, Loop, next_offsets, retrying, wait_until
+from .clients import (
+    CURRENT,
+    LIBRDKAFKA,
+    ClientError,
+    Feeder,
+    Loop,
+    next_offsets,
+    retrying,
+    wait_until,
+)
 
 PARTITIONS = 4
 
@@ -17,9 +26,13 @@ LEGS = ["debit", "credit", "audit"]
 # Seconds. Java abandons a request after 30, librdkafka after 60; a session lasts 45.
 SHORT_FREEZE, LONG_FREEZE = 40, 70
 
+# librdkafka can wait forever for a cached group coordinator that has left the metadata
+# (https://github.com/confluentinc/librdkafka/issues/5511). Only a new producer helps.
+STUCK = "_TIMED_OUT"
+
 # The clients' default. As in Kafka, a transaction that exceeds it may end with one of these errors.
 TRANSACTION_TIMEOUT = 60
-EXPIRED = {"_FENCED", "ProducerFencedException", "InvalidTxnStateException"}
+EXPIRED = {"_FENCED", "ProducerFencedException", "InvalidTxnStateException", STUCK}
 
 
 class Breakpoint:
@@ -83,15 +96,27 @@ class Worker(Loop):
                 self.producer.send(f"output-{self.client}", *batch)
                 self.reach(f"{leg}, to {end}")
             self.reach("offsets")
-            retrying(self.producer.send_offsets, self.consumer.name, *next_offsets(records))
+            self.send_offsets(records)
             self.reach(end)
             if end == "commit":
                 retrying(self.producer.commit)
                 return "committed"
         except ClientError as error:
+            if error.name == STUCK:
+                raise
             print(f"  aborting after {error}")
         retrying(self.producer.abort)
         return "aborted"
+
+    def send_offsets(self, records):
+        def attempt():
+            try:
+                self.producer.send_offsets(self.consumer.name, *next_offsets(records))
+            except ClientError as error:
+                error.retriable &= error.name != STUCK
+                raise
+
+        retrying(attempt)
 
     def commits(self):
         return sum(outcome == "committed" for outcome, _ in self.history)
@@ -173,7 +198,10 @@ class Pipeline:
             worker.stop()
 
     def violations(self, client):
-        output, history = self.clients.read_committed(client, f"output-{client}"), self.history(client)
+        output, history = (
+            self.clients.read_committed(client, f"output-{client}"),
+            self.history(client),
+        )
         outcomes = collections.Counter(outcome for outcome, _ in history)
         print(f"  {client}: {self.feeder.count} inputs, transactions: {dict(outcomes)}")
         visible = set(output)
