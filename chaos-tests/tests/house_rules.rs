@@ -5,13 +5,14 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
 /// Folders whose code is a function of state and event.
-const PURE: [&str; 17] = [
+const PURE: [&str; 18] = [
     "access/src",
     "coordinator/src/classic",
     "kafka/src",
     "metadata/src/records",
     "metadata/src/image",
     "metadata/src/controller",
+    "metadata/src/health",
     "replication/src/core",
     "replication/src/flow",
     "replication/src/room",
@@ -355,6 +356,7 @@ const SHELVES: [(&str, &[&str]); 2] = [
             "records",
             "image",
             "controller",
+            "health",
             "quorum",
             "status",
             "options",
