@@ -4,14 +4,31 @@ use crate::channel::Connection;
 use crate::client::{Asked, with_timeout};
 use crate::groups::{Answer, Reached, reached, whole};
 use crate::{Admin, ClientError};
-use ottla_proto::v1;
+use ottla_proto::{ApiError, v1};
 use std::time::Duration;
-use tonic::Response;
+use tonic::{Request, Response, Status};
 
 fn by_name(groups: impl Iterator<Item = v1::ListedShareGroup>) -> Vec<v1::ListedShareGroup> {
     let mut groups: Vec<_> = groups.collect();
     groups.sort_by(|one, other| one.group.cmp(&other.group));
     groups
+}
+
+/// Makes one attempt at a change, with the coordinator's current fencing token. If the attempt is
+/// abandoned in a frozen node, a successful retry makes its token stale.
+async fn fenced<Q: Clone, A, F: Future<Output = Result<A, Status>>>(
+    request: Request<Q>,
+    call: impl Fn(Request<Q>, u64) -> F,
+) -> Result<A, Status> {
+    let (headers, extensions, message) = request.into_parts();
+    let mut token = 0;
+    loop {
+        let request = Request::from_parts(headers.clone(), extensions.clone(), message.clone());
+        match call(request, token).await {
+            Err(status) => token = ApiError::from_status(&status).fencing_token().ok_or(status)?,
+            response => return response,
+        }
+    }
 }
 
 impl Admin {
@@ -104,8 +121,12 @@ impl Admin {
     }
 
     async fn alter_shares(&self, request: v1::AlterShareGroupRequest) -> Result<(), ClientError> {
-        let call = |connection: Connection, request| async move {
-            connection.shares().alter_share_group(request).await
+        let call = |connection: Connection, request: Request<v1::AlterShareGroupRequest>| {
+            fenced(request, move |mut request, token| {
+                request.get_mut().fencing_token = Some(token);
+                let mut service = connection.shares();
+                async move { service.alter_share_group(request).await }
+            })
         };
         self.ask("changing the share group", Asked::ToChange, request, call).await.map(drop)
     }
@@ -129,8 +150,12 @@ impl Admin {
             offset: one.map(|(_, offset)| offset),
             fencing_token: None,
         };
-        let call = |connection: Connection, request| async move {
-            connection.shares().cancel_jobs(request).await
+        let call = |connection: Connection, request: Request<v1::CancelJobsRequest>| {
+            fenced(request, move |mut request, token| {
+                request.get_mut().fencing_token = Some(token);
+                let mut service = connection.shares();
+                async move { service.cancel_jobs(request).await }
+            })
         };
         let answer = self.ask("cancelling jobs", Asked::ToChange, request, call).await?;
         Ok(answer.cancelled)
@@ -143,8 +168,12 @@ impl Admin {
     /// Such as UNKNOWN_GROUP, GROUP_NOT_EMPTY.
     pub async fn delete_share_group(&self, group: &str) -> Result<(), ClientError> {
         let request = v1::DeleteShareGroupRequest { group: group.to_owned(), fencing_token: None };
-        let call = |connection: Connection, request| async move {
-            connection.shares().delete_share_group(request).await
+        let call = |connection: Connection, request: Request<v1::DeleteShareGroupRequest>| {
+            fenced(request, move |mut request, token| {
+                request.get_mut().fencing_token = Some(token);
+                let mut service = connection.shares();
+                async move { service.delete_share_group(request).await }
+            })
         };
         self.ask("deleting the share group", Asked::ToChange, request, call).await.map(drop)
     }

@@ -56,6 +56,21 @@ pub enum ShareRequest {
     Describe,
     /// Forget it.
     Delete,
+    /// An administrative change with its [fencing token](crate::shares::Fence).
+    Fenced(u64, Box<Self>),
+}
+
+impl ShareRequest {
+    /// This change, fenced if the client sent a token.
+    #[must_use]
+    pub fn fenced(self, token: Option<u64>) -> Self {
+        match (token, &self) {
+            (Some(token), Self::Alter(..) | Self::Cancel { .. } | Self::Delete) => {
+                Self::Fenced(token, Box::new(self))
+            }
+            _ => self,
+        }
+    }
 }
 
 /// What became of a job.

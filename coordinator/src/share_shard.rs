@@ -21,7 +21,7 @@ use crate::shards::until_led;
 use crate::share_request::ShareRequest;
 use crate::share_state::{Entry, State};
 use crate::share_writes::{Answers, Batches, Caller, Lost, Wish, Writes};
-use crate::shares::{Fact, Handed, LeaseId, Millis, Queue, read_job};
+use crate::shares::{Fact, Fence, Handed, LeaseId, Millis, Queue, read_job};
 use linger::Linger;
 use ottla_metadata::image::Image;
 use ottla_proto::{ApiError, Offset, PartitionId, RequestId, SHARES_TOPIC};
@@ -130,6 +130,7 @@ struct Shard {
     writing: HashSet<(Place, Offset)>,
     writes: Writes,
     linger: Linger,
+    fence: Fence,
     /// Starts at random, so that it differs from the ids of earlier coordinators.
     lease_id: LeaseId,
     /// Jobs whose workers stopped waiting for them just before they came.
@@ -190,6 +191,7 @@ impl Shard {
             letters: JoinSet::new(),
             writing: HashSet::new(),
             linger: Linger::default(),
+            fence: Fence::new(random),
             lease_id: random as LeaseId,
             returned: Vec::new(),
         }

@@ -137,6 +137,12 @@ impl ShareRequest {
                 let partition = partition(of);
                 Request::Cancel(wire::ShareCancel { partition, offset, all_before })
             }
+            Self::Fenced(token, change) => {
+                return wire::ShareRequest {
+                    fencing_token: Some(token),
+                    ..change.encode(group, wait_ms)
+                };
+            }
             Self::Describe => {
                 Request::Describe(v1::DescribeShareGroupRequest { group: group.to_string() })
             }
@@ -208,7 +214,7 @@ impl ShareRequest {
             Request::Describe(_) => Self::Describe,
             Request::Delete(_) => Self::Delete,
         };
-        Ok((asked.group.into(), request, wait))
+        Ok((asked.group.into(), request.fenced(asked.fencing_token), wait))
     }
 }
 

@@ -119,6 +119,16 @@ impl Shard {
                 self.held_bytes -= entry.let_go(partition);
                 Ok(ShareAnswer::Cancelled(cancelled))
             }
+            ShareRequest::Fenced(token, change) => {
+                let job = match *change {
+                    ShareRequest::Cancel { partition, offset, all_before: false } => {
+                        Some((partition, offset))
+                    }
+                    _ => None,
+                };
+                self.fence.admit(id, job, token).map_err(ApiError::fenced)?;
+                self.answer_about(turn, id, *change)
+            }
             ShareRequest::Describe => {
                 let entry = self.groups.get(id).ok_or_else(unknown)?;
                 let image = Arc::clone(&self.images.borrow());

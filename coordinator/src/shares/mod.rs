@@ -26,6 +26,7 @@
 //! Not its job: reading records, writing facts and dead letters.
 
 mod fact;
+mod fence;
 mod group;
 mod job;
 mod kept;
@@ -39,6 +40,7 @@ mod tests;
 
 pub use fact::{Fact, What};
 pub(crate) use fact::{partition, read_partition};
+pub use fence::Fence;
 pub use group::{Depth, Group, Handed, Member};
 pub use job::read_job;
 pub use kept::{Change, Head, Kept, KeptState, Remembered};

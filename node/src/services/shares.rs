@@ -79,13 +79,13 @@ impl ShareGroups {
             found => found?,
         };
         check_no_cycle(&before, &request)?;
-        let v1::AlterShareGroupRequest { group, options, replace, topics, .. } = request;
+        let v1::AlterShareGroupRequest { group, options, replace, topics, fencing_token } = request;
         let mut partitions = Vec::new();
         for topic in BTreeSet::from_iter(topics) {
             partitions.extend(self.offsets(&topic, deadline).await?);
         }
         let alter = ShareRequest::Alter(Box::new(options.unwrap_or_default()), replace);
-        self.ask(&group, alter, deadline).await?;
+        self.ask(&group, alter.fenced(fencing_token), deadline).await?;
         if !partitions.is_empty() {
             self.ask(&group, ShareRequest::Subscribe(partitions), deadline).await?;
         }
@@ -252,7 +252,9 @@ impl ShareGroupService for ShareGroups {
             caller.may(Operation::Read, Resource::topic(topic))?;
         }
         let altered = self.alter(request, deadline).await;
-        caller.audit(&change, &altered);
+        if altered.as_ref().err().and_then(ApiError::fencing_token).is_none() {
+            caller.audit(&change, &altered);
+        }
         altered?;
         Ok(Response::new(v1::AlterShareGroupResponse { header: self.context.header() }))
     }
@@ -285,8 +287,10 @@ impl ShareGroupService for ShareGroups {
             }
         };
         let mut cancelled = 0;
+        // All offsets are fixed by now, so only the first request needs the token.
+        let mut token = request.fencing_token;
         for one in all {
-            match self.ask(&request.group, one, deadline).await? {
+            match self.ask(&request.group, one.fenced(token.take()), deadline).await? {
                 ShareAnswer::Cancelled(count) => cancelled += count,
                 answer => return Err(unexpected(&answer).into()),
             }
@@ -300,9 +304,9 @@ impl ShareGroupService for ShareGroups {
     ) -> Result<Response<v1::DeleteShareGroupResponse>, Status> {
         let (caller, deadline) =
             (self.context.caller(&request), deadline::of(request.metadata(), 0));
-        let group = request.into_inner().group;
+        let v1::DeleteShareGroupRequest { group, fencing_token } = request.into_inner();
         self.check(&caller, Operation::Delete, &group)?;
-        self.ask(&group, ShareRequest::Delete, deadline).await?;
+        self.ask(&group, ShareRequest::Delete.fenced(fencing_token), deadline).await?;
         Ok(Response::new(v1::DeleteShareGroupResponse { header: self.context.header() }))
     }
 }

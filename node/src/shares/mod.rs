@@ -75,6 +75,8 @@ impl Shares {
                 answer => answer,
             };
             match answer {
+                // Only the client knows whether it still wants the change.
+                Err(error) if error.fencing_token().is_some() => return Err(error),
                 Err(error) if error.is_retriable() && Instant::now() + ASK_AGAIN < deadline => {
                     tracing::debug!(%group, %error, "the coordinator is asked again");
                     *in_doubt |= error.is_indefinite();

@@ -9,9 +9,11 @@ use ottla_chaos::process::{Cluster, KAFKA_LISTEN, ottla as operate, wait_until};
 use ottla_client::{Client, ProducerRecord};
 use ottla_kafka::ErrorCode;
 use ottla_kafka::messages::ShareGroupHeartbeatRequest;
+use ottla_proto::ApiError;
 use ottla_proto::internal::v1 as wire;
 use ottla_proto::v1::{self, ErrorReason as R, Verdict};
 use std::time::Duration;
+use v1::share_group_service_client::ShareGroupServiceClient;
 use wire::share_coordinator_service_client::ShareCoordinatorServiceClient;
 
 /// Three nodes and a queue with one job. Also returns the queue's coordinator.
@@ -137,5 +139,39 @@ async fn a_replaced_coordinator_writes_no_dead_letter_for_an_accepted_job() -> a
     cluster.wait_healthy().await?;
     let leader = cluster.leader("jobs-dead", 0).await?;
     assert_eq!(offset_of(&cluster, leader, "jobs-dead", v1::OffsetPosition::Latest).await?, 1);
+    Ok(())
+}
+
+#[tokio::test]
+async fn an_abandoned_change_has_no_effect_after_a_later_one() -> anyhow::Result<()> {
+    let (mut cluster, client, coordinator) = three_nodes().await?;
+    let mut node = ShareGroupServiceClient::new(cluster.node(coordinator % 3 + 1).channel()?);
+    let name = || JOBS.to_owned();
+    let purge = |fencing_token| v1::CancelJobsRequest {
+        group: name(),
+        topic: name(),
+        fencing_token,
+        ..Default::default()
+    };
+    let status = node.cancel_jobs(purge(Some(0))).await.expect_err("0 is never valid");
+    let fencing_token = ApiError::from_status(&status).fencing_token();
+    client.admin().cancel_jobs(JOBS, JOBS, None).await?;
+    send(&client, ProducerRecord::value("later")).await?;
+
+    let reset = v1::AlterShareGroupRequest {
+        group: name(),
+        replace: true,
+        fencing_token,
+        ..Default::default()
+    };
+    let delete = v1::DeleteShareGroupRequest { group: name(), fencing_token };
+    for status in [
+        node.cancel_jobs(purge(fencing_token)).await.expect_err("purged"),
+        node.alter_share_group(reset).await.expect_err("altered"),
+        node.delete_share_group(delete).await.expect_err("deleted"),
+    ] {
+        assert_eq!(ApiError::from_status(&status).reason, R::InvalidUpdateVersion);
+    }
+    assert_eq!(next(&mut client.work_queue(JOBS).open()).await?.value_str(), "later");
     Ok(())
 }

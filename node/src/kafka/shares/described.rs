@@ -1,6 +1,7 @@
 //! Share groups as tools see them, which also delete them.
 
-use super::{coordinator_code, id_of, index_number};
+use super::{id_of, index_number};
+use crate::kafka::errors::of_coordinator;
 use crate::kafka::{Call, Kafka, Operations, WITHIN, offset_number, once};
 use ottla_access::{Operation, Resource};
 use ottla_coordinator::ShareRequest;
@@ -39,7 +40,7 @@ impl Kafka {
                     ..group
                 },
                 Err(error) => DescribedShareGroup {
-                    error_code: coordinator_code(&error),
+                    error_code: of_coordinator(&error),
                     error_message: Some(error.message),
                     ..group
                 },
@@ -60,7 +61,7 @@ impl Kafka {
     pub(in crate::kafka) async fn delete_share_group(&self, group: &str) -> ErrorCode {
         let (group, deadline) = (GroupId::from(group), Instant::now() + WITHIN);
         let deleted = self.ask_shares(&group, ShareRequest::Delete, deadline).await;
-        deleted.err().map_or(ErrorCode::None, |error| coordinator_code(&error))
+        deleted.err().map_or(ErrorCode::None, |error| of_coordinator(&error))
     }
 
     pub(in crate::kafka) async fn describe_share_offsets(
@@ -73,7 +74,7 @@ impl Kafka {
             let found = match self.describe_share_group(call, &group_id).await {
                 Ok(found) => found,
                 Err(error) => {
-                    let error_code = coordinator_code(&error);
+                    let error_code = of_coordinator(&error);
                     let error_message = Some(error.message);
                     groups.push(ShareGroupOffsets {
                         group_id,

@@ -10,7 +10,7 @@ mod session;
 
 pub(super) use described::share_state;
 
-use super::errors::code;
+use super::errors::{code, of_coordinator};
 use super::{Call, Kafka, WITHIN, epoch_number, node_number};
 use ottla_access::{Operation, Resource};
 use ottla_coordinator::groups::{GroupId, MemberId};
@@ -78,7 +78,7 @@ impl Kafka {
                 ..told
             },
             Err(error) => ShareGroupHeartbeatResponse {
-                error_code: coordinator_code(&error),
+                error_code: of_coordinator(&error),
                 error_message: Some(error.message),
                 ..told
             },
@@ -155,17 +155,6 @@ impl Kafka {
         let allowed = call.caller.may(Operation::Read, Resource::group(&group));
         allowed.map_err(|error| code(&error))?;
         Ok((group.into(), member.into()))
-    }
-}
-
-/// Errors of share groups as a client of a coordinator takes them.
-fn coordinator_code(error: &ApiError) -> ErrorCode {
-    match code(error) {
-        ErrorCode::NotLeaderOrFollower
-        | ErrorCode::LeaderNotAvailable
-        | ErrorCode::NotEnoughReplicas
-        | ErrorCode::RequestTimedOut => ErrorCode::CoordinatorNotAvailable,
-        other => other,
     }
 }
 
