@@ -4,11 +4,9 @@ use crate::core::{Acks, RoleKind};
 use crate::local::partition::LocalPartition;
 use bytes::Bytes;
 use ottla_commitlog::AbortedTxn;
-use ottla_proto::v1::ErrorReason;
-use ottla_proto::{ApiError, LeaderEpoch, NodeId, Offset, PartitionId};
+use ottla_proto::{LeaderEpoch, NodeId, Offset, PartitionId};
 use std::collections::BTreeMap;
 use std::time::Duration;
-use tokio::sync::oneshot;
 use tokio::time::Instant;
 
 /// An appended record batch.
@@ -24,28 +22,6 @@ pub struct Produced {
     /// The time that the leader gave the records, in milliseconds since the Unix epoch, with
     /// `message.timestamp.type=LogAppendTime`. Not told of a batch that was there already.
     pub append_time: Option<i64>,
-}
-
-/// A produce request that has its place in the partition's order and awaits its result.
-#[derive(Debug)]
-pub struct ProduceTicket {
-    pub(crate) answer: oneshot::Receiver<Result<Produced, ApiError>>,
-}
-
-impl ProduceTicket {
-    /// Waits until the request's acks are satisfied or its deadline has passed. Dropping the
-    /// ticket does not cancel the write.
-    ///
-    /// # Errors
-    /// Nothing was written: `NOT_LEADER`, `NOT_ENOUGH_REPLICAS`, `DISK_FULL`,
-    /// `PARTITION_OFFLINE`. The outcome is unknown, and the batch may still become committed:
-    /// `NOT_ENOUGH_REPLICAS_AFTER_APPEND`, `REQUEST_TIMED_OUT`, `LEADERSHIP_LOST`.
-    pub async fn wait(self) -> Result<Produced, ApiError> {
-        self.answer.await.unwrap_or_else(|_| {
-            let message = "the partition was stopped on this node before it answered";
-            Err(ApiError::new(ErrorReason::LeadershipLost, message))
-        })
-    }
 }
 
 /// Which records are the reason of an INVALID_RECORD or INVALID_TIMESTAMP, in the metadata of the

@@ -40,8 +40,8 @@
 //!
 //! A leader that was cut off or frozen may not know that it was replaced. What it has below its
 //! watermark is committed all the same, so it may answer with that. Before it says where the
-//! log ends, or that an offset does not exist, it asks the metadata quorum whether it still
-//! leads (`replicas::confirm`).
+//! log ends, that an offset does not exist, or that a producer's batch is out of order, it asks
+//! the metadata quorum whether it still leads (`replicas::confirm`).
 //!
 //! # Caveats
 //!
@@ -81,7 +81,7 @@ mod shell_tests;
 pub use crate::core::{Acks, ReplicaStatus, RoleKind};
 pub use api::{
     FetchOptions, Fetched, INVALID_RECORDS, Isolation, LedPartition, ListedOffset, OffsetPosition,
-    ProduceOptions, ProduceTicket, Produced, ReplicaCounts, ReplicationFigures, SentBytes,
+    ProduceOptions, Produced, ReplicaCounts, ReplicationFigures, SentBytes,
 };
 pub use cluster::Cluster;
 pub use flow::{Bucket, Micros};
@@ -92,5 +92,5 @@ pub use local::opening::OpeningProgress;
 pub use local::partition::LocalPartition;
 pub use local::serve::ReplicationRpc;
 pub use options::{Limits, ReplicasError, ReplicasOptions};
-pub use replicas::Replicas;
+pub use replicas::{ProduceTicket, Replicas};
 pub use room::{Levels, Room};

@@ -8,11 +8,10 @@ mod isolation;
 mod list_offset;
 mod nearby;
 mod premise;
+mod ticket;
 mod traffic;
 
-use crate::api::{
-    FetchOptions, Fetched, INVALID_RECORDS, ProduceOptions, ProduceTicket, ReplicaCounts,
-};
+use crate::api::{FetchOptions, Fetched, INVALID_RECORDS, ProduceOptions, ReplicaCounts};
 use crate::budget::{Budget, Share};
 use crate::core::ReplicaStatus;
 use crate::local::disks::{self, DiskStatus, Disks, LocalLog};
@@ -47,6 +46,8 @@ use tokio::sync::{oneshot, watch};
 use tokio::time::{Instant, timeout_at};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
+
+pub use ticket::ProduceTicket;
 
 /// Least size that a produce request is counted with: its cost beside the records. It bounds
 /// the number of very small requests, too.
@@ -178,7 +179,7 @@ impl Replicas {
             }
             permit = self.reserve(batch.len(), deadline) => permit?,
         };
-        let (target, entry) = self.enter(topic, partition, deadline).await?;
+        let (target, leader_epoch, entry) = self.enter(topic, partition, deadline).await?;
         // Nodes' own writes, such as those of group coordinators, may use more of the disk,
         // and may be as large as a batch can be.
         if epoch.is_none() {
@@ -190,7 +191,7 @@ impl Replicas {
         let request =
             ProduceRequest { batch, trace_parent, acks, deadline, epoch, reply, admission };
         target.send(Message::Produce(request)).await;
-        Ok(ProduceTicket { answer })
+        Ok(ProduceTicket { answer, replicas: self.clone(), partition: target.id, leader_epoch })
     }
 
     /// Reads committed records. Before it reads any, it waits for `room`, the caller's memory

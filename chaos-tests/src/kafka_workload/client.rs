@@ -3,6 +3,9 @@
 //! When a request times out, the client closes the connection, looks up the leader or coordinator
 //! again and resends. The abandoned request stays in the old socket, where the node may read it
 //! much later.
+//!
+//! Unlike those two, it follows metadata with an older leader epoch, as clients without KIP-320 do.
+//! So its requests also reach deposed leaders.
 
 use super::context::Context;
 use super::responses::ClientRequest;

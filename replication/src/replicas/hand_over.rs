@@ -8,7 +8,7 @@ use crate::local::quiesce;
 use futures::future::join_all;
 use ottla_metadata::image::Image;
 use ottla_proto::v1::ErrorReason as R;
-use ottla_proto::{ApiError, PartitionId};
+use ottla_proto::{ApiError, LeaderEpoch, PartitionId};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::{Instant, timeout, timeout_at};
@@ -44,11 +44,11 @@ impl Replicas {
         topic: &str,
         index: u32,
         deadline: Instant,
-    ) -> Result<(Arc<Partition>, Entry), ApiError> {
+    ) -> Result<(Arc<Partition>, LeaderEpoch, Entry), ApiError> {
         loop {
-            let (target, _) = self.leading(topic, index, deadline).await?;
+            let (target, status) = self.leading(topic, index, deadline).await?;
             if let Some(entry) = target.writes.enter() {
-                return Ok((target, entry));
+                return Ok((target, status.leader_epoch, entry));
             }
             if timeout_at(deadline, target.writes.opened()).await.is_err() {
                 let name = self.context.name(target.id);

@@ -1,13 +1,14 @@
 //! Idempotent producers: batches that are sent again.
 
 use super::cluster::{Node, PATIENCE, Three, values_of};
-use crate::{Acks, Limits};
+use crate::{Acks, Limits, RoleKind};
 use bytes::Bytes;
 use ottla_commitlog::format::{
     BatchOptions, NewRecord, ProducerSequence, ValidBatch, encode_batch,
 };
 use ottla_proto::v1::ErrorReason as R;
 use ottla_proto::{MAX_BATCH_BYTES, NodeId, Offset};
+use std::sync::atomic::Ordering::Relaxed;
 
 const RECORDS: i32 = 2;
 
@@ -86,5 +87,34 @@ async fn a_batch_sent_again_is_one_record_on_every_node() {
         node.until(id, "the watermark arrives", |status| status.high_watermark == 16).await;
         assert_eq!(values_of(&node.log_bytes(id)), once);
     }
+    three.end().await;
+}
+
+/// Stale metadata can lead a producer back to a deposed leader, which lacks the batches that its
+/// successor acknowledged. Reporting that as a gap would end a librdkafka producer.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_stale_leader_does_not_report_a_sequence_gap() {
+    let three = Three::with_ears().await;
+    let id = three.quorum.create_topic("t", &[]);
+    three.until_isr(id, &[1, 2, 3].map(NodeId)).await;
+    let old = three.quorum.leader(id);
+    assert_eq!(send(three.node(old), 0).await, Ok(0));
+    three.node(old).deafen();
+    three
+        .quorum
+        .until("another leads", |image| image.partitions[&id].leader.is_some_and(|now| now != old))
+        .await;
+    let new = three.quorum.leader(id);
+    three.node(new).until(id, "it leads", |status| status.role == RoleKind::Leader).await;
+    assert_eq!(send(three.node(new), 1).await, Ok(2));
+
+    assert_eq!(send(three.node(old), 2).await, Err(R::NotLeader));
+    three.quorum.has_majority.store(false, Relaxed);
+    assert_eq!(send(three.node(old), 2).await, Err(R::LeaderNotAvailable));
+
+    // The current leader accepts the batch without the quorum, and reports a real gap with it.
+    assert_eq!(send(three.node(new), 2).await, Ok(4));
+    three.quorum.has_majority.store(true, Relaxed);
+    assert_eq!(send(three.node(new), 4).await, Err(R::OutOfOrderSequence));
     three.end().await;
 }

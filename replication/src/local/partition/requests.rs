@@ -167,7 +167,7 @@ fn in_sync(context: &Context, id: PartitionId) -> String {
     format!("{now} in-sync replicas, acks=all needs {least} (min.insync.replicas)")
 }
 
-/// Final: another node would give the same answer, so there is no leader hint.
+/// Final once the ticket has confirmed the leadership, so there is no leader hint.
 fn producer_error(refusal: ProducerRefusal, name: &str) -> ApiError {
     let told = format!("{name}: {refusal}");
     let of = |reason| ApiError::new(reason, told);
