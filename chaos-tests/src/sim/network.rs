@@ -1,6 +1,7 @@
 //! The simulated network, as nodes and clients see it. Everything sent over it is in the
 //! trace.
 
+use super::cluster::KAFKA_PORT;
 use super::send_buffer::SendBuffer;
 use super::trace::{self, Event};
 use futures::FutureExt;
@@ -21,6 +22,10 @@ use turmoil::net::{TcpListener, TcpStream};
 
 /// Connections that are accepted and not yet taken, like the backlog of a real listener.
 const BACKLOG: usize = 128;
+
+/// The smallest send buffer of a gRPC connection. It gives the 1 MB/s that `docs/promises.md`
+/// requires: a keepalive ping waits behind an HTTP/2 frame of up to 1 MiB.
+const MIN_GRPC_SEND_BUFFER: usize = 4_096;
 
 /// The simulated network for one process. Hosts are known by their names.
 #[derive(Clone)]
@@ -52,7 +57,8 @@ const GIVEN_UP_AFTER: Duration = Duration::from_secs(10);
 pub(super) struct Links {
     /// Whether nodes and Kafka clients connect with TLS.
     pub(super) tls: bool,
-    /// Size of each socket's send buffer in bytes, if it is bounded.
+    /// Size of each socket's send buffer in bytes, if it is bounded. gRPC connections get at least
+    /// [`MIN_GRPC_SEND_BUFFER`].
     pub(super) send_buffer: Option<usize>,
     /// Whether nodes learn late that a Kafka client has closed a connection that timed out.
     pub(super) delays_close: bool,
@@ -106,8 +112,10 @@ struct Traced {
 }
 
 impl Traced {
-    fn new(stream: TcpStream, name: String, line: Arc<Line>) -> Self {
-        Self { stream, name, line, send_buffer: LINKS.get().send_buffer.map(SendBuffer::new) }
+    fn new(stream: TcpStream, name: String, line: Arc<Line>, server_port: u16) -> Self {
+        let min = if server_port == KAFKA_PORT { 0 } else { MIN_GRPC_SEND_BUFFER };
+        let send_buffer = LINKS.get().send_buffer.map(|bytes| SendBuffer::new(bytes.max(min)));
+        Self { stream, name, line, send_buffer }
     }
 }
 
@@ -239,7 +247,7 @@ impl Network for SimNetwork {
                     let name = format!("{}:{} > {to}", host_of(from), from.port());
                     trace::note(&Event::Connected(&name));
                     let line = Line::new([host_of(from), host]);
-                    Ok(Stream::new(Traced::new(stream, name, line)))
+                    Ok(Stream::new(Traced::new(stream, name, line, port)))
                 }
                 Err(error) => {
                     trace::note(&Event::Refused(&to, &error.to_string()));
@@ -286,7 +294,7 @@ impl Accept for Accepted {
                 );
                 trace::note(&Event::Accepted(&name));
                 let line = Line::new([host_of(local), host_of(from)]);
-                Ok((Stream::new(Traced::new(stream, name, line)), from))
+                Ok((Stream::new(Traced::new(stream, name, line, local.port())), from))
             }
             Some(Err(error)) => Err(error),
             None => Err(io::Error::other("nobody accepts any more")),
