@@ -6,9 +6,9 @@ use std::path::{Path, PathBuf};
 
 /// Folders whose code is a function of state and event.
 const PURE: [&str; 18] = [
-    "access/src",
-    "coordinator/src/classic",
-    "kafka/src",
+    "crates/access/src",
+    "crates/coordinator/src/classic",
+    "crates/kafka/src",
     "metadata/src/records",
     "metadata/src/image",
     "metadata/src/controller",
@@ -16,13 +16,13 @@ const PURE: [&str; 18] = [
     "replication/src/core",
     "replication/src/flow",
     "replication/src/room",
-    "commitlog/src/format",
-    "commitlog/src/producers",
+    "crates/commitlog/src/format",
+    "crates/commitlog/src/producers",
     "client/src/consumer/group/membership",
     "client/src/producer/pipeline",
-    "coordinator/src/groups",
-    "coordinator/src/shares",
-    "coordinator/src/transactions",
+    "crates/coordinator/src/groups",
+    "crates/coordinator/src/shares",
+    "crates/coordinator/src/transactions",
     "node/src/quotas",
 ];
 
@@ -56,16 +56,16 @@ const IMPURE: [&str; 22] = [
 /// Which crate may depend on which. The client uses only the log's batch format (see
 /// client/Cargo.toml).
 const ARROWS: [(&str, &[&str]); 17] = [
-    ("access", &[]),
-    ("input", &[]),
+    ("crates/access", &[]),
+    ("crates/input", &[]),
     ("proto", &[]),
-    ("host", &[]),
-    ("grpc", &[]),
-    ("trace", &[]),
-    ("kafka", &[]),
-    ("tls", &["ottla-host", "ottla-input"]),
-    ("profiles", &["ottla-input"]),
-    ("commitlog", &["ottla-proto"]),
+    ("crates/host", &[]),
+    ("crates/grpc", &[]),
+    ("crates/trace", &[]),
+    ("crates/kafka", &[]),
+    ("crates/tls", &["ottla-host", "ottla-input"]),
+    ("crates/profiles", &["ottla-input"]),
+    ("crates/commitlog", &["ottla-proto"]),
     ("metadata", &["ottla-access", "ottla-commitlog", "ottla-host", "ottla-input", "ottla-proto"]),
     (
         "replication",
@@ -79,7 +79,7 @@ const ARROWS: [(&str, &[&str]); 17] = [
         ],
     ),
     (
-        "coordinator",
+        "crates/coordinator",
         &["ottla-commitlog", "ottla-host", "ottla-metadata", "ottla-proto", "ottla-replication"],
     ),
     (
@@ -114,7 +114,7 @@ const ARROWS: [(&str, &[&str]); 17] = [
         ],
     ),
     (
-        "cli",
+        "crates/cli",
         &[
             "ottla-access",
             "ottla-client",
@@ -145,8 +145,8 @@ const ARROWS: [(&str, &[&str]); 17] = [
 /// Arrows that only tests follow.
 const TEST_ARROWS: [(&str, &str); 4] = [
     ("client", "ottla-coordinator"),
-    ("grpc", "ottla-proto"),
-    ("cli", "ottla-commitlog"),
+    ("crates/grpc", "ottla-proto"),
+    ("crates/cli", "ottla-commitlog"),
     ("chaos-tests", "ottla-access"),
 ];
 
@@ -515,7 +515,9 @@ fn what_the_client_guide_is_shown_by_exists() {
     ARROWS.iter().for_each(|(folder, _)| sources(&root().join(folder), &mut files));
     let mut known: Vec<String> = functions().into_iter().collect();
     known.extend(files.iter().map(|path| path.to_string_lossy().into_owned()));
-    known.extend(ARROWS.iter().map(|(folder, _)| format!("ottla-{folder}")));
+    known.extend(
+        ARROWS.iter().map(|(folder, _)| format!("ottla-{}", folder.trim_start_matches("crates/"))),
+    );
     let python = root().join("examples/python/run_in_ci.py");
     known.push(std::fs::read_to_string(&python).expect("the examples' own test"));
     known.push(python.to_string_lossy().into_owned());

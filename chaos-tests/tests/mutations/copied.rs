@@ -34,7 +34,7 @@ impl Copied {
         fs::create_dir_all(&dir).expect("a folder");
         let copied = Self { dir };
         let mut files: Vec<PathBuf> = FILES.iter().map(PathBuf::from).collect();
-        for folder in members().into_iter().chain(["patches".to_owned()]) {
+        for folder in members() {
             collect(&root(), Path::new(&folder), &mut files);
         }
         for file in files {
@@ -73,7 +73,8 @@ impl Copied {
 fn members() -> Vec<String> {
     let manifest = read(&root().join("Cargo.toml"));
     let list = manifest.lines().find_map(|line| line.strip_prefix("members = "));
-    serde_json::from_str(list.expect("members, in one line")).expect("a list of folders")
+    let list = list.expect("members, in one line").replace("/*", "");
+    serde_json::from_str(&list).expect("a list of folders")
 }
 
 fn collect(root: &Path, folder: &Path, into: &mut Vec<PathBuf>) {

@@ -1,4 +1,4 @@
-//! The nodes' state of idempotent producers, modelled on `commitlog/src/producers`.
+//! The nodes' state of idempotent producers, modelled on `crates/commitlog/src/producers`.
 
 use super::{Node, R};
 use ottla_commitlog::format::ProducerSequence;

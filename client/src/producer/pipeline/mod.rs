@@ -61,7 +61,7 @@ mod tests;
 
 /// Most unanswered batches of a partition, counting those after the oldest that are answered
 /// already. The leader remembers the last five of every producer
-/// (`commitlog/src/producers/window.rs`). With one more the oldest could not be sent again.
+/// (`crates/commitlog/src/producers/window.rs`). With one more the oldest could not be sent again.
 pub(super) const MAX_UNANSWERED: usize = 5;
 
 /// Number of sequences: after the greatest `i32` comes 0.

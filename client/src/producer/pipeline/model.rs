@@ -48,7 +48,7 @@ struct World {
 }
 
 impl World {
-    /// Decides as nodes do, see `commitlog/src/producers`.
+    /// Decides as nodes do, see `crates/commitlog/src/producers`.
     fn judge(&self, new: &Entry) -> Result<usize, Answer> {
         let known = self.log.iter().enumerate().rev();
         let mut known = known.filter(|(_, entry)| entry.sequence.id == new.sequence.id).peekable();

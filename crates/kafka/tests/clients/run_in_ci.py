@@ -24,7 +24,7 @@ import definitions
 import share_consumers
 
 HERE = pathlib.Path(__file__).resolve().parent
-ROOT = HERE.parents[2]
+ROOT = HERE.parents[3]
 TARGET = pathlib.Path(os.environ.get("CARGO_TARGET_DIR", ROOT / "target")) / "kafka-clients"
 
 RECORDS, RATE, PARTITIONS, KEYS = 2_000, 400, 4, 20

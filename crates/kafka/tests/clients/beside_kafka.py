@@ -27,7 +27,7 @@ from beside.peer import Case, Peer
 from beside.protocol import Protocol
 
 HERE = pathlib.Path(__file__).resolve().parent
-ROOT = HERE.parents[2]
+ROOT = HERE.parents[3]
 TARGET = pathlib.Path(os.environ.get("CARGO_TARGET_DIR", ROOT / "target")) / "kafka-broker"
 
 # The whole run may take so long, in seconds: many times what it does. It ends its servers then.

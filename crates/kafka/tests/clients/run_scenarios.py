@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """Checks docs/promises.md with the Java client and librdkafka, each scenario on three new nodes.
 
-    kafka/tests/clients/run_scenarios.py [PATTERN...]    all scenarios, or those whose names match
+    crates/kafka/tests/clients/run_scenarios.py [PATTERN...]    all scenarios, or those whose names match
 
 Needs Java 17, Maven Central and PyPI. Builds `ottla` unless OTTLA names a binary.
 """

@@ -12,7 +12,7 @@ from types import TracebackType
 from typing import Self
 
 HERE = Path(__file__).resolve().parent
-ROOT = HERE.parents[3]
+ROOT = HERE.parents[4]
 
 # A server may take so long to start, in seconds.
 PATIENCE = 90
