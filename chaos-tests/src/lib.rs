@@ -15,3 +15,4 @@ pub mod process;
 pub mod report;
 pub mod sim;
 pub mod transfers;
+pub mod writer;

@@ -4,7 +4,8 @@
 
 use crate::login::Identity;
 use crate::{ClientError, HostPort};
-use ottla_host::Network;
+use ottla_host::{ChannelOptions, Network};
+use ottla_proto::service_client;
 use ottla_proto::v1::access_service_client::AccessServiceClient;
 use ottla_proto::v1::cluster_service_client::ClusterServiceClient;
 use ottla_proto::v1::group_service_client::GroupServiceClient;
@@ -14,19 +15,15 @@ use ottla_proto::v1::producer_service_client::ProducerServiceClient;
 use ottla_proto::v1::share_group_service_client::ShareGroupServiceClient;
 use ottla_proto::v1::topic_service_client::TopicServiceClient;
 use ottla_proto::v1::transaction_service_client::TransactionServiceClient;
-use ottla_proto::{
-    HTTP2_CONNECTION_WINDOW_BYTES, HTTP2_FRAME_BYTES, HTTP2_STREAM_WINDOW_BYTES,
-    MAX_GRPC_MESSAGE_BYTES,
-};
 use parking_lot::Mutex;
 use std::collections::HashMap;
 use std::fmt;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
-use tokio::time::{Instant, timeout};
+use tokio::time::Instant;
 use tonic::service::interceptor::InterceptedService;
-use tonic::transport::{Channel, Endpoint};
+use tonic::transport::Channel;
 
 /// Interval of HTTP/2 pings on an open connection. Together with [`KEEPALIVE_TIMEOUT`] it
 /// bounds how long a call can hang on a host that vanished silently.
@@ -45,7 +42,8 @@ pub(crate) struct Connection {
     identity: Identity,
 }
 
-type Named = InterceptedService<Channel, Identity>;
+/// A channel that adds the client ID and the login to every request.
+type Authenticated = InterceptedService<Channel, Identity>;
 
 type LogChannel = InterceptedService<ottla_grpc::Client<Channel>, Identity>;
 
@@ -54,50 +52,46 @@ impl Connection {
         &self.endpoint
     }
 
+    fn authenticated(&self) -> Authenticated {
+        InterceptedService::new(self.channel.clone(), self.identity.clone())
+    }
+
     /// Streams of this client can carry record batches without copying them.
     pub(crate) fn log(&self) -> LogServiceClient<LogChannel> {
         let channel = ottla_grpc::Client::new(self.channel.clone());
-        LogServiceClient::with_interceptor(channel, self.identity.clone())
-            .max_decoding_message_size(MAX_GRPC_MESSAGE_BYTES)
-            .max_encoding_message_size(MAX_GRPC_MESSAGE_BYTES)
+        service_client!(LogServiceClient, InterceptedService::new(channel, self.identity.clone()))
     }
 
-    pub(crate) fn metadata(&self) -> MetadataServiceClient<Named> {
-        MetadataServiceClient::with_interceptor(self.channel.clone(), self.identity.clone())
-            .max_decoding_message_size(MAX_GRPC_MESSAGE_BYTES)
+    pub(crate) fn metadata(&self) -> MetadataServiceClient<Authenticated> {
+        service_client!(MetadataServiceClient, self.authenticated())
     }
 
-    pub(crate) fn producers(&self) -> ProducerServiceClient<Named> {
-        ProducerServiceClient::with_interceptor(self.channel.clone(), self.identity.clone())
+    pub(crate) fn producers(&self) -> ProducerServiceClient<Authenticated> {
+        service_client!(ProducerServiceClient, self.authenticated())
     }
 
-    pub(crate) fn transactions(&self) -> TransactionServiceClient<Named> {
-        TransactionServiceClient::with_interceptor(self.channel.clone(), self.identity.clone())
+    pub(crate) fn transactions(&self) -> TransactionServiceClient<Authenticated> {
+        service_client!(TransactionServiceClient, self.authenticated())
     }
 
-    pub(crate) fn topics(&self) -> TopicServiceClient<Named> {
-        TopicServiceClient::with_interceptor(self.channel.clone(), self.identity.clone())
-            .max_decoding_message_size(MAX_GRPC_MESSAGE_BYTES)
+    pub(crate) fn topics(&self) -> TopicServiceClient<Authenticated> {
+        service_client!(TopicServiceClient, self.authenticated())
     }
 
-    pub(crate) fn groups(&self) -> GroupServiceClient<Named> {
-        GroupServiceClient::with_interceptor(self.channel.clone(), self.identity.clone())
-            .max_decoding_message_size(MAX_GRPC_MESSAGE_BYTES)
+    pub(crate) fn groups(&self) -> GroupServiceClient<Authenticated> {
+        service_client!(GroupServiceClient, self.authenticated())
     }
 
-    pub(crate) fn shares(&self) -> ShareGroupServiceClient<Named> {
-        ShareGroupServiceClient::with_interceptor(self.channel.clone(), self.identity.clone())
-            .max_decoding_message_size(MAX_GRPC_MESSAGE_BYTES)
+    pub(crate) fn shares(&self) -> ShareGroupServiceClient<Authenticated> {
+        service_client!(ShareGroupServiceClient, self.authenticated())
     }
 
-    pub(crate) fn access(&self) -> AccessServiceClient<Named> {
-        AccessServiceClient::with_interceptor(self.channel.clone(), self.identity.clone())
-            .max_decoding_message_size(MAX_GRPC_MESSAGE_BYTES)
+    pub(crate) fn access(&self) -> AccessServiceClient<Authenticated> {
+        service_client!(AccessServiceClient, self.authenticated())
     }
 
-    pub(crate) fn cluster(&self) -> ClusterServiceClient<Named> {
-        ClusterServiceClient::with_interceptor(self.channel.clone(), self.identity.clone())
-            .max_decoding_message_size(MAX_GRPC_MESSAGE_BYTES)
+    pub(crate) fn cluster(&self) -> ClusterServiceClient<Authenticated> {
+        service_client!(ClusterServiceClient, self.authenticated())
     }
 }
 
@@ -106,7 +100,7 @@ pub(crate) struct ChannelPool {
     network: Arc<dyn Network>,
     identity: Identity,
     slots: Mutex<HashMap<HostPort, Arc<tokio::sync::Mutex<Slot>>>>,
-    connect_timeout: Duration,
+    options: ChannelOptions,
     next_id: AtomicU64,
 }
 
@@ -131,7 +125,10 @@ impl ChannelPool {
         connect_timeout: Duration,
     ) -> Self {
         let (slots, next_id) = (Mutex::default(), AtomicU64::new(0));
-        Self { network, identity, slots, connect_timeout, next_id }
+        let options = ChannelOptions::new(connect_timeout)
+            .keep_alive(KEEPALIVE_INTERVAL, KEEPALIVE_TIMEOUT)
+            .bulk();
+        Self { network, identity, slots, options, next_id }
     }
 
     /// Returns the open connection to `endpoint`, or opens one. If this fails, nothing was
@@ -157,13 +154,20 @@ impl ChannelPool {
         {
             return Err(error.clone());
         }
-        match self.connect(endpoint).await {
-            Ok(connection) => {
+        match self.options.connect(&self.network, endpoint.host(), endpoint.port()).await {
+            Ok(channel) => {
+                let connection = Connection {
+                    endpoint: endpoint.clone(),
+                    id: self.next_id.fetch_add(1, Ordering::Relaxed),
+                    channel,
+                    identity: self.identity.clone(),
+                };
                 slot.failed = None;
                 slot.open = Some(connection.clone());
                 Ok(connection)
             }
-            Err(message) => {
+            Err(error) => {
+                let message = error.to_string();
                 let error = ClientError::Connect { endpoint: endpoint.clone(), message };
                 slot.failed = Some((Instant::now(), error.clone()));
                 Err(error)
@@ -182,35 +186,4 @@ impl ChannelPool {
             }
         }
     }
-
-    async fn connect(&self, endpoint: &HostPort) -> Result<Connection, String> {
-        let channel = Endpoint::from_shared(format!("http://{endpoint}"))
-            .map_err(|error| root_cause(&error))?
-            .connect_timeout(self.connect_timeout)
-            .initial_stream_window_size(HTTP2_STREAM_WINDOW_BYTES)
-            .initial_connection_window_size(HTTP2_CONNECTION_WINDOW_BYTES)
-            .max_frame_size(HTTP2_FRAME_BYTES)
-            .http2_keep_alive_interval(KEEPALIVE_INTERVAL)
-            .keep_alive_timeout(KEEPALIVE_TIMEOUT)
-            .keep_alive_while_idle(true);
-        // The endpoint's own timeout covers only the TCP connection, not the HTTP/2 handshake.
-        match timeout(self.connect_timeout, ottla_host::channel(&self.network, &channel)).await {
-            Ok(Ok(channel)) => Ok(Connection {
-                endpoint: endpoint.clone(),
-                id: self.next_id.fetch_add(1, Ordering::Relaxed),
-                channel,
-                identity: self.identity.clone(),
-            }),
-            Ok(Err(error)) => Err(root_cause(&error)),
-            Err(_) => Err(format!("no answer within {} ms", self.connect_timeout.as_millis())),
-        }
-    }
-}
-
-fn root_cause(error: &dyn std::error::Error) -> String {
-    let mut error = error;
-    while let Some(source) = error.source() {
-        error = source;
-    }
-    error.to_string()
 }

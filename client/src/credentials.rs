@@ -89,8 +89,11 @@ impl Credentials {
         }
     }
 
-    /// `None` without a user or a token.
-    fn login(&self) -> Result<Option<Login>, ClientError> {
+    /// Reads the login; `None` without a user or a token.
+    ///
+    /// # Errors
+    /// The password or token is missing or unreadable.
+    pub fn login(&self) -> Result<Option<Login>, ClientError> {
         if let Some(file) = self.token_file.clone() {
             ottla_input::first_line(&file).map_err(ClientError::InvalidArgument)?;
             let latest = move || ottla_input::first_line(&file).unwrap_or_default();

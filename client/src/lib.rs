@@ -97,7 +97,9 @@ pub use options::ClientOptions;
 pub use ottla_commitlog::format::{Compression, Record, RecordHeader};
 pub use ottla_proto::v1;
 pub use ottla_tls::{OwnFiles, TlsFiles};
-pub use ottla_trace::{ExportError, Exporter, Tracer};
+pub use ottla_trace::Tracer;
+#[cfg(feature = "otlp")]
+pub use ottla_trace::{ExportError, Exporter};
 pub use producer::{
     Acks, Delivered, Delivery, Partitioner, Producer, ProducerOptions, ProducerRecord,
     ProducerStats, TopicProducer, Transaction, TransactionError, TrySendError, TrySendReason,

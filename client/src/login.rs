@@ -34,16 +34,27 @@ impl Login {
         Self(Kind::Token(Arc::new(source)))
     }
 
+    /// Returns the current value of the HTTP `Authorization` header, for example to read a node's
+    /// metrics. It contains the password or token, so send it only over TLS.
+    #[must_use]
+    pub fn authorization(&self) -> String {
+        match &self.0 {
+            Kind::Password { user, password } => {
+                format!("Basic {}", STANDARD.encode(format!("{user}:{password}")))
+            }
+            Kind::Token(source) => format!("Bearer {}", source().trim()),
+        }
+    }
+
     fn headers(&self) -> Result<Headers, ClientError> {
-        let (user, password) = match &self.0 {
-            Kind::Password { user, password } => (user, password),
-            Kind::Token(source) => return Ok(Headers::Changing(Arc::clone(source))),
+        let Kind::Password { user, .. } = &self.0 else {
+            return Ok(Headers::Changing(self.clone()));
         };
         if user.is_empty() || user.contains(':') {
             let what = format!("{user:?} is no name of a user: it is empty, or has a `:`");
             return Err(ClientError::InvalidArgument(what));
         }
-        let header = secret(format!("Basic {}", STANDARD.encode(format!("{user}:{password}"))));
+        let header = secret(self.authorization());
         Ok(Headers::Same(header.ok_or_else(|| {
             ClientError::InvalidArgument("the password is too long for a header".to_owned())
         })?))
@@ -71,7 +82,7 @@ impl fmt::Debug for Login {
 #[derive(Clone)]
 enum Headers {
     Same(AsciiMetadataValue),
-    Changing(TokenSource),
+    Changing(Login),
 }
 
 /// Adds the client id, and the login if there is one.
@@ -103,7 +114,7 @@ impl Interceptor for Identity {
         let login = match &self.login {
             None => return Ok(request),
             Some(Headers::Same(header)) => header.clone(),
-            Some(Headers::Changing(source)) => secret(format!("Bearer {}", source().trim()))
+            Some(Headers::Changing(login)) => secret(login.authorization())
                 .ok_or_else(|| Status::unauthenticated("the token is no text for a header"))?,
         };
         headers.insert("authorization", login);

@@ -25,7 +25,7 @@ use crate::quorum::types::{LeaderId, Peer};
 use crate::status::{BrokerStatus, QuorumStatus};
 use openraft::Instant as _;
 use openraft::async_runtime::watch::WatchReceiver;
-use ottla_host::Apart;
+use ottla_host::DedicatedRuntime;
 use ottla_proto::v1::{self, ErrorReason};
 use ottla_proto::{ApiError, MetadataOffset, NodeId};
 use parking_lot::Mutex;
@@ -64,7 +64,7 @@ pub(crate) struct Context {
     pub(crate) addresses: Arc<Addresses>,
     pub(crate) raft: OnceLock<MetadataRaft>,
     /// Where Raft runs: a heartbeat that waits behind requests of clients costs an election.
-    pub(crate) raft_thread: Apart,
+    pub(crate) raft_thread: DedicatedRuntime,
     pub(crate) images: watch::Receiver<Arc<Image>>,
     pub(crate) quorum: watch::Sender<QuorumStatus>,
     pub(crate) local_controller: LocalController,
@@ -104,7 +104,7 @@ impl Context {
         log: LogStore,
         machine: StateMachine,
         admitted_at: u64,
-        raft_thread: Apart,
+        raft_thread: DedicatedRuntime,
     ) -> Self {
         let configured: Endpoints = Arc::new(
             options

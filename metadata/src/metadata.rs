@@ -26,7 +26,7 @@ use crate::startup;
 use crate::status::{BrokerStatus, QuorumStatus};
 use futures::future::BoxFuture;
 use ottla_commitlog::vfs;
-use ottla_host::Apart;
+use ottla_host::DedicatedRuntime;
 use ottla_proto::internal::v1::controller_service_server::ControllerServiceServer;
 use ottla_proto::internal::v1::raft_service_server::RaftServiceServer;
 use ottla_proto::v1::ErrorReason;
@@ -82,7 +82,7 @@ impl Metadata {
         };
         let opened = ottla_host::blocking(open).await.map_err(io::Error::other)?;
         let (log, machine, admitted_at) = opened?;
-        let raft_thread = Apart::new("raft")?;
+        let raft_thread = DedicatedRuntime::new("raft")?;
         let context = Context::new(options, log, machine, admitted_at, raft_thread);
         Ok(Self { context: Arc::new(context) })
     }

@@ -8,13 +8,16 @@ use crate::metrics::{Requests, TimeLayer};
 use anyhow::Context as _;
 use futures::TryStreamExt as _;
 use ottla_grpc::ServerLayer;
-use ottla_host::{Joined, Listener, Network};
-use ottla_proto::{HTTP2_CONNECTION_WINDOW_BYTES, HTTP2_FRAME_BYTES, HTTP2_STREAM_WINDOW_BYTES};
+use ottla_host::{
+    CoalescingWriter, HTTP2_CONNECTION_WINDOW_BYTES, HTTP2_FRAME_BYTES, HTTP2_STREAM_WINDOW_BYTES,
+    Listener, Network,
+};
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio_util::sync::CancellationToken;
 use tonic::transport::Server;
+use tonic::transport::server::Connected as _;
 
 /// How often an idle HTTP/2 connection is probed for a vanished peer.
 const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(10);
@@ -54,7 +57,10 @@ pub(crate) async fn serve_grpc(
     routes: tonic::service::Routes,
     stop: CancellationToken,
 ) -> Result<(), tonic::transport::Error> {
-    let incoming = Bounded::new(listener, connections).map_ok(Joined::new);
+    let incoming = Bounded::new(listener, connections).map_ok(|stream| {
+        let connect_info = stream.connect_info();
+        CoalescingWriter::new(stream, connect_info)
+    });
     Server::builder()
         .max_frame_size(HTTP2_FRAME_BYTES)
         .initial_stream_window_size(HTTP2_STREAM_WINDOW_BYTES)

@@ -21,7 +21,7 @@ use std::time::Duration;
 use tempfile::TempDir;
 use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
 use tokio_util::sync::CancellationToken;
-use tonic::transport::{Channel, Endpoint};
+use tonic::transport::Channel;
 use tonic::{Code, IntoStreamingRequest as _, Request, Streaming};
 
 const TOPIC: &str = "t";
@@ -86,8 +86,8 @@ impl Node {
         let host = Host { network: Arc::clone(&network), ..Host::default() };
         let stop = CancellationToken::new();
         tokio::spawn(run_on(host, config, stop.clone()));
-        let endpoint = Endpoint::from_static("http://127.0.0.1:7401");
-        let channel = ottla_host::lazy_channel(&network, &endpoint);
+        let options = ottla_host::ChannelOptions::new(Duration::from_secs(10));
+        let channel = options.connect_lazy(&network, "127.0.0.1", 7401).expect("a valid host");
         let topic =
             v1::CreateTopicRequest { name: TOPIC.to_owned(), partitions: 1, ..Default::default() };
         // There is nobody to ask when it can: it is not even there yet.

@@ -47,15 +47,16 @@ pub const MAX_BATCH_BYTES: usize = 8 * 1024 * 1024;
 /// of their batch.
 pub const MAX_GRPC_MESSAGE_BYTES: usize = 2 * MAX_BATCH_BYTES + 1024 * 1024;
 
-/// HTTP/2 frame size, in bytes. By measurement the gRPC setting with the greatest effect on
-/// large transfers: the default of 16 KiB halves their throughput.
-pub const HTTP2_FRAME_BYTES: u32 = 1024 * 1024;
-
-/// HTTP/2 flow-control window of one stream, in bytes.
-pub const HTTP2_STREAM_WINDOW_BYTES: u32 = 8 * 1024 * 1024;
-
-/// HTTP/2 flow-control window of one connection, in bytes.
-pub const HTTP2_CONNECTION_WINDOW_BYTES: u32 = 16 * 1024 * 1024;
+/// Creates a generated gRPC client that accepts responses of up to [`MAX_GRPC_MESSAGE_BYTES`]
+/// instead of tonic's 4 MiB. The server enforces the limit on requests.
+///
+/// This is a macro because the generated clients share no trait.
+#[macro_export]
+macro_rules! service_client {
+    ($client:ident, $channel:expr) => {
+        $client::new($channel).max_decoding_message_size($crate::MAX_GRPC_MESSAGE_BYTES)
+    };
+}
 
 /// Request header with the client id, by which quotas apply: at most [`MAX_CLIENT_ID_BYTES`]
 /// of visible ASCII and spaces.

@@ -42,7 +42,7 @@ use crate::local::serve::{Sessions, Traffics};
 use crate::options::Limits;
 use ottla_commitlog::Shared;
 use ottla_commitlog::data_dir::DataDirs;
-use ottla_host::{Brief, Network};
+use ottla_host::{InlineIo, Network};
 use ottla_metadata::image::Image;
 use ottla_proto::v1::ErrorReason;
 use ottla_proto::{
@@ -66,7 +66,7 @@ pub(crate) struct Context {
     pub(crate) disks: Disks,
     pub(crate) shared: Arc<Shared>,
     /// Does writes to the page cache.
-    pub(crate) brief: Brief,
+    pub(crate) inline_io: InlineIo,
     pub(crate) network: Arc<dyn Network>,
     pub(crate) tracer: Tracer,
     pub(crate) cluster: Arc<dyn Cluster>,

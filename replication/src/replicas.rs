@@ -32,7 +32,7 @@ use confirm::Confirmations;
 use isolation::Found;
 use ottla_commitlog::format::{Record, ValidBatch, decode_records};
 use ottla_commitlog::{Log, LogError, MAX_APPEND_BYTES};
-use ottla_host::{Brief, blocking};
+use ottla_host::{InlineIo, blocking};
 use ottla_metadata::image::Image;
 use ottla_metadata::records::FeatureLevel;
 use ottla_proto::internal::v1::replication_service_server::ReplicationServiceServer;
@@ -94,7 +94,7 @@ impl Replicas {
             data_dirs: options.data_dirs,
             disks,
             shared: options.shared,
-            brief: Brief::default(),
+            inline_io: InlineIo::default(),
             network: options.network,
             tracer: options.tracer,
             cluster: options.cluster,

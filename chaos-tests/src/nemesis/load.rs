@@ -3,14 +3,14 @@
 //! is the history that the checker judges.
 
 use super::say::Say;
-use crate::history::{Call, Ordered, Outcome, Recorder, Run, Send};
+use crate::history::{Call, Ordered, Outcome, Recorder, Run};
+use crate::writer::{Environment, RecordingWriter, key, writer_of};
 use anyhow::Context as _;
 use ottla_client::{
-    Acks, Client, ClientError, ClientOptions, Delivery, HostPort, NewTopic, PartitionReader,
-    Producer, ProducerOptions, ProducerRecord, ReadBatch, ReaderOptions, StartPosition,
-    TopicProducer,
+    Acks, Client, ClientError, ClientOptions, HostPort, NewTopic, PartitionReader, Producer,
+    ProducerOptions, ProducerRecord, ReadBatch, ReaderOptions, StartPosition,
 };
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::Duration;
@@ -47,9 +47,6 @@ const SEGMENT_BYTES: &str = "65536";
 /// How long a writer waits for one value's fate: less than the longest windows, so that some
 /// writes fail, and more than an election, so that most do not.
 const DELIVERY_TIMEOUT: Duration = Duration::from_secs(6);
-
-/// Pause between two values of a writer.
-const PAUSE: Duration = Duration::from_millis(10);
 
 /// Unanswered values of a writer, at most.
 const OUTSTANDING: usize = 32;
@@ -112,15 +109,6 @@ pub(super) struct Load {
     readers: JoinSet<anyhow::Result<()>>,
 }
 
-fn key(topic: &str, partition: u32) -> String {
-    format!("{topic}-{partition}")
-}
-
-/// A writer's name in the history.
-fn writer_of(key: &str) -> String {
-    format!("writer of {key}")
-}
-
 fn rack(node: u64) -> String {
     format!("rack-{node}")
 }
@@ -149,17 +137,16 @@ impl Load {
             };
             let producer = Producer::new(&client, options);
             for partition in 0..PARTITIONS {
-                let writer = Writer {
-                    topic: producer.topic(name).await?,
-                    acks,
+                let nemesis = Nemesis { recorder: load.histories.of(acks).clone(), say };
+                let (key, healed) = (key(name, partition), Arc::clone(&load.healed));
+                let writer = RecordingWriter::new(nemesis, writer_of(&key), &producer, name, acks);
+                load.writers.spawn(writer.await?.write_until_healed(
                     partition,
-                    key: key(name, partition),
-                    name: writer_of(&key(name, partition)),
-                    recorder: load.histories.of(acks).clone(),
-                    say,
-                    healed: Arc::clone(&load.healed),
-                };
-                load.writers.spawn(writer.run());
+                    OUTSTANDING,
+                    HEALED_WITHIN,
+                    move || healed.load(Relaxed),
+                    move |number| ProducerRecord::value(format!("{key}/{number}")),
+                ));
                 let reader = load.reader(&client, (name, acks), partition);
                 load.readers.spawn(reader.follow(nodes));
             }
@@ -237,80 +224,18 @@ pub(super) async fn create(client: &Client, name: &str, partitions: u32) -> anyh
     Ok(())
 }
 
-struct Writer {
-    topic: TopicProducer,
-    acks: Acks,
-    partition: u32,
-    key: String,
-    name: String,
+struct Nemesis {
     recorder: Recorder,
     say: Say,
-    healed: Arc<AtomicBool>,
 }
 
-struct Sent {
-    value: String,
-    begun: Duration,
-    after_healing: bool,
-    delivery: Delivery,
-}
-
-impl Writer {
-    /// Writes until a value that was sent after the last fault is written.
-    async fn run(self) -> anyhow::Result<()> {
-        let mut outstanding = VecDeque::new();
-        let mut ticks = tokio::time::interval(PAUSE);
-        ticks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
-        let mut gives_up = None;
-        for number in 0_u64.. {
-            ticks.tick().await;
-            let after_healing = self.healed.load(Relaxed);
-            let value = format!("{}/{number}", self.key);
-            let record = ProducerRecord {
-                partition: Some(self.partition),
-                ..ProducerRecord::value(value.clone())
-            };
-            let begun = self.say.elapsed();
-            let delivery = self.topic.send(record).await?;
-            outstanding.push_back(Sent { value, begun, after_healing, delivery });
-            if outstanding.len() < OUTSTANDING && !after_healing {
-                continue;
-            }
-            let Some(sent) = outstanding.pop_front() else { continue };
-            let after_healing = sent.after_healing;
-            let Err(error) = self.settle(sent).await else {
-                if after_healing {
-                    break;
-                }
-                continue;
-            };
-            if after_healing {
-                let now = Instant::now();
-                let gives_up = *gives_up.get_or_insert(now + HEALED_WITHIN);
-                anyhow::ensure!(now < gives_up, "{} takes no writes: {error}", self.key);
-            }
-        }
-        for sent in outstanding {
-            // The outcome is in the history.
-            let _told = self.settle(sent).await;
-        }
-        Ok(())
+impl Environment for Nemesis {
+    fn recorder(&self) -> &Recorder {
+        &self.recorder
     }
 
-    async fn settle(&self, sent: Sent) -> Result<(), ClientError> {
-        let told = sent.delivery.await;
-        let outcome = match &told {
-            // Less than acks=all is no promise that the value stays.
-            Ok(_) if self.acks != Acks::All => Outcome::Info,
-            Ok(_) => Outcome::Ok,
-            Err(error) if error.is_indefinite() => Outcome::Info,
-            Err(_) => Outcome::Fail,
-        };
-        let offset = told.as_ref().ok().and_then(|d| d.offset).filter(|_| self.acks == Acks::All);
-        let call = Call::Send(Send { key: self.key.clone(), value: sent.value, offset });
-        let error = told.as_ref().err().map(ToString::to_string);
-        self.recorder.operation(&self.name, (sent.begun, self.say.elapsed()), call, outcome, error);
-        told.map(drop)
+    fn elapsed(&self) -> Duration {
+        self.say.elapsed()
     }
 }
 

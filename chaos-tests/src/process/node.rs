@@ -2,7 +2,7 @@
 
 use super::place::{Addresses, Place};
 use super::world::Disk;
-use super::{ITS_OWN, channel};
+use super::{ITS_OWN, PATIENCE, channel};
 use anyhow::{Context as _, bail};
 use ottla_proto::v1;
 use ottla_proto::v1::metadata_service_client::MetadataServiceClient;
@@ -12,8 +12,6 @@ use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, ExitStatus, Stdio};
 use std::time::{Duration, Instant};
-use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
-use tokio::net::TcpStream;
 use tonic::transport::Channel;
 
 /// How long a process may take to stop after SIGSTOP. A thread that waits for a disk which stands
@@ -85,13 +83,15 @@ impl Node {
     /// # Errors
     /// It cannot be reached, or answers with another status than 200.
     pub async fn get(&self, path: &str) -> anyhow::Result<String> {
-        let mut stream = TcpStream::connect(self.http_address()).await?;
-        let request = format!("GET {path} HTTP/1.1\r\nHost: node\r\nConnection: close\r\n\r\n");
-        stream.write_all(request.as_bytes()).await?;
-        let mut answer = String::new();
-        stream.read_to_string(&mut answer).await?;
-        anyhow::ensure!(answer.starts_with("HTTP/1.1 200 "), "{path}: {answer}");
-        Ok(answer)
+        let url = format!("http://{}{path}", self.http_address());
+        let get = move || {
+            let config = ureq::get(&url).config().proxy(None).http_status_as_error(false);
+            let mut response = config.timeout_global(Some(PATIENCE)).build().call()?;
+            let body = std::io::read_to_string(response.body_mut().as_reader())?;
+            anyhow::ensure!(response.status() == 200, "{url}: {}: {body}", response.status());
+            Ok(body)
+        };
+        tokio::task::spawn_blocking(get).await?
     }
 
     /// Its data directory.

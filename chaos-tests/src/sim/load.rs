@@ -10,7 +10,7 @@ use super::cluster::{TLS_DIR, bootstrap, kafka_bootstrap};
 use super::network::{Links, SimNetwork};
 use super::reader::{Reader, follow};
 use super::trace;
-use super::writer::{Kind, Writer, writer_of};
+use super::writer::{Kind, writer};
 use crate::certificates;
 use crate::crew::{self, Crew};
 use crate::history::{Entry, Ordered, Recorder, Run};
@@ -18,11 +18,13 @@ use crate::kafka_workload::{self, Environment, KafkaWorkload, Progress};
 use crate::members::{Habits, Members, Witness};
 use crate::sim::os::now;
 use crate::sim::plan::{Extras, Fault, Window};
-use crate::sim::shared::{HEALED_WITHIN, Mortal, PARTITIONS, Shared, TOPIC, connect, key};
+use crate::sim::shared::{HEALED_WITHIN, Mortal, PARTITIONS, Shared, TOPIC, connect};
 use crate::transfers::{self, Bank};
+use crate::writer::key;
+use crate::writer::writer_of;
 use anyhow::Context;
 use futures::future::try_join_all;
-use ottla_client::{Acks, Client, HostPort, NewTopic, Producer};
+use ottla_client::{Acks, Client, HostPort, NewTopic};
 use ottla_host::Network;
 use ottla_proto::{GROUPS_TOPIC, SHARES_TOPIC, TRANSACTIONS_TOPIC};
 use parking_lot::Mutex;
@@ -224,10 +226,7 @@ impl Load {
         *shared.mortal.lock() = Some(Mortal { member: members.member(), worker });
         let (mut writers, mut readers) = (JoinSet::new(), JoinSet::new());
         for (topic, partition, kind) in WRITERS {
-            let producer = Producer::new(client, kind.options());
-            let topic_producer = producer.topic(topic).await?;
-            let writer = Writer::new(shared, topic_producer, (topic, partition), kind);
-            writers.spawn(writer.run());
+            writers.spawn(writer(shared, client, (topic, partition), kind).await?);
             let name = format!("reader of {}", key(topic, partition));
             readers.spawn(follow(reader(shared, client, name, (topic, partition)), *nodes));
         }

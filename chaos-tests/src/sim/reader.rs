@@ -44,7 +44,7 @@ impl Reader {
     }
 
     fn key(&self) -> String {
-        super::shared::key(&self.topic, self.partition)
+        crate::writer::key(&self.topic, self.partition)
     }
 
     /// Reads all committed records from a node's replica, or from the leader if that replica

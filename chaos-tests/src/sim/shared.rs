@@ -64,11 +64,6 @@ impl Shared {
     }
 }
 
-/// A partition's name in the history.
-pub(crate) fn key(topic: &str, partition: u32) -> String {
-    format!("{topic}-{partition}")
-}
-
 /// Simulated time.
 pub(crate) fn now() -> Duration {
     turmoil::sim_elapsed().unwrap_or_default()

@@ -14,7 +14,7 @@ use std::process::Command;
 const SECRET: &str = "hush-hush";
 
 /// Unpacks the bundle with `tar`, and returns its files by name.
-fn opened(bundle: &Path, into: &Path) -> anyhow::Result<BTreeMap<String, String>> {
+pub(crate) fn opened(bundle: &Path, into: &Path) -> anyhow::Result<BTreeMap<String, String>> {
     fs::create_dir(into)?;
     let tar = Command::new("tar").arg("-xzf").arg(bundle).arg("-C").arg(into).output()?;
     succeeded(tar)?;

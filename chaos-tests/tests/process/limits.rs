@@ -9,9 +9,10 @@ use ottla_chaos::process::{Cluster, wait_until};
 use ottla_client::{
     Client, ClientOptions, Consumer, HostPort, Producer, ProducerOptions, ProducerRecord,
 };
+use ottla_host::HTTP2_FRAME_BYTES;
 use ottla_proto::v1::ErrorReason as R;
 use ottla_proto::v1::log_service_client::LogServiceClient;
-use ottla_proto::{ApiError, HTTP2_FRAME_BYTES, MAX_GRPC_MESSAGE_BYTES, v1};
+use ottla_proto::{ApiError, MAX_GRPC_MESSAGE_BYTES, v1};
 use std::time::{Duration, Instant};
 use tokio::net::TcpStream;
 use tokio::time::timeout;

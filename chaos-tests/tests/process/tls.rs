@@ -2,12 +2,12 @@
 
 use anyhow::Context as _;
 use ottla_access::{CLUSTER_NAME, Operation, Permission, ResourceKind};
-use ottla_chaos::process::{Cluster, binary, ottla, wait_until};
+use ottla_chaos::process::{Cluster, PATIENCE, binary, ottla, wait_until};
 use ottla_client::{
     Client, ClientOptions, Consumer, HostPort, OwnFiles, Producer, ProducerOptions, ProducerRecord,
     StartPosition, TlsFiles, TopicPartition, v1,
 };
-use ottla_host::Tcp;
+use ottla_host::{ChannelOptions, Network, Tcp};
 use ottla_proto::AUDIT_TOPIC;
 use ottla_proto::v1::topic_service_client::TopicServiceClient;
 use ottla_tls::{ClientAuth, Plain, Tls};
@@ -21,7 +21,7 @@ use std::time::Duration;
 use tokio::task::JoinHandle;
 use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
-use tonic::transport::Endpoint;
+use tonic::transport::Channel;
 
 /// The certificates of this cluster, made as its operator would.
 fn certificates(dir: &Path) -> anyhow::Result<TlsFiles> {
@@ -33,6 +33,12 @@ fn certificates(dir: &Path) -> anyhow::Result<TlsFiles> {
     }
     let own = OwnFiles { certificate: dir.join("alice.pem"), key: dir.join("alice.key") };
     Ok(TlsFiles { ca: dir.join("ca.pem"), own: Some(own) })
+}
+
+/// Opens a channel without a login, on a network that may use TLS.
+pub(crate) async fn channel(network: &Arc<dyn Network>, address: &str) -> anyhow::Result<Channel> {
+    let address: HostPort = address.parse()?;
+    Ok(ChannelOptions::new(PATIENCE).connect(network, address.host(), address.port()).await?)
 }
 
 /// Sets options in the nodes' files. Those that are set already are replaced.
@@ -167,8 +173,7 @@ async fn each_node_writes_the_audit_log(cluster: &Cluster, alice: TlsFiles) -> a
     let tls = Tls::open(alice, ClientAuth::None).await?;
     let network = ottla_tls::outgoing(Arc::new(Tcp::default()), tls, Plain::Refused);
     for address in cluster.bootstrap() {
-        let endpoint = Endpoint::from_shared(format!("http://{address}"))?;
-        let channel = ottla_host::channel(&network, &endpoint).await?;
+        let channel = channel(&network, &address).await?;
         let request = v1::DeleteTopicRequest { name: "secret".to_owned(), ..Default::default() };
         TopicServiceClient::new(channel).delete_topic(request).await.expect_err("alice may not");
     }

@@ -4,11 +4,12 @@
 use ottla_chaos::checker::check;
 use ottla_chaos::history::{Call, Entry, Ordered, Outcome, Recorder, Records, Run, Send, sends};
 use ottla_chaos::process::{Cluster, read_replica, wait_until};
+use ottla_chaos::writer::{self, Environment, RecordingWriter};
 use ottla_client::{
-    Acks, Client, ClientOptions, Delivery, HostPort, PartitionReader, Producer, ProducerOptions,
+    Acks, Client, ClientError, ClientOptions, HostPort, PartitionReader, Producer, ProducerOptions,
     ProducerRecord, ReaderOptions, StartPosition,
 };
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
@@ -167,7 +168,7 @@ fn add(readings: &mut Readings, reader: &str, partition: u32, records: Records) 
 
 /// A partition's name in the history.
 pub(crate) fn key(partition: u32) -> String {
-    format!("{TOPIC}-{partition}")
+    writer::key(TOPIC, partition)
 }
 
 /// The acknowledged values.
@@ -206,17 +207,16 @@ async fn produce(
         ..ProducerOptions::default()
     };
     let producer = Producer::new(&client, options);
-    let topic = producer.topic(TOPIC).await?;
-    let process = format!("producer {id}");
-    let mut window: VecDeque<Sent> = VecDeque::new();
+    let (environment, process) = (Processes(Arc::clone(&shared)), format!("producer {id}"));
+    let mut writer =
+        RecordingWriter::new(environment, process, &producer, TOPIC, Acks::All).await?;
     let mut last_success = Instant::now();
     for n in 0.. {
         if shared.stop.load(Ordering::Relaxed) {
             break;
         }
-        if window.len() == WINDOW {
-            let Some(sent) = window.pop_front() else { break };
-            if shared.settle(&process, sent).await == Outcome::Ok {
+        if writer.in_flight() == WINDOW {
+            if let Some(Ok(())) = writer.complete_oldest().await {
                 last_success = Instant::now();
             }
             anyhow::ensure!(
@@ -224,47 +224,33 @@ async fn produce(
                 "producer {id} has had nothing acknowledged for {LONGEST_GAP:?}"
             );
         }
-        let value = format!("p{id}-{n}");
-        let record = ProducerRecord {
-            // Includes partitions that are added meanwhile.
-            partition: Some(n % topic.partitions()),
-            ..ProducerRecord::value(value.clone())
-        };
-        let start = shared.started.elapsed();
-        window.push_back(Sent { value, start, delivery: topic.send(record).await? });
+        // Includes partitions that are added during the test.
+        let partition = n % writer.partitions();
+        writer.send(partition, ProducerRecord::value(format!("p{id}-{n}"))).await?;
     }
     producer.flush().await;
-    for sent in window {
-        shared.settle(&process, sent).await;
-    }
+    writer.complete_all().await;
     Ok(())
 }
 
-/// A value without an answer yet.
-struct Sent {
-    value: String,
-    start: Duration,
-    delivery: Delivery,
-}
+struct Processes(Arc<Shared>);
 
-impl Shared {
-    async fn settle(&self, process: &str, sent: Sent) -> Outcome {
-        let Sent { value, start, delivery } = sent;
-        let partition = delivery.partition();
-        let (outcome, offset, error) = match delivery.await {
-            Ok(delivered) => {
-                self.acknowledged.fetch_add(1, Ordering::Relaxed);
-                (Outcome::Ok, Some(delivered.offset.expect("acks=all tells the offset")), None)
-            }
-            Err(error) => {
-                println!("{value} to partition {partition}: {error}");
-                let outcome = if error.is_indefinite() { Outcome::Info } else { Outcome::Fail };
-                (outcome, None, Some(error.to_string()))
-            }
-        };
-        let call = Call::Send(Send { key: key(partition), value, offset });
-        self.recorder.operation(process, (start, self.started.elapsed()), call, outcome, error);
-        outcome
+impl Environment for Processes {
+    fn recorder(&self) -> &Recorder {
+        &self.0.recorder
+    }
+
+    fn elapsed(&self) -> Duration {
+        self.0.started.elapsed()
+    }
+
+    fn completed(&self, send: &Send, _: Outcome, error: Option<&ClientError>) {
+        if let Some(error) = error {
+            println!("{} to {}: {error}", send.value, send.key);
+        } else {
+            assert!(send.offset.is_some(), "acks=all returns the offset");
+            self.0.acknowledged.fetch_add(1, Ordering::Relaxed);
+        }
     }
 }
 

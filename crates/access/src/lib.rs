@@ -9,20 +9,30 @@
 //! Not its job: how the users and ACLs change (`ottla_metadata`), what each request needs, and
 //! where a name comes from (`ottla_node`).
 
+#[cfg(feature = "server")]
 mod access;
+#[cfg(feature = "server")]
 mod acl;
+#[cfg(feature = "server")]
 mod index;
+#[cfg(feature = "server")]
 mod rights;
 pub mod scram;
 #[cfg(test)]
 mod tests;
+#[cfg(feature = "server")]
 pub mod token;
+#[cfg(feature = "server")]
 mod user;
 
+#[cfg(feature = "server")]
 pub use access::{Access, Ask, Because};
+#[cfg(feature = "server")]
 pub use acl::{
     ANONYMOUS, ANYBODY, Acl, CLUSTER_NAME, Operation, Pattern, Permission, Resource, ResourceKind,
     Unknown,
 };
+#[cfg(feature = "server")]
 pub use rights::Rights;
+#[cfg(feature = "server")]
 pub use user::{MAX_USER_NAME_BYTES, User, check_user_name};

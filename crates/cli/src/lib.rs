@@ -1,11 +1,12 @@
 //! Shared by the programs `ottla` and `ottla-bench`: parsing flags, printing results, progress
-//! and failures, and starting nodes on this machine.
+//! and failures, HTTP requests to nodes, and starting nodes on this machine.
 //!
 //! Not its job: any command.
 
 pub mod allocator;
 pub mod failure;
 pub mod flags;
+pub mod http;
 pub mod local;
 pub mod output;
 pub mod progress;

@@ -1,10 +1,7 @@
 //! How a cluster is reached with TLS, and as whom, by flags.
 
 use ottla_client::Credentials;
-use ottla_host::{Network, Tcp};
-use ottla_tls::{ClientAuth, Plain, Tls};
 use std::path::PathBuf;
-use std::sync::Arc;
 
 /// The variables are those of a node's options, so that a command in its container speaks to
 /// it without flags.
@@ -48,16 +45,5 @@ impl TlsFlags {
             password_file: self.password_file.clone(),
             token_file: self.token_file.clone(),
         }
-    }
-
-    /// How HTTP ports are reached, which may answer without TLS when others do not.
-    ///
-    /// # Errors
-    /// The files cannot be used.
-    pub async fn http(&self) -> anyhow::Result<Arc<dyn Network>> {
-        let network = Arc::new(Tcp::default());
-        let Some(files) = self.credentials().files()? else { return Ok(network) };
-        let tls = Tls::open(files, ClientAuth::None).await?;
-        Ok(ottla_tls::outgoing(network, tls, Plain::Allowed))
     }
 }

@@ -7,24 +7,39 @@
 //!
 //! Not its job: replication, leadership, and which records are committed.
 
+#[cfg(feature = "storage")]
 pub mod checkpoint;
+#[cfg(feature = "storage")]
 mod config;
+#[cfg(feature = "storage")]
 pub mod data_dir;
+#[cfg(feature = "storage")]
 mod error;
+#[cfg_attr(not(feature = "storage"), expect(dead_code, reason = "parts serve only the log"))]
 pub mod format;
+#[cfg(feature = "storage")]
 pub mod inspect;
+#[cfg(feature = "storage")]
 mod log;
+#[cfg(feature = "storage")]
 mod producers;
+#[cfg(feature = "storage")]
 mod shared;
+#[cfg(feature = "storage")]
 pub mod vfs;
 
+#[cfg(feature = "storage")]
 pub use config::{Cleanup, LogConfig};
+#[cfg(feature = "storage")]
 pub use error::{LogError, lacks_room};
+#[cfg(feature = "storage")]
 pub use log::{
     Appended, Bounds, Cleaner, Compacted, CompactionEnd, DEFAULT_KEY_MAP_BYTES, Dirtiness,
     EpochEnd, Held, Log, MAX_APPEND_BYTES, MAX_OFFSET, OpenMode, Placement, Recovery, Retained,
 };
+#[cfg(feature = "storage")]
 pub use producers::{AbortedTxn, MAX_PRODUCERS, PRODUCER_EXPIRATION_MS, ProducerRefusal};
+#[cfg(feature = "storage")]
 pub use shared::{
     DEFAULT_HOT_TAIL_BYTES, Figures, Histogram, HistogramSnapshot, HotTailUse, Shared,
 };

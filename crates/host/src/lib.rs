@@ -7,9 +7,10 @@
 //! - **Network**: a node connects and binds through [`Network`]; in production that is
 //!   [`Tcp`]. It is a trait object and not a type parameter: beside a system call the dynamic
 //!   call costs nothing that can be measured, and no other type has to name the network.
+//!   [`ChannelOptions`] opens gRPC channels on it.
 //! - **Blocking work**: [`blocking`] runs it on another thread. On a single-threaded runtime,
 //!   which each simulated host has, it runs at once, so that a simulated disk answers in the
-//!   order of the calls. [`Brief`] does what is nearly always short on the runtime's own threads.
+//!   order of the calls. [`InlineIo`] runs short disk operations on the runtime's own threads.
 //! - **Disks** have an interface of their own, `commitlog::vfs`.
 //! - **Time** needs none: all but a few metrics read tokio's clock, which the simulation
 //!   controls. Leases need a clock that goes on while the machine is suspended ([`boottime`]).
@@ -19,22 +20,27 @@
 //!
 //! Not its job: what is said over a connection.
 
-mod apart;
 mod boottime;
-mod brief;
-mod joined;
+mod channel;
+mod coalescing_writer;
+mod dedicated_runtime;
+mod inline_io;
 mod names;
 mod net;
 mod tcp;
 mod usage;
 mod work;
 
-pub use apart::Apart;
 pub use boottime::boottime;
-pub use brief::Brief;
-pub use joined::{Joined, joinable};
+pub use channel::{
+    ChannelOptions, ConnectError, HTTP2_CONNECTION_WINDOW_BYTES, HTTP2_FRAME_BYTES,
+    HTTP2_STREAM_WINDOW_BYTES, lazy_channel,
+};
+pub use coalescing_writer::{CoalescingWriter, joinable};
+pub use dedicated_runtime::DedicatedRuntime;
+pub use inline_io::InlineIo;
 pub use names::{Lookup, Names};
-pub use net::{Accept, Connector, Listener, Network, Peer, Socket, Stream, channel, lazy_channel};
+pub use net::{Accept, Listener, Network, Peer, Socket, Stream};
 pub use tcp::Tcp;
 pub use usage::Usage;
 pub use work::{Blocking, WorkLost, blocking, delay_work};

@@ -1,18 +1,14 @@
 //! The network as nodes and clients see it: byte streams, made by connecting to a host and
 //! port or by accepting connections.
 
-use crate::joined::Joined;
 use futures::future::BoxFuture;
-use hyper_util::rt::TokioIo;
 use std::io;
 use std::net::SocketAddr;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
-use tonic::codegen::http::Uri;
 use tonic::transport::server::Connected;
-use tonic::transport::{Channel, Endpoint};
 
 /// The network that a node uses.
 pub trait Network: Send + Sync + 'static {
@@ -172,45 +168,4 @@ impl futures::Stream for Listener {
     fn poll_next(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<Self::Item>> {
         self.accept.poll_accept(context).map(|accepted| Some(accepted.map(|(stream, _)| stream)))
     }
-}
-
-/// Connects tonic's channels over a network.
-#[derive(Clone)]
-pub struct Connector(Arc<dyn Network>);
-
-impl tower_service::Service<Uri> for Connector {
-    type Response = TokioIo<Joined<Stream>>;
-    type Error = io::Error;
-    type Future = BoxFuture<'static, io::Result<TokioIo<Joined<Stream>>>>;
-
-    fn poll_ready(&mut self, _: &mut Context<'_>) -> Poll<io::Result<()>> {
-        Poll::Ready(Ok(()))
-    }
-
-    fn call(&mut self, uri: Uri) -> Self::Future {
-        let Some((host, port)) = uri.host().zip(uri.port_u16()) else {
-            let error = io::Error::new(io::ErrorKind::InvalidInput, format!("{uri} has no port"));
-            return Box::pin(std::future::ready(Err(error)));
-        };
-        // In a URI an IPv6 address has brackets, elsewhere it has none.
-        let host = host.trim_start_matches('[').trim_end_matches(']');
-        let connecting = self.0.connect(host, port);
-        Box::pin(async move { Ok(TokioIo::new(Joined::new(connecting.await?))) })
-    }
-}
-
-/// Connects within the endpoint's `connect_timeout`.
-///
-/// # Errors
-/// That of [`Network::connect`], wrapped in tonic's error.
-pub async fn channel(
-    network: &Arc<dyn Network>,
-    endpoint: &Endpoint,
-) -> Result<Channel, tonic::transport::Error> {
-    endpoint.connect_with_connector(Connector(Arc::clone(network))).await
-}
-
-/// A channel that connects at its first use, and again after the connection broke.
-pub fn lazy_channel(network: &Arc<dyn Network>, endpoint: &Endpoint) -> Channel {
-    endpoint.connect_with_connector_lazy(Connector(Arc::clone(network)))
 }

@@ -10,23 +10,35 @@
 //!
 //! Not its job: what the owner of a certificate may do.
 
+#[cfg(feature = "server")]
 mod authority;
+#[cfg(feature = "server")]
+mod expiry;
 mod files;
+#[cfg(feature = "server")]
+mod http;
 mod incoming;
 mod outgoing;
 mod settings;
+#[cfg(feature = "server")]
 mod subject;
 #[cfg(test)]
 mod tests;
 mod tls;
 
+#[cfg(feature = "server")]
 pub use authority::{Authority, Issued};
+#[cfg(feature = "server")]
+pub use expiry::Expiry;
 pub use files::{OwnFiles, TlsError, TlsFiles, authorities};
+#[cfg(feature = "server")]
+pub use http::ureq_config;
 pub use incoming::incoming;
 pub use outgoing::outgoing;
 pub use settings::{ClientAuth, Protocol, cryptography};
+#[cfg(feature = "server")]
 pub use subject::Subject;
-pub use tls::{Expiry, Tls};
+pub use tls::Tls;
 
 /// Whether connections without TLS are allowed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -1,16 +1,15 @@
 //! The certificates in use, which follow their files.
 
-use crate::files::{Parts, Texts, TlsError, TlsFiles};
+use crate::files::{Texts, TlsError, TlsFiles};
 use crate::settings::{ClientAuth, Settings};
-use crate::subject::Subject;
+#[cfg(feature = "server")]
+use crate::{Expiry, Subject};
 use parking_lot::Mutex;
-use rustls::pki_types::CertificateDer;
 use std::fmt;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
 use tokio::time::Instant;
-use x509_parser::parse_x509_certificate;
 
 /// How old what was read may be when a connection begins. Certificates hold for days at least,
 /// and are replaced long before their end.
@@ -30,20 +29,13 @@ struct Read {
     at: Instant,
     texts: Texts,
     settings: Arc<Settings>,
+    #[cfg(feature = "server")]
     expiry: Expiry,
     /// Of the certificate that this end shows.
+    #[cfg(feature = "server")]
     subject: Subject,
     /// Why the files cannot be used now.
     wrong: Option<String>,
-}
-
-/// Ends of certificates, in seconds since 1970.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Expiry {
-    /// Of the certificate that this end shows, or of one between it and the authority.
-    pub own: Option<i64>,
-    /// Of the authority that holds longest: while authorities change there are two.
-    pub ca: i64,
 }
 
 impl fmt::Debug for Tls {
@@ -65,9 +57,7 @@ impl Tls {
 
     /// Blocks.
     fn open_now(files: TlsFiles, client_auth: ClientAuth) -> Result<Self, TlsError> {
-        let (texts, at) = (files.read()?, Instant::now());
-        let (settings, expiry, subject) = understand(&files, &texts, client_auth)?;
-        let read = Read { at, texts, settings, expiry, subject, wrong: None };
+        let read = Read::parse(&files, files.read()?, client_auth)?;
         Ok(Self { files, client_auth, read: Mutex::new(read), failed: AtomicU64::new(0) })
     }
 
@@ -76,16 +66,18 @@ impl Tls {
     /// # Errors
     /// Those of [`open`](Self::open).
     pub fn check(files: &TlsFiles, client_auth: ClientAuth) -> Result<(), TlsError> {
-        understand(files, &files.read()?, client_auth).map(drop)
+        Read::parse(files, files.read()?, client_auth).map(drop)
     }
 
     /// When the certificates end that are in use.
+    #[cfg(feature = "server")]
     #[must_use]
     pub fn expiry(&self) -> Expiry {
         self.read.lock().expiry
     }
 
     /// Who this end is, by its certificate.
+    #[cfg(feature = "server")]
     #[must_use]
     pub fn subject(&self) -> Subject {
         self.read.lock().subject.clone()
@@ -123,11 +115,10 @@ impl Tls {
         if texts == self.read.lock().texts {
             return;
         }
-        match understand(&self.files, &texts, self.client_auth) {
-            Ok((settings, expiry, subject)) => {
+        match Read::parse(&self.files, texts, self.client_auth) {
+            Ok(read) => {
                 tracing::info!("certificates were read again");
-                let at = Instant::now();
-                *self.read.lock() = Read { at, texts, settings, expiry, subject, wrong: None };
+                *self.read.lock() = read;
             }
             Err(error) => self.stays(&error),
         }
@@ -144,32 +135,20 @@ impl Tls {
     }
 }
 
-fn understand(
-    files: &TlsFiles,
-    texts: &Texts,
-    client_auth: ClientAuth,
-) -> Result<(Arc<Settings>, Expiry, Subject), TlsError> {
-    let parts = files.parse(texts)?;
-    let settings = Arc::new(Settings::new(files, &parts, client_auth)?);
-    let own = parts.own.as_ref().and_then(|(chain, _)| chain.first());
-    let subject = own.map(|certificate| Subject::of(certificate)).unwrap_or_default();
-    Ok((settings, expiry(files, &parts)?, subject))
-}
-
-fn expiry(files: &TlsFiles, parts: &Parts) -> Result<Expiry, TlsError> {
-    let ends = |certificates: &[CertificateDer<'_>]| {
-        let ends = certificates.iter().map(|one| {
-            parse_x509_certificate(one).map(|(_, one)| one.validity().not_after.timestamp())
-        });
-        ends.collect::<Result<Vec<i64>, _>>()
-    };
-    let own = match parts.own.as_ref().zip(files.own.as_ref()) {
-        Some(((chain, _), own)) => {
-            let ends = ends(chain).map_err(|error| TlsError::new(&own.certificate, error))?;
-            ends.into_iter().min()
-        }
-        None => None,
-    };
-    let ca = ends(&parts.ca).map_err(|error| TlsError::new(&files.ca, error))?;
-    Ok(Expiry { own, ca: ca.into_iter().max().unwrap_or_default() })
+impl Read {
+    fn parse(files: &TlsFiles, texts: Texts, client_auth: ClientAuth) -> Result<Self, TlsError> {
+        let parts = files.parse(&texts)?;
+        Ok(Self {
+            at: Instant::now(),
+            texts,
+            settings: Arc::new(Settings::new(files, &parts, client_auth)?),
+            #[cfg(feature = "server")]
+            expiry: crate::expiry::expiry(files, &parts)?,
+            #[cfg(feature = "server")]
+            subject: (parts.own.as_ref().and_then(|(chain, _)| chain.first()))
+                .map(|certificate| Subject::of(certificate))
+                .unwrap_or_default(),
+            wrong: None,
+        })
+    }
 }

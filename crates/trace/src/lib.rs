@@ -19,9 +19,11 @@
 //! Not its job: log lines (`tracing`), metrics (`/metrics`), and where in a message the
 //! `traceparent` is (`proto`).
 
+#[cfg(feature = "otlp")]
 mod exporter;
 mod traceparent;
 
+#[cfg(feature = "otlp")]
 pub use exporter::{ExportError, Exporter, MAX_QUEUED_SPANS};
 
 use opentelemetry::trace::{

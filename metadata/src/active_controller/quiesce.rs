@@ -65,6 +65,8 @@ async fn ask(context: &Context, peer: &Peer, moving: Vec<Leadership>) -> anyhow:
         leaderships: leaderships.collect(),
         within_ms: u32::try_from(WITHIN.as_millis()).unwrap_or(u32::MAX),
     };
-    let answer = ReplicationServiceClient::new(channel).hold_writes(request).await?;
+    let answer = ottla_proto::service_client!(ReplicationServiceClient, channel)
+        .hold_writes(request)
+        .await?;
     Ok(answer.into_inner().finished.len())
 }

@@ -5,7 +5,7 @@ use crate::quorum::types::Peer;
 use ottla_host::Network;
 use ottla_proto::internal::v1::controller_service_client::ControllerServiceClient;
 use ottla_proto::v1::ErrorReason;
-use ottla_proto::{ApiError, MAX_GRPC_MESSAGE_BYTES, NodeId};
+use ottla_proto::{ApiError, NodeId, service_client};
 use parking_lot::Mutex;
 use std::sync::Arc;
 use std::time::Duration;
@@ -27,16 +27,11 @@ pub(crate) async fn connect(
     peer: &Peer,
     grace: Duration,
 ) -> Result<Client, ApiError> {
-    let unreachable = |error: tonic::transport::Error| {
-        let source = std::error::Error::source(&error).map(|source| format!(": {source}"));
-        let what =
-            format!("node {node_id} cannot be reached: {error}{}", source.unwrap_or_default());
-        ApiError::new(ErrorReason::ControllerNotAvailable, what)
-    };
-    let channel = channel::connect(network, peer, grace).await;
-    Ok(ControllerServiceClient::new(channel.map_err(unreachable)?)
-        .max_decoding_message_size(MAX_GRPC_MESSAGE_BYTES)
-        .max_encoding_message_size(MAX_GRPC_MESSAGE_BYTES))
+    let channel = channel::connect(network, peer, grace).await.map_err(|error| {
+        let message = format!("node {node_id} cannot be reached: {error}");
+        ApiError::new(ErrorReason::ControllerNotAvailable, message)
+    })?;
+    Ok(service_client!(ControllerServiceClient, channel))
 }
 
 /// The last connection to the controller, kept until a call fails: thousands of calls a second

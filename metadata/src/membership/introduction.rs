@@ -137,7 +137,8 @@ pub(crate) async fn ask(
     let call = async {
         let channel =
             channel::connect(&context.options.network, peer, context.graces.own()).await?;
-        anyhow::Ok(RaftServiceClient::new(channel).introduce(request).await?.into_inner())
+        let mut client = ottla_proto::service_client!(RaftServiceClient, channel);
+        anyhow::Ok(client.introduce(request).await?.into_inner())
     };
     match tokio::time::timeout(ANSWER_TIMEOUT, call).await {
         Ok(Ok(answer)) => Some(answer),

@@ -7,8 +7,8 @@
 use crate::context::Context;
 use crate::membership::introduction;
 use crate::quorum::MetadataRaft;
-use crate::quorum::network::channel::MAX_RAFT_MESSAGE_BYTES;
 use crate::quorum::network::raft_client::{Ballot, SnapshotHeader};
+use crate::quorum::storage::log_files::MAX_ENTRY_BYTES;
 use crate::quorum::storage::snapshot::{MAX_SNAPSHOT_BYTES, SnapshotBytes};
 use crate::quorum::types::{self, Peer, TypeConfig};
 use bytes::{Bytes, BytesMut};
@@ -23,6 +23,10 @@ use serde::de::DeserializeOwned;
 use std::sync::Arc;
 use tokio_util::task::task_tracker::TaskTrackerToken;
 use tonic::{Request, Response, Status, Streaming};
+
+/// Largest message of the Raft service, in bytes. An append of small entries may exceed its own
+/// limit by one entry of [`MAX_ENTRY_BYTES`], plus the envelope.
+const MAX_RAFT_MESSAGE_BYTES: usize = 2 * MAX_ENTRY_BYTES;
 
 /// Serves [`RaftService`]. Made by [`Metadata::raft_service`](crate::Metadata::raft_service).
 #[derive(Clone)]

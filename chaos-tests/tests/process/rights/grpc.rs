@@ -2,20 +2,19 @@
 
 use super::Needs::{Nothing, Right, ToBeNode};
 use super::{Caller, Guarded, NAME, Needs, PASSWORD, local};
+use crate::tls::channel;
 use anyhow::Context as _;
 use bytes::{Buf as _, BufMut as _, Bytes};
 use ottla_access::{Operation as O, ResourceKind as K};
-use ottla_host::Network;
 use ottla_proto::v1::{self, ErrorReason as R};
 use ottla_proto::{ApiError, FILE_DESCRIPTOR_SET};
 use prost::Message;
 use std::collections::BTreeSet;
-use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::timeout;
 use tonic::client::Grpc;
 use tonic::codec::{Codec, DecodeBuf, Decoder, EncodeBuf, Encoder};
-use tonic::transport::{Channel, Endpoint};
+use tonic::transport::Channel;
 use tonic::{Request, Status};
 
 /// A stream between nodes that is open says nothing by itself. What is refused is told at once.
@@ -285,11 +284,6 @@ fn all_calls() -> anyhow::Result<BTreeSet<String>> {
         }
     }
     Ok(calls)
-}
-
-async fn channel(network: &Arc<dyn Network>, address: &str) -> anyhow::Result<Channel> {
-    let endpoint = Endpoint::from_shared(format!("http://{address}"))?;
-    Ok(ottla_host::channel(network, &endpoint).await?)
 }
 
 /// Whether the call is refused for want of a right.

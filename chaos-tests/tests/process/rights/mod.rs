@@ -5,6 +5,7 @@ mod grpc;
 mod kafka;
 mod revocation;
 mod secrets;
+mod tools;
 
 use anyhow::Context as _;
 use ottla_access::{ANYBODY, CLUSTER_NAME, Operation, Pattern, Permission, ResourceKind};

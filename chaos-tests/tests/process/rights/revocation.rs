@@ -21,7 +21,6 @@ use std::sync::LazyLock;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use tempfile::NamedTempFile;
 use tokio::time::{Instant, timeout};
-use tonic::transport::Endpoint;
 use v1::log_service_client::LogServiceClient;
 use v1::metadata_service_client::MetadataServiceClient;
 
@@ -148,10 +147,7 @@ async fn idle_streams_end_when_their_token_expires() -> anyhow::Result<()> {
     let (guarded, _keys) = Guarded::with_tokens().await?;
     guarded.client_of("alice", Login::token(token)).await?;
     let address = local(&guarded.cluster.nodes()[0].address())?;
-    let channel = ottla_host::lazy_channel(
-        &guarded.plain,
-        &Endpoint::from_shared(format!("http://{address}"))?,
-    );
+    let channel = crate::tls::channel(&guarded.plain, &address).await?;
     let request = with_token(v1::WatchMetadataRequest::default(), &token())?;
     let mut watch =
         MetadataServiceClient::new(channel.clone()).watch_metadata(request).await?.into_inner();

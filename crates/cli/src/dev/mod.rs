@@ -4,9 +4,9 @@
 mod secure;
 
 use anyhow::{Context, bail};
-use futures::future::{FutureExt, join_all, select_all};
+use futures::future::{FutureExt, select_all};
 use ottla_cli::failure::diagnose;
-use ottla_cli::local::{Layout, Plan, Process, healthy, next_end, ports, up};
+use ottla_cli::local::{Cluster, Layout, Plan, Process, healthy, ports};
 use ottla_cli::output::{self, Format};
 use ottla_client::{Credentials, DEFAULT_BOOTSTRAP};
 use serde_json::json;
@@ -83,12 +83,9 @@ pub(crate) async fn run(args: Args) -> anyhow::Result<ExitCode> {
         secure::make_certificates(&layout)?;
     }
     let plan = if args.any_port { ports::any(plan)? } else { ports::standard(plan)? };
-    layout.save(&plan)?;
     // Each node is another process of this binary.
     let program = std::env::current_exe().context("cannot find this program itself")?;
-    let started = plan.nodes.iter().map(|node| Process::start(&program, &layout, node));
-    let nodes = started.collect::<anyhow::Result<Vec<_>>>()?;
-    let mut dev = Dev { args, program, layout, plan, nodes };
+    let mut dev = Dev { args, cluster: Cluster::start(program, layout, plan)? };
     let outcome = tokio::select! {
         outcome = dev.supervise() => outcome,
         () = stop.received() => Ok(()),
@@ -121,18 +118,15 @@ fn plan(args: &Args, layout: &Layout) -> anyhow::Result<Plan> {
 
 struct Dev {
     args: Args,
-    program: PathBuf,
-    layout: Layout,
-    plan: Plan,
-    nodes: Vec<Process>,
+    cluster: Cluster,
 }
 
 impl Dev {
     async fn supervise(&mut self) -> anyhow::Result<()> {
         self.announce()?;
-        let bootstrap = self.plan.bootstrap();
-        let reach = match self.plan.secure {
-            true => secure::reach(&self.layout),
+        let bootstrap = self.cluster.plan.bootstrap();
+        let reach = match self.cluster.plan.secure {
+            true => secure::reach(&self.cluster.layout),
             false => Credentials::from_env()?,
         };
         let mut told_at = Instant::now();
@@ -142,16 +136,16 @@ impl Dev {
                 diagnose(&format!("not ready yet: {wrong}"));
             }
         };
-        up(&mut self.nodes, healthy(&bootstrap, &reach, tell)).await?;
-        if self.plan.secure {
-            secure::introduce(&self.layout, &bootstrap, self.args.format).await?;
+        self.cluster.wait_for(healthy(&bootstrap, &reach, tell)).await?;
+        if self.cluster.plan.secure {
+            secure::introduce(&self.cluster.layout, &bootstrap, self.args.format).await?;
         } else if bootstrap != DEFAULT_BOOTSTRAP && self.args.format == Format::Text {
             output::line(&format!("commands find it with: export OTTLA_BOOTSTRAP={bootstrap}"))?;
         }
         match self.args.format {
             Format::Text => {
-                if let Some(first) = self.plan.nodes.first() {
-                    let scheme = if self.plan.secure { "https" } else { "http" };
+                if let Some(first) = self.cluster.plan.nodes.first() {
+                    let scheme = if self.cluster.plan.secure { "https" } else { "http" };
                     let port = first.http_port;
                     output::line(&format!("in a browser: {scheme}://localhost:{port}/"))?;
                 }
@@ -164,21 +158,21 @@ impl Dev {
 
     /// Prints all addresses.
     fn announce(&self) -> anyhow::Result<()> {
-        let dir = self.layout.dir().display().to_string();
-        let cluster_id = &self.plan.cluster_id;
+        let dir = self.cluster.layout.dir().display().to_string();
+        let cluster_id = &self.cluster.plan.cluster_id;
         match self.args.format {
             Format::Text => output::line(&format!("cluster {cluster_id} in {dir}"))?,
             Format::Json => output::json(&json!({
                 "event": "cluster", "cluster_id": cluster_id, "dir": dir,
             }))?,
         }
-        self.nodes.iter().try_for_each(|node| self.announce_node(node))
+        self.cluster.nodes.iter().try_for_each(|node| self.announce_node(node))
     }
 
     fn announce_node(&self, process: &Process) -> anyhow::Result<()> {
         let node = &process.node;
         let (grpc, http, kafka) = (node.grpc(), node.http(), node.kafka());
-        let dir = self.layout.node_dir(node).display().to_string();
+        let dir = self.cluster.layout.node_dir(node).display().to_string();
         let pid = process.pid;
         match self.args.format {
             Format::Text => {
@@ -198,18 +192,14 @@ impl Dev {
     /// Reports nodes that die, and restarts them if requested. Returns when none is left.
     async fn watch(&mut self) -> anyhow::Result<()> {
         loop {
-            let (index, how) = next_end(&mut self.nodes).await;
-            let dead = self.nodes.remove(index);
-            self.announce_death(&dead, &how)?;
-            let node = dead.node.clone();
-            drop(dead);
+            let (dead, status) = self.cluster.next_exit().await;
+            self.announce_death(&dead, &status)?;
             if self.args.restart {
                 sleep(RESTART_PAUSE).await;
-                let process = Process::start(&self.program, &self.layout, &node)?;
-                self.announce_node(&process)?;
-                self.nodes.push(process);
+                self.cluster.restart(dead.node.node_id)?;
+                self.announce_node(self.cluster.nodes.last().context("the restarted node")?)?;
             }
-            if self.nodes.is_empty() {
+            if self.cluster.nodes.is_empty() {
                 bail!("no node is left");
             }
         }
@@ -225,7 +215,7 @@ impl Dev {
                 diagnose(&format!("node {id} (pid {pid}) is gone: {status}; restarting it"));
             }
             Format::Text => {
-                let config = self.layout.config_path(&dead.node);
+                let config = self.cluster.layout.config_path(&dead.node);
                 diagnose(&format!(
                     "node {id} (pid {pid}) is gone: {status}; bring it back with: \
                      ottla node --config {}",
@@ -238,11 +228,7 @@ impl Dev {
 
     /// Stops all nodes at once, gracefully if possible.
     async fn stop(&mut self) {
-        self.nodes.iter_mut().for_each(Process::stop);
-        let killed = join_all(self.nodes.iter_mut().map(|node| async {
-            if node.stopped(STOP_TIMEOUT).await { None } else { Some(node.node.node_id) }
-        }));
-        for id in killed.await.into_iter().flatten() {
+        for id in self.cluster.stop(STOP_TIMEOUT).await {
             let seconds = STOP_TIMEOUT.as_secs();
             diagnose(&format!("node {id} did not stop within {seconds} s and was killed"));
         }

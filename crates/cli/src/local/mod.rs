@@ -2,12 +2,14 @@
 //!
 //! Not its job: when nodes start and stop.
 
+mod cluster;
 mod layout;
 pub mod ports;
 mod process;
 
+pub use cluster::Cluster;
 pub use layout::{Layout, NodePlan, Plan};
-pub use process::{Process, next_end};
+pub use process::Process;
 
 use anyhow::bail;
 use ottla_client::{ClientOptions, Credentials, HostPort};
@@ -20,22 +22,6 @@ const READY_TIMEOUT: Duration = Duration::from_secs(120);
 
 /// How often the cluster is asked whether it is healthy.
 const READY_INTERVAL: Duration = Duration::from_millis(100);
-
-/// Waits for what shows that nodes have come up.
-///
-/// # Errors
-/// One of them ended instead.
-pub async fn up(
-    nodes: &mut [Process],
-    shown: impl Future<Output = anyhow::Result<()>>,
-) -> anyhow::Result<()> {
-    let (index, how) = tokio::select! {
-        shown = shown => return shown,
-        ended = next_end(nodes) => ended,
-    };
-    let (id, log) = (nodes[index].node.node_id, nodes[index].log_tail());
-    bail!("node {id} did not come up ({how}); its log ends with:\n{log}")
-}
 
 /// Waits until the cluster reports that it is healthy.
 ///

@@ -2,7 +2,6 @@
 
 use super::layout::{Layout, NodePlan};
 use anyhow::Context;
-use futures::future::{FutureExt as _, select_all};
 use std::fs::{self, File};
 use std::io::{Read, Seek, SeekFrom};
 use std::path::{Path, PathBuf};
@@ -48,7 +47,7 @@ impl Process {
     ///
     /// # Errors
     /// There is no such program, or the node's log cannot be written.
-    pub fn start(program: &Path, layout: &Layout, node: &NodePlan) -> anyhow::Result<Self> {
+    pub(super) fn start(program: &Path, layout: &Layout, node: &NodePlan) -> anyhow::Result<Self> {
         let log_path = layout.log_path(node);
         let log = File::options()
             .create(true)
@@ -79,13 +78,18 @@ impl Process {
         Ok(Self { node: node.clone(), pid, child, stdin, log: log_path, log_start })
     }
 
-    /// Asks the process to stop gracefully.
-    pub fn stop(&mut self) {
-        self.stdin = None;
+    /// Waits until the process exits, and describes how.
+    pub(super) async fn exit_status(&mut self) -> String {
+        match self.child.wait().await {
+            Ok(status) if status.success() => "it stopped in good order".to_owned(),
+            Ok(status) => status.to_string(),
+            Err(error) => error.to_string(),
+        }
     }
 
-    /// Waits for it to stop, and kills it if it does not. False if it was killed.
-    pub async fn stopped(&mut self, within: Duration) -> bool {
+    /// Stops the process gracefully. Returns false if it had to be killed after `within`.
+    pub async fn stop(&mut self, within: Duration) -> bool {
+        self.stdin = None;
         if timeout(within, self.child.wait()).await.is_ok() {
             return true;
         }
@@ -123,16 +127,4 @@ impl Process {
         };
         tail().unwrap_or_else(|error| format!("{}: {error}", self.log.display()))
     }
-}
-
-/// Waits for the first of the processes to end. Returns its index, and how it ended.
-pub async fn next_end(nodes: &mut [Process]) -> (usize, String) {
-    let ends = nodes.iter_mut().map(|node| node.child.wait().boxed());
-    let (status, index, _) = select_all(ends).await;
-    let how = match status {
-        Ok(status) if status.success() => "it stopped in good order".to_owned(),
-        Ok(status) => status.to_string(),
-        Err(error) => error.to_string(),
-    };
-    (index, how)
 }

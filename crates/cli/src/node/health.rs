@@ -3,21 +3,19 @@
 //!
 //! Not its job: the health of a cluster (`ottla cluster health`).
 
-use anyhow::{Context as _, bail};
+use anyhow::Context as _;
 use ottla_cli::flags::duration;
+use ottla_cli::http::HttpClient;
 use ottla_cli::output::{self, Format};
 use ottla_cli::tls::TlsFlags;
 use ottla_client::HostPort;
-use ottla_host::Network;
 use serde_json::json;
 use std::net::IpAddr;
 use std::process::ExitCode;
 use std::time::Duration;
-use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 
-/// Longest answer read, in bytes. No probe says that much, but another program may listen on
-/// the port and send without end.
-const MAX_ANSWER_BYTES: u64 = 64 * 1024;
+/// Limit on the response body. Probes are far shorter, but another server may be on the port.
+const MAX_BODY_BYTES: u64 = 64 * 1024;
 
 /// Ask one node whether it is ready for clients. Exits with 1 unless it is.
 ///
@@ -55,31 +53,18 @@ pub(super) struct Args {
     pub(super) format: Format,
 }
 
-/// A probe's answer.
-struct Answer {
-    well: bool,
-    text: String,
-}
-
 pub(super) async fn run(args: &Args) -> anyhow::Result<ExitCode> {
     let path = if args.live { "/livez" } else { "/readyz" };
     let address = reachable(&args.http);
-    let network = args.tls.http().await?;
-    let asked = tokio::time::timeout(args.timeout, get(&*network, &address, path));
-    let answer = match asked.await {
-        Ok(answer) => answer.with_context(|| format!("asking {address}{path}"))?,
-        Err(_elapsed) => {
-            let within = humantime::format_duration(args.timeout);
-            bail!("asking {address}{path}: no answer within {within}")
-        }
-    };
+    let client = HttpClient::new(&args.tls.credentials(), args.timeout, MAX_BODY_BYTES)?;
+    let response =
+        client.get(&address, path).await.with_context(|| format!("asking {address}{path}"))?;
+    let body = response.body.trim_end();
     match args.format {
-        Format::Text => output::line(&answer.text)?,
-        Format::Json => {
-            output::json(&json!({ "healthy": answer.well, "answer": answer.text }))?;
-        }
+        Format::Text => output::line(body)?,
+        Format::Json => output::json(&json!({ "healthy": response.is_ok, "answer": body }))?,
     }
-    Ok(if answer.well { ExitCode::SUCCESS } else { ExitCode::FAILURE })
+    Ok(if response.is_ok { ExitCode::SUCCESS } else { ExitCode::FAILURE })
 }
 
 /// The address to reach a node that listens on `listen`: loopback for a wildcard.
@@ -91,32 +76,10 @@ fn reachable(listen: &HostPort) -> HostPort {
     }
 }
 
-/// Sends one request and reads the complete answer. With HTTP/1.0 the body is not chunked, so
-/// no HTTP client library is needed.
-async fn get(network: &dyn Network, address: &HostPort, path: &str) -> anyhow::Result<Answer> {
-    let mut stream = network.connect(address.host(), address.port()).await?;
-    let request = format!("GET {path} HTTP/1.0\r\nHost: {address}\r\n\r\n");
-    stream.write_all(request.as_bytes()).await?;
-    let mut answer = Vec::new();
-    stream.take(MAX_ANSWER_BYTES).read_to_end(&mut answer).await?;
-    let answer = String::from_utf8_lossy(&answer);
-    let Some((head, body)) = answer.split_once("\r\n\r\n") else {
-        bail!("expected an answer of HTTP, found {} bytes without a blank line", answer.len());
-    };
-    let status = head.lines().next().unwrap_or_default();
-    let Some(code) = status.strip_prefix("HTTP/1.").and_then(|rest| rest.split(' ').nth(1)) else {
-        bail!("expected a status line of HTTP, found `{status}`");
-    };
-    match code {
-        "200" | "503" => {}
-        _ => bail!("expected 200 or 503 of a node's probe, found `{status}`"),
-    }
-    Ok(Answer { well: code == "200", text: body.trim_end().to_owned() })
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
+    use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
     use tokio::net::TcpListener;
 
     /// Runs the command against a server that sends `answer`, or, with `None`, accepts the
@@ -166,8 +129,8 @@ mod tests {
     async fn whoever_is_no_node_is_an_error() {
         for (answer, told) in [
             (Some("HTTP/1.1 404 Not Found\r\n\r\n"), "expected 200 or 503"),
-            (Some("220 mail.example.net ESMTP\r\n\r\n"), "expected a status line"),
-            (Some("\0\0"), "without a blank line"),
+            (Some("220 mail.example.net ESMTP\r\n\r\n"), "protocol"),
+            (Some("\0\0"), "protocol"),
             (None, "no answer within"),
         ] {
             let error = format!("{:#}", asked(answer).await.expect_err("no node"));

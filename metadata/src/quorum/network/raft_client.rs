@@ -5,7 +5,7 @@
 //! Not its job: retries. openraft retries, after the pause given here.
 
 use crate::quorum::network::addresses::Endpoints;
-use crate::quorum::network::channel::{self, MAX_RAFT_MESSAGE_BYTES};
+use crate::quorum::network::channel;
 use crate::quorum::storage::snapshot::SnapshotBytes;
 use crate::quorum::types::{self, Peer, SnapshotMeta, TypeConfig, Vote};
 use openraft::RPCTypes;
@@ -19,6 +19,7 @@ use openraft::storage::Snapshot;
 use ottla_host::Network;
 use ottla_proto::internal::v1 as wire;
 use ottla_proto::internal::v1::raft_service_client::RaftServiceClient;
+use ottla_proto::service_client;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use std::future::Future;
@@ -74,12 +75,9 @@ impl RaftNetworkFactory<TypeConfig> for Connections {
 
     async fn new_client(&mut self, target: u64, node: &Peer) -> Connection {
         let node = self.endpoints.get(&target).unwrap_or(node);
-        let client =
-            channel::lazy(&self.network, node).map_err(|error| error.to_string()).map(|channel| {
-                RaftServiceClient::new(channel)
-                    .max_decoding_message_size(MAX_RAFT_MESSAGE_BYTES)
-                    .max_encoding_message_size(MAX_RAFT_MESSAGE_BYTES)
-            });
+        let client = channel::lazy(&self.network, node)
+            .map(|channel| service_client!(RaftServiceClient, channel))
+            .map_err(|error| error.to_string());
         Connection { cluster_id: self.cluster_id.clone(), node_id: self.node_id, target, client }
     }
 }

@@ -6,21 +6,18 @@ use crate::local::follow::pieces::Pieces;
 use crate::local::partition::{Incoming, Message};
 use crate::local::{Context, wire};
 use ottla_grpc::{Client, Messages};
+use ottla_host::ChannelOptions;
 use ottla_metadata::image::Broker;
 use ottla_proto::internal::v1::replicate_request::Message as Request;
 use ottla_proto::internal::v1::replicate_response::Message as Response;
 use ottla_proto::internal::v1::replication_service_client::ReplicationServiceClient;
 use ottla_proto::internal::v1::{Hello, ReplicateRequest, ReplicateResponse};
-use ottla_proto::{
-    HTTP2_CONNECTION_WINDOW_BYTES, HTTP2_FRAME_BYTES, HTTP2_STREAM_WINDOW_BYTES, LeaderEpoch,
-    MAX_GRPC_MESSAGE_BYTES, NodeId, PartitionId,
-};
+use ottla_proto::{LeaderEpoch, MAX_GRPC_MESSAGE_BYTES, NodeId, PartitionId, service_client};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::{mpsc, watch};
 use tokio::time::Instant;
 use tokio_stream::wrappers::ReceiverStream;
-use tonic::transport::{Channel, Endpoint};
 
 /// First wait before a reconnect. It is enough for a process that restarts, or an accept queue
 /// that overflowed.
@@ -39,6 +36,9 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
 /// host is detected within their sum.
 const PING_INTERVAL: Duration = Duration::from_millis(500);
 const PING_TIMEOUT: Duration = Duration::from_secs(1);
+
+const CHANNEL: ChannelOptions =
+    ChannelOptions::new(CONNECT_TIMEOUT).keep_alive(PING_INTERVAL, PING_TIMEOUT).bulk();
 
 /// Messages between the outbox and the socket. The outbox keeps only the newest of each kind,
 /// so few should wait here, where they cannot be replaced.
@@ -96,18 +96,11 @@ async fn connect_for_ever(context: &Context, link: &Link) {
 
 /// Connects and replicates until the connection ends. Returns the reason.
 async fn connect(context: &Context, link: &Link, broker: &Broker) -> String {
-    let connected = match endpoint(&broker.host, broker.port) {
-        Ok(endpoint) => {
-            let connecting = ottla_host::channel(&context.network, &endpoint);
-            connecting.await.map_err(|error| error_chain(&error))
-        }
-        Err(reason) => Err(reason),
-    };
-    let channel = match connected {
+    let channel = match CHANNEL.connect(&context.network, &broker.host, broker.port).await {
         Ok(channel) => channel,
-        Err(reason) => return reason,
+        Err(error) => return error.to_string(),
     };
-    let mut client = ReplicationServiceClient::new(Client::new(channel));
+    let mut client = service_client!(ReplicationServiceClient, Client::new(channel));
     let (requests, receiver) = mpsc::channel(REQUESTS_ON_THE_WAY);
     if requests.send(hello(context)).await.is_err() {
         return "closed".to_owned();
@@ -231,38 +224,4 @@ fn message_of(
         }
     };
     Ok(wire::partition_id(key.as_ref()).map(|id| (id, message)))
-}
-
-fn endpoint(host: &str, port: u16) -> Result<Endpoint, String> {
-    let host = if host.contains(':') { format!("[{host}]") } else { host.to_owned() };
-    let endpoint = Channel::from_shared(format!("http://{host}:{port}"));
-    Ok(endpoint
-        .map_err(|error| format!("{host}:{port} is no address: {error}"))?
-        .connect_timeout(CONNECT_TIMEOUT)
-        .http2_keep_alive_interval(PING_INTERVAL)
-        .keep_alive_timeout(PING_TIMEOUT)
-        .keep_alive_while_idle(true)
-        .initial_stream_window_size(HTTP2_STREAM_WINDOW_BYTES)
-        .initial_connection_window_size(HTTP2_CONNECTION_WINDOW_BYTES)
-        .max_frame_size(HTTP2_FRAME_BYTES))
-}
-
-fn error_chain(error: &dyn std::error::Error) -> String {
-    let causes = std::iter::successors(Some(error), |error| error.source());
-    causes.map(ToString::to_string).collect::<Vec<_>>().join(": ")
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    /// The host comes from another node's configuration. If it is invalid, the error must say
-    /// so, and this node must not panic.
-    #[test]
-    fn a_bad_host_is_an_error() {
-        assert!(endpoint("node-2.example", 7401).is_ok());
-        assert!(endpoint("::1", 7401).is_ok());
-        let error = endpoint("no host at all", 7401).expect_err("spaces");
-        assert!(error.contains("no host at all"), "{error}");
-    }
 }

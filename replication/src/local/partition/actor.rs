@@ -267,8 +267,8 @@ impl Actor {
                 }
                 Some(op) => {
                     let is_brief = op.is_brief(self.replica.durability(), self.syncing.is_some());
-                    let brief = is_brief.then_some(&self.context.brief);
-                    self.running = Some(Running::begin(&self.log, op, brief));
+                    let inline_io = is_brief.then_some(&self.context.inline_io);
+                    self.running = Some(Running::begin(&self.log, op, inline_io));
                 }
                 None => break,
             }

@@ -8,7 +8,7 @@ use crate::local::partition::{Admission, is_full};
 use bytes::Bytes;
 use ottla_commitlog::format::ValidBatch;
 use ottla_commitlog::{Log, LogError, Placement, ProducerRefusal};
-use ottla_host::{Blocking, Brief, WorkLost, blocking};
+use ottla_host::{Blocking, InlineIo, WorkLost, blocking};
 use ottla_proto::{LeaderEpoch, Offset};
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -161,12 +161,12 @@ pub(super) struct Running {
 }
 
 impl Running {
-    /// `brief` does it. `None`: a thread that may block.
-    pub(super) fn begin(log: &Arc<Log>, op: Op, brief: Option<&Brief>) -> Self {
+    /// Runs `op` through `inline_io`, or on the blocking pool if that is `None`.
+    pub(super) fn begin(log: &Arc<Log>, op: Op, inline_io: Option<&InlineIo>) -> Self {
         let (removes, log) = (op.removes(), Arc::clone(log));
         let work = move || carry_out(&log, op);
-        let work = match brief {
-            Some(brief) => brief.run(work),
+        let work = match inline_io {
+            Some(inline_io) => inline_io.run(work),
             None => blocking(work),
         };
         Self { removes, work }

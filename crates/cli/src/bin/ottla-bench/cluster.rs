@@ -2,8 +2,7 @@
 //! directory of its own.
 
 use anyhow::{Context, ensure};
-use futures::future::join_all;
-use ottla_cli::local::{Layout, NodePlan, Plan, Process, ports, until_healthy, up};
+use ottla_cli::local::{Cluster, Layout, NodePlan, Plan, ports, until_healthy};
 use ottla_client::{Admin, Client, ClientOptions, Credentials, HostPort, v1};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -65,11 +64,7 @@ impl Place {
 
 /// The nodes' processes, which end when this is dropped.
 pub(super) struct LocalCluster {
-    /// The `ottla` program beside this one.
-    program: PathBuf,
-    layout: Layout,
-    plan: Plan,
-    nodes: Vec<Process>,
+    cluster: Cluster,
     pub(super) client: Client,
 }
 
@@ -95,14 +90,13 @@ impl LocalCluster {
         ensure!(program.exists(), "there is no {} to run nodes with", program.display());
         let layout = Layout::open(dir)?;
         let plan = ports::any(Plan::new(uuid::Uuid::new_v4().to_string(), nodes))?;
-        layout.save(&plan)?;
-        let started = plan.nodes.iter().map(|node| Process::start(&program, &layout, node));
-        let mut nodes = started.collect::<anyhow::Result<Vec<_>>>()?;
-        up(&mut nodes, until_healthy(&plan.bootstrap())).await?;
-        let bootstrap = HostPort::parse_list(&plan.bootstrap())?;
+        let mut cluster = Cluster::start(program, layout, plan)?;
+        let bootstrap = cluster.plan.bootstrap();
+        cluster.wait_for(until_healthy(&bootstrap)).await?;
+        let bootstrap = HostPort::parse_list(&bootstrap)?;
         let options = ClientOptions { request_timeout: PATIENCE, ..ClientOptions::default() };
         let client = Credentials::from_env()?.connect(&bootstrap, options).await?;
-        Ok(Self { program, layout, plan, nodes, client })
+        Ok(Self { cluster, client })
     }
 
     pub(super) fn admin(&self) -> Admin {
@@ -111,19 +105,18 @@ impl LocalCluster {
 
     /// The nodes' addresses.
     pub(super) fn bootstrap(&self) -> Vec<HostPort> {
-        HostPort::parse_list(&self.plan.bootstrap()).expect("addresses that were connected to")
+        HostPort::parse_list(&self.cluster.plan.bootstrap())
+            .expect("addresses that were connected to")
     }
 
     /// Node id and process id of every running node.
     pub(super) fn pids(&self) -> Vec<(u64, u32)> {
-        self.nodes.iter().map(|process| (process.node.node_id, process.pid)).collect()
+        self.cluster.nodes.iter().map(|process| (process.node.node_id, process.pid)).collect()
     }
 
     /// Kills a node, and returns when.
     pub(super) async fn kill(&mut self, node_id: u64) -> anyhow::Result<Instant> {
-        let found = self.nodes.iter().position(|process| process.node.node_id == node_id);
-        let index = found.with_context(|| format!("node {node_id} does not run"))?;
-        let mut process = self.nodes.remove(index);
+        let mut process = self.cluster.remove(node_id)?;
         let killed = Instant::now();
         process.kill().await.with_context(|| format!("cannot kill node {node_id}"))?;
         Ok(killed)
@@ -131,35 +124,29 @@ impl LocalCluster {
 
     /// Pauses a node (SIGSTOP), or resumes it.
     pub(super) async fn freeze(&self, node_id: u64, frozen: bool) -> anyhow::Result<()> {
-        let process = self.nodes.iter().find(|process| process.node.node_id == node_id);
+        let process = self.cluster.nodes.iter().find(|process| process.node.node_id == node_id);
         let process = process.with_context(|| format!("node {node_id} does not run"))?;
         process.freeze(frozen).await.with_context(|| format!("cannot signal node {node_id}"))
     }
 
     /// Stops a node gracefully.
     pub(super) async fn stop_node(&mut self, node_id: u64) -> anyhow::Result<()> {
-        let found = self.nodes.iter().position(|process| process.node.node_id == node_id);
-        let index = found.with_context(|| format!("node {node_id} does not run"))?;
-        let mut process = self.nodes.remove(index);
-        process.stop();
-        let stopped = process.stopped(STOP_TIMEOUT).await;
+        let mut process = self.cluster.remove(node_id)?;
+        let stopped = process.stop(STOP_TIMEOUT).await;
         ensure!(stopped, "node {node_id} did not stop within {STOP_TIMEOUT:?}");
         Ok(())
     }
 
     /// Starts a node that was killed or stopped.
     pub(super) fn restart(&mut self, node_id: u64) -> anyhow::Result<()> {
-        let plan = self.plan.nodes.iter().find(|node| node.node_id == node_id);
-        let plan = plan.with_context(|| format!("there is no node {node_id}"))?;
-        self.nodes.push(Process::start(&self.program, &self.layout, plan)?);
-        Ok(())
+        self.cluster.restart(node_id)
     }
 
     pub(super) async fn controller(&self) -> anyhow::Result<u64> {
         let deadline = Instant::now() + PATIENCE;
         loop {
             if let Some(node) = self.admin().cluster_info().await?.controller_id
-                && self.nodes.iter().any(|process| process.node.node_id == node)
+                && self.cluster.nodes.iter().any(|process| process.node.node_id == node)
             {
                 return Ok(node);
             }
@@ -170,9 +157,10 @@ impl LocalCluster {
 
     /// Asks every running node.
     pub(super) async fn look(&self) -> Seen {
-        let asked = self.nodes.iter().map(|process| wire(&process.node)).collect();
+        let asked = self.cluster.nodes.iter().map(|process| wire(&process.node)).collect();
         let answers = self.admin().probe(asked).await;
-        let running: Vec<u64> = self.nodes.iter().map(|process| process.node.node_id).collect();
+        let running: Vec<u64> =
+            self.cluster.nodes.iter().map(|process| process.node.node_id).collect();
         let mut seen = Seen { led: u32::MAX, ..Seen::default() };
         for probe in answers {
             let Ok(info) = probe.answer else {
@@ -207,13 +195,12 @@ impl LocalCluster {
 
     /// Waits until the cluster reports that it is healthy.
     pub(super) async fn until_healthy(&self) -> anyhow::Result<()> {
-        until_healthy(&self.plan.bootstrap()).await
+        until_healthy(&self.cluster.plan.bootstrap()).await
     }
 
     /// Stops all nodes gracefully.
     pub(super) async fn stop(mut self) {
-        self.nodes.iter_mut().for_each(Process::stop);
-        join_all(self.nodes.iter_mut().map(|node| node.stopped(STOP_TIMEOUT))).await;
+        self.cluster.stop(STOP_TIMEOUT).await;
     }
 }
 

@@ -6,11 +6,10 @@ use super::http;
 use crate::cluster::{Status, config, features, info};
 use crate::connection::Connection;
 use crate::{group, topic};
+use ottla_cli::http::HttpClient;
 use ottla_client::{Admin, Client, HostPort, Probe, Reached, v1};
-use ottla_host::Network;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
-use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::error::Elapsed;
 use tokio::time::{Instant, timeout, timeout_at};
@@ -39,8 +38,7 @@ pub(super) struct Collector {
     pub(super) archive: Archive,
     /// Known addresses of the nodes' HTTP ports.
     pub(super) http: BTreeMap<u64, String>,
-    /// How they are reached.
-    pub(super) network: Arc<dyn Network>,
+    pub(super) http_client: HttpClient,
 }
 
 impl Collector {
@@ -186,10 +184,13 @@ impl Collector {
         for (id, address) in places {
             for (path, name) in [("/metrics", "metrics.txt"), ("/readyz", "readyz.txt")] {
                 let name = format!("nodes/{id}/{name}");
-                match http::get(&*self.network, &address, path).await {
-                    Ok((text, is_cut)) => self.archive.text(&name, &text, is_cut)?,
+                let response = async { self.http_client.get(&address.parse()?, path).await };
+                match response.await {
+                    Ok(response) => {
+                        self.archive.text(&name, &response.body, response.is_truncated)?
+                    }
                     Err(error) => {
-                        self.archive.missing(&name, format!("http://{address}{path}: {error:#}"));
+                        self.archive.missing(&name, format!("{address}{path}: {error:#}"))
                     }
                 }
             }

@@ -10,11 +10,18 @@ use crate::connection::Connection;
 use archive::Archive;
 use collect::Collector;
 use ottla_cli::failure::diagnose;
+use ottla_cli::http::HttpClient;
 use ottla_cli::output::{self, Format, count};
 use serde_json::json;
 use std::path::PathBuf;
 use std::process::ExitCode;
-use std::time::SystemTime;
+use std::time::{Duration, SystemTime};
+
+/// Timeout of one HTTP request.
+const HTTP_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// Limit on an HTTP response body: enough for the metrics of ten thousand partitions.
+const MAX_HTTP_BYTES: u64 = 32 * 1024 * 1024;
 
 /// Gather what a bug report needs into one file.
 ///
@@ -55,9 +62,13 @@ pub(super) async fn run(args: &DebugBundle) -> anyhow::Result<ExitCode> {
     let root = format!("ottla-debug-{}", now.replace([':', '-'], ""));
     let path = args.output.clone().unwrap_or_else(|| format!("{root}.tar.gz").into());
     let archive = Archive::create(&path, &root)?;
-    let network = args.connection.tls.http().await?;
+    let credentials = args.connection.tls.credentials();
+    let mut http_client = HttpClient::new(&credentials, HTTP_TIMEOUT, MAX_HTTP_BYTES)?;
+    // An unusable login also fails the gRPC connection, and the bundle reports it there.
+    let login = credentials.login().ok().flatten();
+    http_client.authorization = login.map(|login| login.authorization());
     let http = args.http.iter().cloned().collect();
-    let mut collector = Collector { archive, http, network };
+    let mut collector = Collector { archive, http, http_client };
     collector.all(&args.connection).await?;
     let about = json!({ "created_at": now, "ottla_version": ottla_node::VERSION });
     let made = collector.archive.finish(about)?;

@@ -6,14 +6,15 @@ use super::super::due::{Outcome, Window};
 use super::member::Member;
 use anyhow::{Context as _, ensure};
 use futures::stream::{self, StreamExt, TryStreamExt};
-use ottla_host::Usage;
-use ottla_proto::v1;
+use ottla_host::{ChannelOptions, Network, Tcp, Usage};
 use ottla_proto::v1::group_service_client::GroupServiceClient;
+use ottla_proto::{service_client, v1};
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::time::Duration;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep_until};
-use tonic::transport::{Channel, Endpoint};
+use tonic::transport::Channel;
 
 /// How often each group commits.
 const EVERY: Duration = Duration::from_secs(1);
@@ -23,6 +24,8 @@ const WARM_UP: Duration = Duration::from_secs(5);
 
 /// Members that join at the same time, before the measurement.
 const JOINS_AT_ONCE: usize = 64;
+
+const CHANNEL: ChannelOptions = ChannelOptions::new(Duration::from_secs(10));
 
 /// The result for all groups.
 pub(super) struct Commits {
@@ -112,12 +115,12 @@ fn cpu(cluster: &LocalCluster) -> anyhow::Result<Duration> {
 async fn channels(
     cluster: &LocalCluster,
 ) -> anyhow::Result<BTreeMap<u64, GroupServiceClient<Channel>>> {
+    let network: Arc<dyn Network> = Arc::new(Tcp::default());
     let mut channels = BTreeMap::new();
     for node in cluster.admin().cluster_info().await?.nodes {
         let endpoint = node.endpoint.context("a node without an address")?;
-        let address = format!("http://{}:{}", endpoint.host, endpoint.port);
-        let channel = Endpoint::from_shared(address)?.connect().await?;
-        channels.insert(node.node_id, GroupServiceClient::new(channel));
+        let channel = CHANNEL.connect(&network, &endpoint.host, endpoint.port.try_into()?).await?;
+        channels.insert(node.node_id, service_client!(GroupServiceClient, channel));
     }
     ensure!(!channels.is_empty(), "a cluster without nodes");
     Ok(channels)

@@ -1,10 +1,9 @@
-//! Small frames of all calls of a connection are written together.
+//! Coalesces the small frames of all calls on a connection into one write.
 //!
-//! h2 writes a DATA frame with a payload of 1 KiB or more by itself, and with vectored writes
-//! already one of 256 bytes (`CHAIN_THRESHOLD` in its `framed_write.rs`). A node that answers a
-//! hundred calls at once would make a hundred system calls and packets. So a connection offers no
-//! vectored writes to h2 and joins what h2 then writes in two parts, and small messages are
-//! [cut](joinable) into frames that h2 keeps until it has no more to write.
+//! h2 writes a DATA frame separately if its payload is at least 1 KiB, or 256 bytes with vectored
+//! writes (`CHAIN_THRESHOLD` in its `framed_write.rs`). A hundred concurrent responses would take
+//! a hundred system calls and packets. So [`CoalescingWriter`] hides vectored writes from h2 and
+//! buffers its small writes, and [`joinable`] splits small messages into frames that h2 buffers.
 
 use bytes::{Buf, Bytes, BytesMut};
 use futures::task::AtomicWaker;
@@ -17,49 +16,50 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::task::yield_now;
 use tonic::transport::server::Connected;
 
-/// Largest payload of a frame that h2 keeps for a common write.
+/// Largest frame payload that h2 buffers instead of writing it separately.
 const JOINABLE_BYTES: usize = 1023;
 
-/// Beyond this, what was written is not copied: as much as h2's own buffer has.
-const HELD_BYTES: usize = 16 * 1024;
+/// Buffer limit, equal to h2's own. Writes that would exceed it are not copied.
+const BUFFER_BYTES: usize = 16 * 1024;
 
-/// Takes the beginning of a small message that fits into such a frame.
+/// Splits off the longest prefix of `message` that h2 buffers as one frame.
 pub fn joinable(message: &mut Bytes) -> Bytes {
     message.split_to(message.len().min(JOINABLE_BYTES))
 }
 
-/// A connection whose small writes wait for a large one, or for a flush and all tasks of the thread
-/// that have something to do: they may write, too. h2 flushes when it has no more frames.
+/// Buffers small writes until a large write or a flush. A flush first yields to the thread's other
+/// runnable tasks, which may add writes. h2 flushes whenever it runs out of frames.
 #[derive(Debug)]
-pub struct Joined<S> {
+pub struct CoalescingWriter<S, I = ()> {
     stream: S,
-    held: BytesMut,
-    /// Since the last flush, while it lets others go first.
-    turn: Option<Arc<Turn>>,
+    connect_info: I,
+    buffer: BytesMut,
+    /// Set while a flush yields to other tasks.
+    yielding: Option<Arc<Yield>>,
 }
 
-/// A turn of all other tasks of the thread. The connection's own task is also woken by each of them
-/// that has something to write, which does not end it.
+/// Completes once the thread's other runnable tasks have run. Unlike `yield_now`, it does not
+/// complete early when one of them wakes the connection's task.
 #[derive(Debug, Default)]
-struct Turn {
+struct Yield {
     is_over: AtomicBool,
     task: AtomicWaker,
 }
 
-impl Wake for Turn {
+impl Wake for Yield {
     fn wake(self: Arc<Self>) {
         self.is_over.store(true, Relaxed);
         self.task.wake();
     }
 }
 
-impl Turn {
-    fn begin() -> Arc<Self> {
-        let turn = Arc::new(Self::default());
-        let waker = Waker::from(Arc::clone(&turn));
-        // Wakes it when the thread has nothing else to do.
+impl Yield {
+    fn start() -> Arc<Self> {
+        let this = Arc::new(Self::default());
+        let waker = Waker::from(Arc::clone(&this));
+        // Tokio defers this wake-up until the thread has no other runnable task.
         let _pending = pin!(yield_now()).poll(&mut Context::from_waker(&waker));
-        turn
+        this
     }
 
     fn poll(&self, context: &mut Context<'_>) -> Poll<()> {
@@ -68,22 +68,22 @@ impl Turn {
     }
 }
 
-impl<S> Joined<S> {
-    /// Wraps a connection.
-    pub fn new(stream: S) -> Self {
-        Self { stream, held: BytesMut::new(), turn: None }
+impl<S, I> CoalescingWriter<S, I> {
+    /// Wraps a connection. A tonic server adds `connect_info` to the extensions of each request.
+    pub fn new(stream: S, connect_info: I) -> Self {
+        Self { stream, connect_info, buffer: BytesMut::new(), yielding: None }
     }
 }
 
-impl<S: Connected> Connected for Joined<S> {
-    type ConnectInfo = S::ConnectInfo;
+impl<S, I: Clone + Send + Sync + 'static> Connected for CoalescingWriter<S, I> {
+    type ConnectInfo = I;
 
-    fn connect_info(&self) -> S::ConnectInfo {
-        self.stream.connect_info()
+    fn connect_info(&self) -> I {
+        self.connect_info.clone()
     }
 }
 
-impl<S: AsyncRead + Unpin> AsyncRead for Joined<S> {
+impl<S: AsyncRead + Unpin, I: Unpin> AsyncRead for CoalescingWriter<S, I> {
     fn poll_read(
         mut self: Pin<&mut Self>,
         context: &mut Context<'_>,
@@ -93,20 +93,20 @@ impl<S: AsyncRead + Unpin> AsyncRead for Joined<S> {
     }
 }
 
-impl<S: AsyncWrite + Unpin> Joined<S> {
-    /// Writes what is held, and then `bytes`. Returns how many of those were taken.
+impl<S: AsyncWrite + Unpin, I: Unpin> CoalescingWriter<S, I> {
+    /// Writes the buffer, then `bytes`. Returns how many of `bytes` were written.
     fn write(&mut self, context: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
-        while !self.held.is_empty() {
-            let both = [IoSlice::new(&self.held), IoSlice::new(bytes)];
+        while !self.buffer.is_empty() {
+            let both = [IoSlice::new(&self.buffer), IoSlice::new(bytes)];
             let stream = Pin::new(&mut self.stream);
             let written = ready!(stream.poll_write_vectored(context, &both))?;
             if written == 0 {
                 return Poll::Ready(Err(io::ErrorKind::WriteZero.into()));
             }
-            let of_held = written.min(self.held.len());
-            self.held.advance(of_held);
-            if written > of_held {
-                return Poll::Ready(Ok(written - of_held));
+            let from_buffer = written.min(self.buffer.len());
+            self.buffer.advance(from_buffer);
+            if written > from_buffer {
+                return Poll::Ready(Ok(written - from_buffer));
             }
         }
         match bytes.is_empty() {
@@ -116,25 +116,25 @@ impl<S: AsyncWrite + Unpin> Joined<S> {
     }
 }
 
-impl<S: AsyncWrite + Unpin> AsyncWrite for Joined<S> {
+impl<S: AsyncWrite + Unpin, I: Unpin> AsyncWrite for CoalescingWriter<S, I> {
     fn poll_write(
         mut self: Pin<&mut Self>,
         context: &mut Context<'_>,
         bytes: &[u8],
     ) -> Poll<io::Result<usize>> {
-        if self.held.len() + bytes.len() > HELD_BYTES {
+        if self.buffer.len() + bytes.len() > BUFFER_BYTES {
             return self.write(context, bytes);
         }
-        self.held.extend_from_slice(bytes);
+        self.buffer.extend_from_slice(bytes);
         Poll::Ready(Ok(bytes.len()))
     }
 
     fn poll_flush(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
-        if !self.held.is_empty() {
-            ready!(self.turn.get_or_insert_with(Turn::begin).poll(context));
+        if !self.buffer.is_empty() {
+            ready!(self.yielding.get_or_insert_with(Yield::start).poll(context));
         }
         ready!(self.write(context, &[]))?;
-        self.turn = None;
+        self.yielding = None;
         Pin::new(&mut self.stream).poll_flush(context)
     }
 
@@ -152,7 +152,7 @@ mod tests {
     use std::future::poll_fn;
     use tokio::io::AsyncWriteExt as _;
 
-    /// Takes as many bytes at a time as it is told, and is busy at 0.
+    /// Accepts the next count in `takes` per write, and is not ready at 0.
     #[derive(Default)]
     struct Narrow {
         takes: VecDeque<usize>,
@@ -193,42 +193,42 @@ mod tests {
         }
     }
 
-    /// What h2 flushes in two steps, because another task had an answer meanwhile, is one write.
+    /// Data that another task adds during a flush goes into the same write.
     #[tokio::test]
     async fn small_writes_go_together_and_large_ones_at_once() {
-        let mut joined = Joined::new(Narrow::default());
-        joined.write_all(b"one ").await.expect("held");
+        let mut writer = CoalescingWriter::new(Narrow::default(), ());
+        writer.write_all(b"one ").await.expect("held");
         for _ in 0..2 {
-            let flush = poll_fn(|context| Pin::new(&mut joined).poll_flush(context));
+            let flush = poll_fn(|context| Pin::new(&mut writer).poll_flush(context));
             assert!(flush.now_or_never().is_none(), "others have their turn first");
         }
-        joined.write_all(b"two ").await.expect("held");
-        joined.flush().await.expect("written");
-        joined.write_all(b"head ").await.expect("held");
-        joined.write_all(&[7; 2 * HELD_BYTES]).await.expect("written");
-        let writes = joined.stream.writes;
+        writer.write_all(b"two ").await.expect("held");
+        writer.flush().await.expect("written");
+        writer.write_all(b"head ").await.expect("held");
+        writer.write_all(&[7; 2 * BUFFER_BYTES]).await.expect("written");
+        let writes = writer.stream.writes;
         assert_eq!(writes[0], b"one two ");
-        assert_eq!((writes.len(), writes[1].len()), (2, 5 + 2 * HELD_BYTES));
+        assert_eq!((writes.len(), writes[1].len()), (2, 5 + 2 * BUFFER_BYTES));
     }
 
-    /// Whatever the socket takes at a time, all bytes arrive once and in order.
+    /// However short the socket's writes are, all bytes arrive once and in order.
     #[tokio::test]
     async fn partial_writes_lose_nothing() {
         for step in 1..40 {
             let takes = (0..2_000).map(|turn| (turn * step) % 29 * 100).collect();
-            let mut joined = Joined::new(Narrow { takes, writes: Vec::new() });
+            let mut writer = CoalescingWriter::new(Narrow { takes, writes: Vec::new() }, ());
             let mut sent = Vec::new();
-            for (number, len) in (0..).zip([3, 900, HELD_BYTES, 5, 40_000, 1, 0, 17, 20_000]) {
+            for (number, len) in (0..).zip([3, 900, BUFFER_BYTES, 5, 40_000, 1, 0, 17, 20_000]) {
                 let bytes = vec![number; len];
-                joined.write_all(&bytes).await.expect("taken");
+                writer.write_all(&bytes).await.expect("taken");
                 sent.extend(bytes);
                 if number % 3 == 0 {
-                    joined.flush().await.expect("written");
-                    assert!(joined.stream.writes.concat() == sent, "step {step}, {number}");
+                    writer.flush().await.expect("written");
+                    assert!(writer.stream.writes.concat() == sent, "step {step}, {number}");
                 }
             }
-            joined.shutdown().await.expect("written");
-            assert!(joined.stream.writes.concat() == sent, "step {step}");
+            writer.shutdown().await.expect("written");
+            assert!(writer.stream.writes.concat() == sent, "step {step}");
         }
     }
 

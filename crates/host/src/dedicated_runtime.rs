@@ -1,19 +1,21 @@
-//! A thread of its own for tasks that must not wait behind a node's other tasks.
+//! A dedicated thread for tasks that must not queue behind a node's other tasks.
 
 use tokio::runtime::{Builder, Handle, Runtime, RuntimeFlavor};
 
-/// Runs tasks on a runtime with one thread. The operating system gives a thread that mostly
-/// sleeps its turn at once, while a task of a busy runtime waits until all before it had theirs.
+/// A runtime with one worker thread. The operating system schedules a mostly idle thread
+/// immediately, whereas a task on a busy runtime waits for all tasks queued before it.
 ///
-/// Created on a single-threaded runtime, as in the simulation, it runs them there: the
-/// simulation decides on the order of all tasks.
+/// When created on a single-threaded runtime, as in the simulation, it runs tasks on that
+/// runtime instead, so that the simulation controls their order.
 #[derive(Debug)]
-pub struct Apart(Option<Runtime>);
+pub struct DedicatedRuntime(Option<Runtime>);
 
-impl Apart {
+impl DedicatedRuntime {
+    /// Starts a thread called `name`.
+    ///
     /// # Errors
     ///
-    /// The operating system gives no further thread.
+    /// The thread cannot be spawned.
     pub fn new(name: &str) -> std::io::Result<Self> {
         if Handle::current().runtime_flavor() == RuntimeFlavor::CurrentThread {
             return Ok(Self(None));
@@ -26,11 +28,11 @@ impl Apart {
             .map(|runtime| Self(Some(runtime)))
     }
 
-    /// Runs `work` there. What it spawns stays there.
+    /// Runs `work`, and any tasks that it spawns, on this runtime.
     ///
     /// # Errors
     ///
-    /// It panicked.
+    /// `work` panicked.
     pub async fn run<T: Send + 'static>(
         &self,
         work: impl Future<Output = T> + Send + 'static,
@@ -42,10 +44,10 @@ impl Apart {
     }
 }
 
-impl Drop for Apart {
+impl Drop for DedicatedRuntime {
     fn drop(&mut self) {
         if let Some(runtime) = self.0.take() {
-            // A task may drop this, and must not wait for threads.
+            // This may be dropped inside a task, which must not block.
             runtime.shutdown_background();
         }
     }
@@ -56,23 +58,23 @@ mod tests {
     use super::*;
     use std::thread;
 
-    async fn name_of_the_thread(apart: &Apart) -> Option<String> {
+    async fn name_of_the_thread(dedicated: &DedicatedRuntime) -> Option<String> {
         let inner = async { thread::current().name().map(str::to_owned) };
         let spawned = async { tokio::spawn(inner).await.expect("it ran") };
-        apart.run(spawned).await.expect("it ran")
+        dedicated.run(spawned).await.expect("it ran")
     }
 
     #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
     async fn tasks_have_a_thread_of_their_own() {
-        let apart = Apart::new("apart").expect("a thread");
-        assert_eq!(name_of_the_thread(&apart).await.as_deref(), Some("apart"));
-        apart.run(async { panic!("on purpose") }).await.map(drop).expect_err("it panicked");
+        let dedicated = DedicatedRuntime::new("dedicated").expect("a thread");
+        assert_eq!(name_of_the_thread(&dedicated).await.as_deref(), Some("dedicated"));
+        dedicated.run(async { panic!("on purpose") }).await.map(drop).expect_err("it panicked");
     }
 
     #[tokio::test]
     async fn a_simulation_keeps_its_only_thread() {
         let here = thread::current().name().map(str::to_owned);
-        let apart = Apart::new("apart").expect("no thread is needed");
-        assert_eq!(name_of_the_thread(&apart).await, here);
+        let dedicated = DedicatedRuntime::new("dedicated").expect("no thread is needed");
+        assert_eq!(name_of_the_thread(&dedicated).await, here);
     }
 }

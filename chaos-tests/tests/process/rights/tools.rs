@@ -1,0 +1,83 @@
+//! Backups and debug bundles on a cluster that requires TLS and a login.
+
+use super::{Guarded, NAME, PASSWORD};
+use crate::bundle::opened;
+use crate::plain::succeeded;
+use anyhow::Context as _;
+use ottla_access::{CLUSTER_NAME, Operation, ResourceKind};
+use ottla_chaos::process::binary;
+use serde_json::{Value, json};
+use std::io::Write as _;
+use std::net::TcpListener;
+use std::process::{Command, Stdio};
+
+/// `ottla` with the cluster's address and authority, run in the cluster's directory.
+fn ottla(guarded: &Guarded, args: &[&str]) -> anyhow::Result<Command> {
+    let mut command = Command::new(binary()?);
+    command.args(args).current_dir(guarded.cluster.dir());
+    command.env("OTTLA_BOOTSTRAP", guarded.cluster.bootstrap().join(","));
+    command.env("OTTLA_TLS_CA", &guarded.ca);
+    Ok(command)
+}
+
+/// Runs a command that must succeed, and returns its output.
+fn run(command: &mut Command, input: &str) -> anyhow::Result<Vec<u8>> {
+    command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
+    let mut child = command.spawn()?;
+    child.stdin.take().context("a pipe")?.write_all(input.as_bytes())?;
+    succeeded(child.wait_with_output()?)
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_backup_is_created_and_restored_with_a_login() -> anyhow::Result<()> {
+    let guarded = Guarded::start().await?;
+    guarded.allow("alice", Operation::All, ResourceKind::Cluster, CLUSTER_NAME).await?;
+    for topic in [NAME, "copy"] {
+        guarded.allow("alice", Operation::All, ResourceKind::Topic, topic).await?;
+    }
+    let as_alice = |args: &[&str], input| {
+        run(
+            ottla(&guarded, args)?.env("OTTLA_USER", "alice").env("OTTLA_PASSWORD", PASSWORD),
+            input,
+        )
+    };
+    as_alice(&["produce", NAME], "one\ntwo\n")?;
+    as_alice(&["backup", "create", "backup"], "")?;
+    as_alice(&["backup", "restore", "backup", "--topic", NAME, "--as", "copy"], "")?;
+    assert_eq!(
+        as_alice(&["consume", "copy", "--from", "start", "--until", "end"], "")?,
+        b"one\ntwo\n"
+    );
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_bundle_has_the_metrics_that_its_user_may_read() -> anyhow::Result<()> {
+    let guarded = Guarded::start_with("http_tls = \"require\"\n").await?;
+    guarded.allow("alice", Operation::All, ResourceKind::Cluster, CLUSTER_NAME).await?;
+    let http = guarded.cluster.nodes()[0].http_address();
+    // It never responds, so a request through it would time out.
+    let proxy = TcpListener::bind("127.0.0.1:0")?;
+    let proxy_url = format!("http://{}", proxy.local_addr()?);
+    let bundle = |user: &str| {
+        let (file, dir) = (format!("{user}.tar.gz"), guarded.cluster.dir());
+        let mut command = ottla(&guarded, &["cluster", "debug-bundle", "--output", &file])?;
+        command.args(["--format", "json", "--http", &format!("1={http}")]);
+        // Standard input can be read only once, but gRPC and HTTP both need the password.
+        command.args(["--user", user, "--password-file", "-"]);
+        command.env("ALL_PROXY", &proxy_url).env_remove("NO_PROXY").env_remove("no_proxy");
+        let report: Value = serde_json::from_slice(&run(&mut command, PASSWORD)?)?;
+        anyhow::Ok((report, opened(&dir.join(file), &dir.join(user))?))
+    };
+
+    let (report, files) = bundle("alice")?;
+    assert_eq!(report["missing"], json!([]));
+    assert!(files["nodes/1/metrics.txt"].contains("\nottla_partitions_led "));
+
+    let (report, files) = bundle("eve")?;
+    assert!(report["missing"].to_string().contains("403 Forbidden"), "{report}");
+    assert!(!files.contains_key("nodes/1/metrics.txt"));
+    assert!(files["nodes/1/readyz.txt"].starts_with("ready"));
+
+    run(&mut ottla(&guarded, &["node", "health", "--http", &http])?, "").map(drop)
+}
