@@ -7,10 +7,10 @@ use crate::backoff::{Backoff, Deadline};
 use crate::channel::{ChannelPool, Connection};
 use crate::client::watch::Watcher;
 use crate::error::{timed_out, unknown_topic};
-use crate::leader::{LeaderSearch, Unknown};
 use crate::login::Identity;
 use crate::metadata::{MetadataCache, TopicShape};
-use crate::{Admin, ClientError, ClientOptions, HostPort, Login};
+use crate::unknown_topic::UnknownTopicRetry;
+use crate::{ClientError, ClientOptions, HostPort, Login};
 use ottla_host::{Network, Tcp};
 
 use ottla_proto::v1;
@@ -141,12 +141,6 @@ impl Client {
         self.metadata().cluster_id()
     }
 
-    /// Administration of topics and the cluster.
-    #[must_use]
-    pub fn admin(&self) -> Admin {
-        Admin::new(self.clone())
-    }
-
     /// The options this client was created with.
     #[must_use]
     pub fn options(&self) -> &ClientOptions {
@@ -195,7 +189,7 @@ impl Client {
 
     pub(crate) async fn topic_shape(&self, topic: &str) -> Result<TopicShape, ClientError> {
         let deadline = self.deadline();
-        let mut unknown = Unknown::default();
+        let mut unknown = UnknownTopicRetry::default();
         let mut backoff = Backoff::default();
         loop {
             self.refresh_metadata(Some(topic), deadline).await?;
@@ -290,40 +284,6 @@ impl Client {
                 return Err(timed_out(what, deadline, in_doubt, last));
             }
             deadline.sleep(backoff.next()).await;
-        }
-    }
-
-    /// Makes a call to a partition's leader, and follows the leader until the deadline. Only
-    /// for calls that change nothing.
-    pub(crate) async fn ask_leader<T, F, C>(
-        &self,
-        what: &str,
-        topic: &str,
-        partition: u32,
-        deadline: Deadline,
-        call: C,
-    ) -> Result<T, ClientError>
-    where
-        C: Fn(Connection, Duration) -> F,
-        F: Future<Output = Result<T, Status>>,
-    {
-        let mut search = LeaderSearch::new(self, topic, partition, deadline);
-        let mut last = None;
-        loop {
-            let leader = match search.find().await {
-                Ok(leader) => leader,
-                Err(error) => return Err(search.conclude(what, error, last)),
-            };
-            let patience = deadline.remaining();
-            let answer = self.attempt(&leader.endpoint, patience, |c| call(c, patience));
-            match self.while_leading(topic, partition, &leader, answer).await {
-                Ok(answer) => return Ok(answer),
-                Err(error) if !error.is_retriable() => return Err(error),
-                Err(error) => {
-                    search.again(what, &error).await?;
-                    last = Some(error);
-                }
-            }
         }
     }
 

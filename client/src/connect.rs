@@ -4,6 +4,7 @@
 use crate::credentials::variable;
 use crate::{Client, ClientError, ClientOptions, Credentials, HostPort};
 use ottla_profiles::{Profile, ProfileFile, place};
+use std::str::FromStr;
 
 /// The nodes of `ottla dev`: what is connected to where nothing names another cluster. All of
 /// them, because users of `dev` stop nodes to see what happens.
@@ -89,6 +90,35 @@ impl Settings {
         let nodes = setting("bootstrap")?.unwrap_or_else(|| DEFAULT_BOOTSTRAP.to_owned());
         let credentials = Credentials::find(setting)?;
         Ok(Self { nodes: HostPort::parse_list(&nodes)?, credentials, options })
+    }
+}
+
+impl HostPort {
+    /// Parses a comma-separated list.
+    ///
+    /// # Errors
+    ///
+    /// [`ClientError::InvalidArgument`] if the list is empty or an address is invalid.
+    pub fn parse_list(text: &str) -> Result<Vec<Self>, ClientError> {
+        let list: Vec<Self> = text
+            .split(',')
+            .map(str::trim)
+            .filter(|part| !part.is_empty())
+            .map(str::parse)
+            .collect::<Result<_, _>>()?;
+        if list.is_empty() {
+            return Err(ClientError::InvalidArgument("no address given".to_owned()));
+        }
+        Ok(list)
+    }
+}
+
+impl FromStr for HostPort {
+    type Err = ClientError;
+
+    fn from_str(text: &str) -> Result<Self, Self::Err> {
+        let (host, port) = ottla_input::host_port(text).map_err(ClientError::InvalidArgument)?;
+        Ok(Self::new(host, port))
     }
 }
 

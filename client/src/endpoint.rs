@@ -1,9 +1,7 @@
 //! Network addresses in text form: `host:port` or `[::1]:port`.
 
-use crate::ClientError;
 use ottla_proto::v1;
 use std::fmt;
-use std::str::FromStr;
 
 /// Host and port of a node's gRPC services.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
@@ -35,24 +33,6 @@ impl HostPort {
         let port = u16::try_from(endpoint.port).ok().filter(|port| *port > 0)?;
         Some(Self::new(endpoint.host.clone(), port))
     }
-
-    /// Parses a comma-separated list.
-    ///
-    /// # Errors
-    ///
-    /// [`ClientError::InvalidArgument`] if the list is empty or an address is invalid.
-    pub fn parse_list(text: &str) -> Result<Vec<Self>, ClientError> {
-        let list: Vec<Self> = text
-            .split(',')
-            .map(str::trim)
-            .filter(|part| !part.is_empty())
-            .map(str::parse)
-            .collect::<Result<_, _>>()?;
-        if list.is_empty() {
-            return Err(ClientError::InvalidArgument("no address given".to_owned()));
-        }
-        Ok(list)
-    }
 }
 
 impl fmt::Display for HostPort {
@@ -62,15 +42,6 @@ impl fmt::Display for HostPort {
         } else {
             write!(f, "{}:{}", self.host, self.port)
         }
-    }
-}
-
-impl FromStr for HostPort {
-    type Err = ClientError;
-
-    fn from_str(text: &str) -> Result<Self, Self::Err> {
-        let (host, port) = ottla_input::host_port(text).map_err(ClientError::InvalidArgument)?;
-        Ok(Self::new(host, port))
     }
 }
 

@@ -2,20 +2,20 @@
 //! are followed at once, everything else after a pause.
 
 use crate::backoff::{Backoff, Deadline};
+use crate::channel::Connection;
 use crate::error::{obstacle, timed_out, unknown_topic};
 use crate::metadata::{FoundLeader, LeaderLookup};
+use crate::unknown_topic::UnknownTopicRetry;
 use crate::{Client, ClientError};
 use ottla_proto::ApiError;
 use ottla_proto::v1::ErrorReason;
 use std::time::Duration;
-use tokio::time::{Instant, sleep};
+use tokio::time::sleep;
+use tonic::Status;
 
 /// Hints in a row that need no request for metadata. Two nodes that point at each other must not
 /// cause a tight loop.
 const HINTS_IN_A_ROW: u32 = 3;
-
-/// How long an unknown topic is retried: it may just have been created through another node.
-const UNKNOWN_TOPIC_GRACE: Duration = Duration::from_secs(2);
 
 /// How long a replaced leader may still take to answer earlier requests. An orderly transfer
 /// needs less; a leader that hangs never answers.
@@ -26,7 +26,7 @@ const SUPERSEDED_GRACE: Duration = Duration::from_millis(100);
 #[derive(Debug, Default)]
 pub(crate) struct Waits {
     backoff: Backoff,
-    unknown: Unknown,
+    unknown: UnknownTopicRetry,
     /// Epoch of the last leader found.
     found: Option<u32>,
 }
@@ -213,6 +213,40 @@ enum News {
 }
 
 impl Client {
+    /// Makes a call to a partition's leader, and follows the leader until the deadline. Only
+    /// for calls that change nothing.
+    pub(crate) async fn ask_leader<T, F, C>(
+        &self,
+        what: &str,
+        topic: &str,
+        partition: u32,
+        deadline: Deadline,
+        call: C,
+    ) -> Result<T, ClientError>
+    where
+        C: Fn(Connection, Duration) -> F,
+        F: Future<Output = Result<T, Status>>,
+    {
+        let mut search = LeaderSearch::new(self, topic, partition, deadline);
+        let mut last = None;
+        loop {
+            let leader = match search.find().await {
+                Ok(leader) => leader,
+                Err(error) => return Err(search.conclude(what, error, last)),
+            };
+            let patience = deadline.remaining();
+            let answer = self.attempt(&leader.endpoint, patience, |c| call(c, patience));
+            match self.while_leading(topic, partition, &leader, answer).await {
+                Ok(answer) => return Ok(answer),
+                Err(error) if !error.is_retriable() => return Err(error),
+                Err(error) => {
+                    search.again(what, &error).await?;
+                    last = Some(error);
+                }
+            }
+        }
+    }
+
     /// Waits for a leader's answer, but only briefly once another node leads.
     ///
     /// # Errors
@@ -246,33 +280,6 @@ fn unknown_partition(topic: &str, partition: u32, partitions: u32) -> ClientErro
     let message =
         format!("topic {topic} has {partitions} partitions, there is no partition {partition}");
     ApiError::new(ErrorReason::UnknownPartition, message).into()
-}
-
-/// Bounds how long an unknown topic or partition is retried.
-#[derive(Debug, Default)]
-pub(crate) struct Unknown {
-    since: Option<Instant>,
-    looked: bool,
-}
-
-impl Unknown {
-    /// Returns the error once it has lasted long enough.
-    pub(crate) fn check(
-        &mut self,
-        error: &ClientError,
-        deadline: Deadline,
-    ) -> Result<(), ClientError> {
-        let since = *self.since.get_or_insert_with(Instant::now);
-        if since.elapsed() >= UNKNOWN_TOPIC_GRACE || deadline.is_over() {
-            return Err(error.clone());
-        }
-        Ok(())
-    }
-
-    /// True once, after something was found unknown.
-    fn take_first_look(&mut self) -> bool {
-        self.since.is_some() && !std::mem::replace(&mut self.looked, true)
-    }
 }
 
 #[cfg(test)]

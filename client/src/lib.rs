@@ -77,6 +77,7 @@ mod shares;
 #[cfg(test)]
 mod testing;
 mod transactions;
+mod unknown_topic;
 
 pub use access::UserChange;
 pub use admin::{Admin, Elected, Election, Grown, NewTopic, Probe, TopicChange, TopicDescription};

@@ -132,6 +132,8 @@ def of_systemd():
 
 def story(ottla, tools):
     if os.geteuid() != 0 or shutil.which("unshare") is None:
+        if "OTTLA_ALL_TESTS" in os.environ:
+            sys.exit("secured forms: they need root and `unshare`, and OTTLA_ALL_TESTS is set")
         print("secured forms: NOT TRIED, they need root and `unshare`")
         return
     forms = json.dumps([of_compose(), of_kubernetes(tools), of_systemd()])

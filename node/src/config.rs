@@ -17,6 +17,7 @@ mod url;
 
 pub use address::HostPort;
 pub use given::{Given, Origin};
+pub use ottla_broker::auth::AccessMode;
 pub use ottla_metadata::records::node_options;
 pub use reference::reference;
 
@@ -68,17 +69,6 @@ pub enum TlsClientAuth {
     None,
     Requested,
     Required,
-}
-
-/// Whether requests are refused that no ACL allows.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize)]
-#[serde(rename_all = "lowercase")]
-pub enum AccessMode {
-    #[default]
-    Off,
-    /// They are only logged.
-    Observe,
-    On,
 }
 
 /// The options of one node. Unknown keys are errors.

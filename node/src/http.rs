@@ -6,7 +6,6 @@
 //! should wait. `/public_metrics` has the metrics of `/metrics` without those per group and
 //! partition.
 
-use crate::access::{Control, Session};
 use crate::metrics::{Format, Metrics, shown_as};
 use axum::extract::connect_info::{ConnectInfo, Connected};
 use axum::extract::{Request, State};
@@ -15,8 +14,10 @@ use axum::middleware::{self, Next};
 use axum::response::{IntoResponse, Response};
 use axum::routing::get;
 use axum::serve::IncomingStream;
-use futures::future::BoxFuture;
 use ottla_access::{Operation, Resource};
+use ottla_broker::BrokerRuntime;
+use ottla_broker::auth::{Authorizer, Permission, Session};
+use ottla_broker::connection::{ConnectionLimits, Connections, LimitedListener};
 use ottla_host::{Listener, Stream};
 use ottla_proto::ApiError;
 use ottla_proto::v1::ErrorReason;
@@ -30,8 +31,8 @@ use tokio_util::sync::CancellationToken;
 /// Why this node is not ready; if it is ready, what an operator should still look at.
 pub(crate) type Readiness = Arc<dyn Fn() -> Result<Vec<String>, String> + Send + Sync>;
 
-/// Runs before metrics are shown.
-pub(crate) type BeforeScrape = Arc<dyn Fn() -> BoxFuture<'static, ()> + Send + Sync>;
+/// Supervisors and Prometheus need only a few at a time.
+const MAX_CONNECTIONS: usize = 256;
 
 /// Pause after an accept failed, such as for want of file descriptors.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
@@ -64,11 +65,17 @@ impl axum::serve::Listener for Served {
 pub(crate) async fn serve(
     listener: Listener,
     ready: Readiness,
-    (metrics, before_scrape): (Metrics, BeforeScrape),
-    control: Arc<Control>,
+    metrics: Metrics,
+    runtime: Arc<BrokerRuntime>,
     console: axum::Router,
     stop: CancellationToken,
 ) -> std::io::Result<()> {
+    // HTTP requests are small, so only the connections are limited.
+    let limits =
+        ConnectionLimits { connections: MAX_CONNECTIONS, requests: usize::MAX, bytes: u32::MAX };
+    let address = listener.local_addr();
+    let listener = Listener::new(address, LimitedListener::new(listener, Connections::new(limits)));
+    let authorizer = Arc::clone(runtime.broker.authorizer());
     let readyz = {
         let ready = Arc::clone(&ready);
         move || std::future::ready(answer(&ready))
@@ -93,29 +100,37 @@ pub(crate) async fn serve(
         .route(
             "/metrics",
             get(move |asked: HeaderMap| {
-                let (before, metrics) = (before_scrape(), Arc::clone(&metrics));
+                let (runtime, metrics) = (Arc::clone(&runtime), Arc::clone(&metrics));
                 async move {
-                    before.await;
+                    runtime.measure().await;
                     shown(&asked, metrics.text())
                 }
             }),
         )
-        .route_layer(middleware::from_fn_with_state(control, check_reader));
+        .route_layer(middleware::from_fn_with_state(authorizer, check_reader));
     let router = axum::Router::new()
         .route("/livez", get(|| async { "alive\n" }))
         .route("/readyz", get(readyz))
         .route("/startupz", get(move || startupz()))
         .merge(figures)
-        .merge(console)
-        .into_make_service_with_connect_info::<From>();
+        .merge(console.layer(middleware::map_request(add_session)))
+        .into_make_service_with_connect_info::<HttpSession>();
     axum::serve(Served(listener), router).with_graceful_shutdown(stop.cancelled_owned()).await
 }
 
-/// Where a request comes from.
+/// The connection of a request.
 #[derive(Clone)]
-pub(crate) struct From(pub(crate) Arc<Session>);
+struct HttpSession(Arc<Session>);
 
-impl Connected<IncomingStream<'_, Served>> for From {
+async fn add_session(
+    ConnectInfo(session): ConnectInfo<HttpSession>,
+    mut request: Request,
+) -> Request {
+    request.extensions_mut().insert(session.0);
+    request
+}
+
+impl Connected<IncomingStream<'_, Served>> for HttpSession {
     fn connect_info(stream: IncomingStream<'_, Served>) -> Self {
         let peer = stream.io().peer().clone();
         Self(Arc::new(Session::new(peer, stream.remote_addr().ip())))
@@ -124,19 +139,20 @@ impl Connected<IncomingStream<'_, Served>> for From {
 
 /// Metrics are for those who may describe the cluster. Probes are for everybody.
 async fn check_reader(
-    State(control): State<Arc<Control>>,
-    ConnectInfo(From(session)): ConnectInfo<From>,
+    State(authorizer): State<Arc<Authorizer>>,
+    ConnectInfo(HttpSession(session)): ConnectInfo<HttpSession>,
     request: Request,
     next: Next,
 ) -> Response {
-    if control.is_off() {
+    if authorizer.is_disabled() {
         return next.run(request).await;
     }
     let header = request.headers().get(header::AUTHORIZATION);
     let header = header.map(|header| header.as_bytes().to_vec());
-    let who = control.identify(&session, header.as_deref()).await;
+    let who = authorizer.identify(&session, header.as_deref()).await;
     let allowed = who.and_then(|who| {
-        let allowed = control.check(&who, Operation::Describe, Resource::CLUSTER);
+        let allowed =
+            authorizer.authorize(&who, &Permission::On(Operation::Describe, Resource::CLUSTER));
         allowed.map_err(|error| match who.is_anonymous() {
             true => ApiError::new(ErrorReason::AuthenticationFailed, error.message),
             false => error,

@@ -5,8 +5,8 @@
 //! each does.
 
 use crate::config::NodeConfig;
-use crate::quotas::Quotas;
 use crate::telemetry::LogLevels;
+use ottla_broker::quotas::Quotas;
 use ottla_commitlog::Shared;
 use ottla_metadata::image::Image;
 use ottla_metadata::records::{ClientQuotas, NodeOptions};

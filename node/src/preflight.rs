@@ -4,7 +4,7 @@
 //! Not its job: whether addresses can be bound or reached, which may change at any time.
 
 use crate::config::NodeConfig;
-use crate::{access, storage, telemetry, tls};
+use crate::{identity_provider, log_filter, storage, tls};
 use std::path::PathBuf;
 
 /// Checks a configuration and changes nothing. Returns the data directories that must be
@@ -14,8 +14,8 @@ use std::path::PathBuf;
 /// An invalid log filter; certificates or keys that cannot be used; a directory that belongs to
 /// another node or cluster, or that cannot be read.
 pub fn check(config: &NodeConfig) -> anyhow::Result<Vec<PathBuf>> {
-    telemetry::filter(&config.log_level)?;
+    log_filter::filter(&config.log_level)?;
     tls::check(config)?;
-    access::check(config)?;
+    identity_provider::check(config)?;
     Ok(storage::blank(config)?)
 }

@@ -2,31 +2,24 @@
 //!
 //! Not its job: what happens inside these steps. It only fixes their order.
 
-use crate::audit;
-use crate::backlog::Backlog;
-use crate::changes::Changes;
 use crate::config::NodeConfig;
-use crate::console::Console;
 use crate::health::{readiness, report_health, set_serving};
-use crate::kafka;
-use crate::limits::{Bounded, ConnectionLimits, Connections};
 use crate::live::{self, Followers, InForce};
-use crate::metrics::{Metrics, Sources};
+use crate::metrics::{Changes, Metrics};
 use crate::node::{Host, Node};
-use crate::ports::{MAX_HTTP_CONNECTIONS, serve_grpc};
-use crate::served::Services;
-use crate::shares::keeper;
 use crate::telemetry::{self, LogLevels};
 use crate::{first_user, http, signals, spans};
 use anyhow::{Context as _, anyhow};
 use futures::future::BoxFuture;
+use ottla_broker::connection::{ConnectionLimits, Connections, LimitedListener};
 use ottla_commitlog::LogError;
-use ottla_host::Listener;
+use ottla_console::Console;
 use ottla_metadata::Metadata;
 use ottla_proto::NodeId;
 use ottla_replication::Replicas;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
+use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 use tracing::{error, info, warn};
 
@@ -123,72 +116,40 @@ impl Node {
         let (health, health_service) = tonic_health::server::health_reporter();
         // A new reporter starts as "serving".
         set_serving(&health, false).await;
-        let services = Services::of(&self, &clients)?;
-        let kafka = services.kafka(self.config.auto_create_topics);
-        let backlog = Arc::new(Backlog::new(services.shares.clone()));
-        let routes = services.routes(&self, health_service)?;
+        let broker = &self.runtime.broker;
+        let routes = ottla_grpc_api::routes(Arc::clone(broker), clients.clone())?
+            .add_service(self.metadata.raft_service())
+            .add_service(self.metadata.controller_service())
+            .add_service(self.replicas.service())
+            .add_service(health_service);
         let console = self.config.has_console().then(|| Console {
-            config: Arc::new(self.config.clone()),
-            control: Arc::clone(&self.control),
-            metadata: self.metadata.clone(),
-            leaders: Arc::clone(&self.leaders),
-            requests: Arc::clone(&self.requests),
+            broker: Arc::clone(broker),
+            peers: Arc::clone(&self.peers),
             routes: routes.clone(),
+            allows_writes: self.config.console_writes.unwrap_or(self.config.dev),
+            advertised_host: self.config.advertised().host,
         });
         let console = console.map(Console::router).unwrap_or_default();
-        let local = self.grpc.local_addr();
         let connections = Connections::new(connection_limits(&self.config));
-        let (counted, requests) = (Arc::clone(&connections), Arc::clone(&self.requests));
-        let all_connections = Arc::clone(&connections);
-        let control = Arc::clone(&self.control);
-        let serving = serve_grpc(self.grpc, counted, requests, control, routes, servers.clone());
-        let serving = tokio::spawn(serving);
-        let ready = readiness(&self.metadata, &self.replicas, stop);
-        let replicas = self.replicas.clone();
-        let lags = self.lags;
-        let replication = move || replicas.figures();
-        let replicas = self.replicas.clone();
-        let disks = move || replicas.disks();
-        let replicas = self.replicas.clone();
-        let led = move || replicas.led();
         let changes = Arc::new(Changes::default());
-        let node_id = NodeId(self.config.node_id);
-        let counting = tokio::spawn(Arc::clone(&changes).follow(self.metadata.clone(), node_id));
-        let metrics = Metrics::new(Sources {
-            logs: self.shared.clone(),
-            replication,
-            lags: lags.shown(),
-            requests: Arc::clone(&self.requests),
-            quotas: Arc::clone(&self.quotas),
-            connections,
-            disks,
-            led,
-            metadata: self.metadata.clone(),
-            changes,
-            node_id,
-            tls: self.tls,
-            control: Arc::clone(&self.control),
-            transactions: self.transactions.coordinator.clone(),
-            shares: backlog.shown(),
-        });
-        let sampling = self
-            .config
-            .has_console()
-            .then(|| tokio::spawn(Arc::clone(&self.lag_history).follow(Arc::clone(&lags))));
-        let before_scrape: http::BeforeScrape = Arc::new(move || {
-            let (lags, backlog) = (Arc::clone(&lags), Arc::clone(&backlog));
-            Box::pin(async move {
-                tokio::join!(lags.measure(), backlog.measure());
-            })
-        });
-        let figures = (metrics, before_scrape);
-        let http = bounded_http(self.http);
-        let control = Arc::clone(&self.control);
+        let metrics = Metrics::new(&self, Arc::clone(&connections), Arc::clone(&changes));
+        let local = self.grpc.local_addr();
+        let listener = LimitedListener::new(self.grpc, Arc::clone(&connections));
+        let serving = tokio::spawn(ottla_grpc_api::serve(
+            Arc::clone(broker),
+            listener,
+            routes,
+            servers.clone(),
+        ));
+        // These end as soon as the node starts to stop.
+        let mut tasks = JoinSet::new();
+        tasks.spawn(changes.follow(self.metadata.clone(), NodeId(self.config.node_id)));
+        let ready = readiness(&self.metadata, &self.replicas, stop);
+        let runtime = Arc::clone(&self.runtime);
         let probes =
-            tokio::spawn(http::serve(http, ready, figures, control, console, servers.clone()));
+            tokio::spawn(http::serve(self.http, ready, metrics, runtime, console, servers.clone()));
         self.metadata.set_starting(true);
-        let reporting = report_health(self.metadata.clone(), self.replicas.clone(), health.clone());
-        let reporting = tokio::spawn(reporting);
+        tasks.spawn(report_health(self.metadata.clone(), self.replicas.clone(), health.clone()));
 
         tokio::select! {
             joined = self.metadata.join() => joined?,
@@ -197,16 +158,14 @@ impl Node {
                 return Ok(());
             }
         }
-        let auditing = audit::Writer(self.shares.records.partitions.clone());
-        tokio::spawn(auditing.run(self.events));
-        let keeping =
-            tokio::spawn(keeper::run(self.shares.clone(), self.replicas.clone(), node_id));
+        self.runtime.spawn_tasks(&mut tasks, self.config.has_console());
         tokio::spawn(first_user::create(self.config.clone(), self.metadata.clone()));
         info!(address = %local, advertised = %self.config.advertised(), "node serves");
         if let Some(listener) = self.kafka {
             let address = listener.local_addr();
             info!(%address, "node serves Kafka's clients");
-            tokio::spawn(kafka::serve(kafka, listener, all_connections, clients.clone()));
+            let listener = LimitedListener::new(listener, connections);
+            tokio::spawn(ottla_kafka_api::serve(Arc::clone(broker), listener, clients.clone()));
         }
         let followers = Followers {
             replicas: self.replicas.clone(),
@@ -215,27 +174,19 @@ impl Node {
             quotas: Arc::clone(&self.quotas),
         };
         let (config, images) = (self.config.clone(), self.metadata.images());
-        let following = tokio::spawn(live::follow(config, images, self.in_force, followers));
+        tasks.spawn(live::follow(config, images, self.in_force, followers));
         let evicted = tokio::select! {
             () = stop.cancelled() => None,
             evicted = self.metadata.evicted() => Some(evicted),
         };
 
-        counting.abort();
-        reporting.abort();
-        following.abort();
-        keeping.abort();
-        if let Some(sampling) = sampling {
-            sampling.abort();
-        }
+        tasks.abort_all();
         set_serving(&health, false).await;
         if let Some(evicted) = evicted {
             // An evicted node has nothing to hand over.
             clients.cancel();
             let close = async {
-                self.shares.coordinator.shutdown().await;
-                self.transactions.coordinator.shutdown().await;
-                self.coordinator.shutdown().await;
+                self.runtime.shutdown().await;
                 if let Err(error) = self.replicas.shutdown().await {
                     warn!("not every log could be synced: {error}");
                 }
@@ -250,9 +201,7 @@ impl Node {
         let end = async {
             hand_over(&self.replicas, &self.metadata, shutdown_timeout).await;
             clients.cancel();
-            self.shares.coordinator.shutdown().await;
-            self.transactions.coordinator.shutdown().await;
-            self.coordinator.shutdown().await;
+            self.runtime.shutdown().await;
             let epoch = self.metadata.broker().borrow().epoch;
             self.replicas.shutdown().await.context("not every log could be synced")?;
             self.metadata.shutdown().await;
@@ -282,14 +231,6 @@ fn connection_limits(config: &NodeConfig) -> ConnectionLimits {
         requests: config.max_requests_per_connection as usize,
         bytes: config.max_connection_bytes,
     }
-}
-
-/// HTTP requests are small and not counted.
-fn bounded_http(listener: Listener) -> Listener {
-    let connections = MAX_HTTP_CONNECTIONS;
-    let limits = ConnectionLimits { connections, requests: usize::MAX, bytes: u32::MAX };
-    let address = listener.local_addr();
-    Listener::new(address, Bounded::new(listener, Connections::new(limits)))
 }
 
 /// Moves this node's leaderships to other nodes while it still serves. It drains writes first:

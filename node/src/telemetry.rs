@@ -1,6 +1,7 @@
 //! Log lines on standard error, as text or JSON.
 
 use crate::config::{LogFormat, NodeConfig};
+use crate::log_filter::filter;
 use std::io::IsTerminal;
 use std::sync::Arc;
 use tracing_subscriber::{EnvFilter, reload};
@@ -47,29 +48,4 @@ pub(crate) fn init(config: &NodeConfig) -> anyhow::Result<LogLevels> {
         }
     };
     Ok(LogLevels { reload })
-}
-
-/// The filter for the configured levels, without the noise of dependencies.
-pub(crate) fn filter(levels: &str) -> anyhow::Result<EnvFilter> {
-    // sled and the HTTP crates log a lot at `info`, and openraft warns at every heartbeat to a
-    // dead peer. Our own log lines report the quorum's state.
-    let directives = format!("{levels},sled=warn,h2=warn,hyper=warn,openraft=error");
-    EnvFilter::try_new(&directives)
-        .map_err(|error| anyhow::anyhow!("configuration option `log_level`: {error}"))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use ottla_metadata::records::NodeOptions;
-
-    /// The metadata accepts no level that a node could not apply.
-    #[test]
-    fn whatever_the_metadata_takes_is_a_filter() {
-        for levels in ["off", "error,a::b=trace", "info,ottla_node=debug,x1=off", ":=warn"] {
-            let mut options = NodeOptions::default();
-            options.set("log_level", levels).expect(levels);
-            filter(levels).expect(levels);
-        }
-    }
 }

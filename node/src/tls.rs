@@ -58,8 +58,8 @@ fn files(config: &NodeConfig) -> Option<(TlsFiles, ClientAuth)> {
         TlsClientAuth::Requested => ClientAuth::Requested,
         TlsClientAuth::Required => ClientAuth::Required,
     };
-    let is_on = config.tls != TlsMode::Off;
-    let ca = config.tls_ca.clone().filter(|_| is_on)?;
+    let is_enforced = config.tls != TlsMode::Off;
+    let ca = config.tls_ca.clone().filter(|_| is_enforced)?;
     let (certificate, key) = (config.tls_certificate.clone()?, config.tls_key.clone()?);
     Some((TlsFiles { ca, own: Some(OwnFiles { certificate, key }) }, client_auth))
 }

@@ -1,7 +1,6 @@
 //! Results and options of the calls on [`Replicas`](crate::Replicas).
 
-use crate::core::{Acks, RoleKind};
-use crate::local::partition::LocalPartition;
+use crate::core::Acks;
 use bytes::Bytes;
 use ottla_commitlog::AbortedTxn;
 use ottla_proto::{LeaderEpoch, NodeId, Offset, PartitionId};
@@ -184,23 +183,4 @@ pub struct ReplicaCounts {
     pub leaderless: u32,
     /// Unusable until the node restarts.
     pub offline: u32,
-}
-
-impl ReplicaCounts {
-    pub(crate) fn add(&mut self, partition: &LocalPartition) {
-        let count = match partition {
-            LocalPartition::Opening => &mut self.opening,
-            LocalPartition::Offline { .. } => &mut self.offline,
-            LocalPartition::Running { status, .. } => match status.role {
-                RoleKind::Leader => {
-                    self.accepting += u32::from(status.can_commit);
-                    &mut self.leading
-                }
-                RoleKind::Follower => &mut self.following,
-                RoleKind::NoLeader => &mut self.leaderless,
-                RoleKind::Offline => &mut self.offline,
-            },
-        };
-        *count += 1;
-    }
 }

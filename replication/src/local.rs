@@ -21,6 +21,7 @@ pub(crate) mod maintenance;
 pub(crate) mod manager;
 pub(crate) mod offline_replicas;
 pub(crate) mod opening;
+mod outbox;
 pub(crate) mod partition;
 pub(crate) mod quiesce;
 pub(crate) mod serve;

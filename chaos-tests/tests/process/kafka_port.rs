@@ -220,6 +220,24 @@ async fn a_full_answer_tells_of_every_partition() -> anyhow::Result<()> {
 }
 
 #[tokio::test]
+async fn a_fetch_that_its_limit_cuts_short_reads_once() -> anyhow::Result<()> {
+    let (cluster, address) = cluster().await?;
+    let mut client = Connection::open(&address).await?;
+    cluster.create_topic("t", 1, &[]).await?;
+    for _ in 0..2 {
+        client.ask(11, &write("t", 0, false)?).await?;
+    }
+    let partitions = vec![FetchPartition { max_bytes: 1, ..FetchPartition::default() }];
+    let topics = vec![FetchTopic { name: "t".to_owned(), partitions }];
+    let (min_bytes, max_bytes, max_wait_ms) = (1 << 20, 1 << 20, 5_000);
+    let fetch = FetchRequest { min_bytes, max_bytes, max_wait_ms, topics, ..Default::default() };
+    assert!(!client.ask(12, &fetch).await?.topics[0].partitions[0].records.is_empty());
+    let metrics = cluster.nodes()[0].get("/metrics").await?;
+    assert!(metrics.lines().any(|line| line == "ottla_fetches_total 1"), "{metrics}");
+    Ok(())
+}
+
+#[tokio::test]
 async fn quotas_throttle_and_never_fail_a_request() -> anyhow::Result<()> {
     let quotas = "client_quotas = \"*:producer_byte_rate=2048,*:consumer_byte_rate=2048\"\n";
     let cluster = Cluster::start_patient_with(1, &format!("{KAFKA_LISTEN}{quotas}")).await?;

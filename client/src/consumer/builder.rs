@@ -1,13 +1,11 @@
 //! The builder of a consumer.
 
-use super::consumer::Consumer;
 use super::options::ConsumerOptions;
-use super::types::{ConsumerError, IsolationLevel, OffsetReset, TopicPartition};
-use crate::consumer::group::membership::Subscription;
+use super::types::{IsolationLevel, OffsetReset, Subscription, TopicPartition};
 use crate::{Client, StartPosition};
 use std::time::Duration;
 
-/// Builds a [`Consumer`]: what it reads, and how.
+/// Builds a [`Consumer`](crate::Consumer): what it reads, and how.
 #[must_use]
 pub struct ConsumerBuilder {
     pub(super) client: Client,
@@ -110,15 +108,5 @@ impl ConsumerBuilder {
     pub fn options(mut self, change: impl FnOnce(&mut ConsumerOptions)) -> Self {
         change(&mut self.options);
         self
-    }
-
-    /// Starts the consumer. Returns before a group has assigned any partitions.
-    ///
-    /// # Errors
-    ///
-    /// `Invalid`. For assigned partitions also `NoOffset`, or the coordinator could not be
-    /// reached.
-    pub async fn build(self) -> Result<Consumer, ConsumerError> {
-        Consumer::start(self).await
     }
 }

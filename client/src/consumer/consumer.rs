@@ -54,14 +54,15 @@ pub struct Consumer {
     committer: JoinHandle<()>,
 }
 
-impl Consumer {
-    /// Starts a builder, which sets what to read and how.
-    pub fn builder(client: &Client) -> ConsumerBuilder {
-        ConsumerBuilder::new(client)
-    }
-
-    pub(super) async fn start(builder: ConsumerBuilder) -> Result<Self, ConsumerError> {
-        let ConsumerBuilder { client, options, group, subscription, assigned, clock } = builder;
+impl ConsumerBuilder {
+    /// Starts the consumer. Returns before a group has assigned any partitions.
+    ///
+    /// # Errors
+    ///
+    /// `Invalid`. For assigned partitions also `NoOffset`, or the coordinator could not be
+    /// reached.
+    pub async fn build(self) -> Result<Consumer, ConsumerError> {
+        let Self { client, options, group, subscription, assigned, clock } = self;
         options.check()?;
         let is_member = subscription.is_some();
         if is_member && group.is_none() {
@@ -97,9 +98,16 @@ impl Consumer {
             let task = MemberTask::new(shared, link.clone(), identity, subscription, orders);
             tokio::spawn(task.run())
         });
-        let consumer = Self { shared, member: Mutex::new(member), committer };
+        let consumer = Consumer { shared, member: Mutex::new(member), committer };
         consumer.assign(assigned, &link).await?;
         Ok(consumer)
+    }
+}
+
+impl Consumer {
+    /// Starts a builder, which sets what to read and how.
+    pub fn builder(client: &Client) -> ConsumerBuilder {
+        ConsumerBuilder::new(client)
     }
 
     /// Begins to read the assigned partitions: at the given position, else at the group's

@@ -2,9 +2,9 @@
 
 use super::consumer::Consumer;
 use super::shared::Begin;
+use super::types::Subscription;
 use super::types::{ConsumerError, TopicPartition};
 use crate::StartPosition;
-use crate::consumer::group::membership::Subscription;
 use crate::consumer::shared::Command;
 
 impl Consumer {

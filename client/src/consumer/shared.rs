@@ -4,12 +4,11 @@ mod feed;
 
 use crate::consumer::fetch::batch::Credit;
 use crate::consumer::fetch::shelf::Progress;
-use crate::consumer::group::membership::Subscription;
 use crate::consumer::types::ConsumerError;
 use tokio::sync::oneshot;
 
 use super::options::ConsumerOptions;
-use super::types::TopicPartition;
+use super::types::{Subscription, TopicPartition};
 use crate::consumer::fetch::shelf::{self, Held, Shelf};
 
 use crate::{Client, StartPosition};

@@ -5,6 +5,14 @@ use std::fmt;
 use std::ops::Deref;
 use std::sync::Arc;
 
+/// What a group member subscribes to.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(super) struct Subscription {
+    pub(super) topics: Vec<String>,
+    /// Also all topics whose whole name matches this.
+    pub(super) pattern: Option<String>,
+}
+
 /// A partition, identified by the name of its topic and its index.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub struct TopicPartition {

@@ -1,6 +1,6 @@
 //! A job, and what its worker says of it.
 
-use super::link::{Ask, Asks, Key};
+use super::settlement::{Ask, Asks, Key};
 use crate::{ClientError, Record, TopicPartition};
 use ottla_proto::v1::Verdict;
 use std::ops::Deref;

@@ -3,13 +3,13 @@
 
 use super::Job;
 use super::is_lost;
+use super::settlement::{Ask, Asks, Key};
 use crate::backoff::Backoff;
 use crate::channel::Connection;
 use crate::client::QUESTION_TIMEOUT;
 use crate::{Client, ClientError, HostPort, Record, RecordHeader};
 use ottla_proto::{ApiError, v1};
 use std::collections::{HashMap, HashSet};
-use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::{Instant, Interval, MissedTickBehavior, interval, sleep, timeout};
@@ -26,45 +26,6 @@ const LAST_WORDS: Duration = Duration::from_secs(30);
 
 /// Correlation id of a lease that is to go on: nobody waits for the answer.
 const EXTENSION: u64 = u64::MAX;
-
-/// What names a lease.
-#[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub(super) struct Key {
-    pub(super) topic: Arc<str>,
-    pub(super) partition: u32,
-    pub(super) offset: u64,
-    pub(super) deliveries: u32,
-    lease_id: u32,
-}
-
-/// What a worker says of a job.
-#[derive(Debug)]
-pub(super) struct Ask {
-    pub(super) key: Key,
-    pub(super) verdict: Verdict,
-    pub(super) pause_ms: Option<u64>,
-    pub(super) cause: String,
-    pub(super) reply: oneshot::Sender<Result<(), ClientError>>,
-}
-
-/// Bounded by the jobs that a worker has: each is settled once.
-pub(super) type Asks = mpsc::UnboundedSender<Ask>;
-
-impl Key {
-    fn settlement(&self, correlation_id: u64, verdict: Verdict) -> v1::Settlement {
-        v1::Settlement {
-            correlation_id,
-            topic: self.topic.to_string(),
-            partition: self.partition,
-            offset: self.offset,
-            deliveries: self.deliveries,
-            lease_id: self.lease_id,
-            verdict: verdict.into(),
-            pause_ms: None,
-            cause: String::new(),
-        }
-    }
-}
 
 /// Something that was said of a job.
 struct Unanswered {

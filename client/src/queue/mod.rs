@@ -8,6 +8,7 @@
 
 mod job;
 mod link;
+mod settlement;
 
 pub use job::Job;
 

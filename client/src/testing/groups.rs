@@ -1,10 +1,10 @@
 //! The group coordinator: node 1, with the groups of a real one in memory.
 
 use super::{Node, R, TOPIC};
-use ottla_coordinator::groups::testing::FakeTopics;
-use ottla_coordinator::groups::{
-    Commit, Committer, Departure, Fact, GroupError, GroupOptions, Groups, Heartbeat, Now,
-    OffsetFact, Topics,
+use ottla_coordinator::group::consumer::testing::FakeTopics;
+use ottla_coordinator::group::consumer::{
+    Commit, Committer, Departure, GroupError, GroupOptions, Groups, Heartbeat, Now, OffsetRecord,
+    Record, Topics,
 };
 use ottla_proto::{ApiError, PartitionId, TopicId, v1};
 use std::collections::BTreeSet;
@@ -65,17 +65,17 @@ impl Coordinator {
         Now { monotonic, boottime: monotonic, wall_ms: monotonic }
     }
 
-    fn write(&mut self, facts: &[Fact]) {
-        facts.iter().for_each(|fact| self.groups.replay(fact));
+    fn write(&mut self, records: &[Record]) {
+        records.iter().for_each(|record| self.groups.replay(record));
         let now = self.now();
-        self.groups.settle(facts, now);
+        self.groups.settle(records, now);
     }
 
     fn expire(&mut self, topics: &FakeTopics) {
-        let facts = self.groups.expire(topics, self.now(), 100);
-        self.write(&facts);
-        let facts = self.groups.follow_topics(topics, self.now(), 100);
-        self.write(&facts);
+        let records = self.groups.expire(topics, self.now(), 100);
+        self.write(&records);
+        let records = self.groups.follow_topics(topics, self.now(), 100);
+        self.write(&records);
     }
 
     /// The committed offset of a group in a partition.
@@ -87,8 +87,8 @@ impl Coordinator {
     /// Instance names, or else ids, of a group's members.
     pub(crate) fn members(&self, group: &str) -> Vec<String> {
         let Ok(group) = self.groups.get(group) else { return Vec::new() };
-        let name = |(id, member): (&Arc<str>, &ottla_coordinator::groups::Member)| {
-            member.fact.instance_id.clone().unwrap_or_else(|| id.to_string())
+        let name = |(id, member): (&Arc<str>, &ottla_coordinator::group::consumer::Member)| {
+            member.record.instance_id.clone().unwrap_or_else(|| id.to_string())
         };
         group.members.iter().map(name).collect()
     }
@@ -122,12 +122,12 @@ fn listed(ids: BTreeSet<PartitionId>) -> v1::TopicPartitions {
     }
 }
 
-fn committed(id: PartitionId, fact: &OffsetFact) -> v1::CommittedOffset {
+fn committed(id: PartitionId, record: &OffsetRecord) -> v1::CommittedOffset {
     v1::CommittedOffset {
         topic: TOPIC.to_owned(),
         topic_id: TOPIC_ID.to_vec().into(),
         partition: id.index,
-        offset: fact.offset,
+        offset: record.offset,
         ..Default::default()
     }
 }
@@ -201,8 +201,9 @@ impl GroupService for Node {
         coordinator.heartbeats += 1;
         coordinator.expire(&topics);
         let (beat, now) = (heartbeat(request.into_inner()), coordinator.now());
-        let (facts, answer) = coordinator.groups.heartbeat(&beat, &topics, now).map_err(refusal)?;
-        coordinator.write(&facts);
+        let (records, answer) =
+            coordinator.groups.heartbeat(&beat, &topics, now).map_err(refusal)?;
+        coordinator.write(&records);
         coordinator.groups.heard(&beat, now);
         let assignment =
             answer.assignment.map(|ids| v1::OwnedPartitions { topics: vec![listed(ids)] });
@@ -241,8 +242,9 @@ impl GroupService for Node {
         let commits = request.offsets.into_iter().map(commit).collect::<Result<Vec<_>, _>>()?;
         let now = coordinator.now();
         let group = request.group.as_str().into();
-        let facts = coordinator.groups.commit(&group, &committer, commits, now).map_err(refusal)?;
-        coordinator.write(&facts);
+        let records =
+            coordinator.groups.commit(&group, &committer, commits, now).map_err(refusal)?;
+        coordinator.write(&records);
         coordinator.commits += 1;
         Ok(Response::new(v1::CommitOffsetsResponse { header: None }))
     }
@@ -266,7 +268,7 @@ impl GroupService for Node {
         let found = state.coordinator.groups.get(&request.group).ok();
         let all = found.iter().flat_map(|group| &group.offsets);
         let asked = all.filter(|(id, _)| wanted.is_empty() || wanted.contains(id));
-        let offsets = asked.map(|(id, fact)| committed(*id, fact));
+        let offsets = asked.map(|(id, record)| committed(*id, record));
         let offsets = offsets.collect();
         let appeared = found.iter().flat_map(|group| {
             let is_new =
@@ -291,7 +293,7 @@ impl GroupService for Node {
         let group = request.into_inner().group;
         let state = self.cluster.state.lock();
         let found = state.coordinator.groups.get(&group).map_err(refusal)?;
-        let offsets = found.offsets.iter().map(|(id, fact)| committed(*id, fact)).collect();
+        let offsets = found.offsets.iter().map(|(id, record)| committed(*id, record)).collect();
         Ok(Response::new(v1::DescribeGroupResponse { group, offsets, ..Default::default() }))
     }
 

@@ -144,33 +144,37 @@ proptest! {
     }
 }
 
+/// Returns the nanoseconds per decision in each of `rounds` rounds, sorted.
+fn decision_times(acl_count: usize, users: usize, rounds: usize) -> Vec<u128> {
+    let user = |n: usize| format!("user-{}", n % users);
+    let access = access((0..acl_count).map(|n| {
+        let pattern = if n % 2 == 0 { format!("team-{n}..") } else { format!("topic-{n}") };
+        acl(&user(n), Permission::Allow, Operation::Write, &pattern)
+    }));
+    // Half of the requests match no ACL, so a scan cannot stop early.
+    let requests: Vec<_> =
+        (0..1000).map(|n| n % acl_count).map(|n| (user(n), format!("team-{n}-orders"))).collect();
+    let round = |_| {
+        let start = Instant::now();
+        let asks = requests.iter().map(|(user, topic)| ask(user, Operation::Write, topic));
+        assert_eq!(asks.filter(|ask| access.allows(ask)).count(), 500);
+        start.elapsed().as_nanos() / requests.len() as u128
+    };
+    let mut times: Vec<_> = (0..rounds).map(round).collect();
+    times.sort_unstable();
+    times
+}
+
+/// With 1,000 times the ACLs, a scan is hundreds of times slower and a search about three times.
+/// Comparing the fastest rounds makes the test independent of the machine's speed and load.
 /// `cargo test --release -p ottla-access -- --nocapture` shows the time.
 #[test]
 fn a_decision_looks_at_few_of_many_acls() {
-    const ACLS: usize = 10_000;
-    let acls = (0..ACLS).map(|n| {
-        let pattern = if n % 2 == 0 { format!("team-{n}..") } else { format!("topic-{n}") };
-        let user = format!("user-{}", n % 100);
-        acl(&user, Permission::Allow, Operation::Write, &pattern)
-    });
-    let access = access(acls);
-    let questions: Vec<(String, String)> =
-        (0..1000).map(|n| (format!("user-{}", n % 100), format!("team-{n}-orders"))).collect();
-    let count = || {
-        let asked = questions.iter().map(|(user, topic)| ask(user, Operation::Write, topic));
-        asked.filter(|ask| access.allows(ask)).count()
-    };
-    assert_eq!(count(), 500);
-    let mut times: Vec<_> = (0..200)
-        .map(|_| {
-            let begun = Instant::now();
-            assert_eq!(count(), 500);
-            begun.elapsed().as_nanos() / questions.len() as u128
-        })
-        .collect();
-    times.sort_unstable();
-    let (least, median) = (times[0], times[times.len() / 2]);
-    println!("{median} ns for a decision with {ACLS} ACLs, at least {least}");
+    let (few, many) = (decision_times(20, 1, 30)[0], decision_times(20_000, 1, 30)[0]);
+    assert!(many < 30 * few, "{few} ns with 20 ACLs of one user, {many} ns with 20,000");
+
+    let times = decision_times(10_000, 100, 200);
+    println!("{} ns for a decision with 10000 ACLs, at least {}", times[100], times[0]);
 }
 
 fn credential(mechanism: Mechanism, password: &[u8], salt: &[u8]) -> Credential {

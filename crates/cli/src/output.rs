@@ -3,6 +3,7 @@
 use crate::wrap::for_terminal;
 use std::borrow::Cow;
 use std::io::{self, IsTerminal as _, Write};
+use std::time::{Duration, UNIX_EPOCH};
 
 /// Makes foreign text safe to print: characters that move the cursor, end a row or change the
 /// reading direction are escaped, such as `\u{1b}`. JSON output keeps the exact text.
@@ -147,6 +148,19 @@ pub fn known<T: ToString>(value: Option<T>) -> String {
 pub fn count(number: u64, thing: &str) -> String {
     let plural = if thing.ends_with("ch") { "es" } else { "s" };
     if number == 1 { format!("1 {thing}") } else { format!("{number} {thing}{plural}") }
+}
+
+/// Formats a timestamp as RFC 3339, or as milliseconds outside the years that it can express.
+#[must_use]
+pub fn time(millis: i64) -> String {
+    let since = u64::try_from(millis).ok().map(Duration::from_millis);
+    let time = since.and_then(|since| UNIX_EPOCH.checked_add(since));
+    // The end of the year 9999, the last that RFC 3339 can express.
+    let known = time.filter(|_| millis < 253_402_300_800_000);
+    known.map_or_else(
+        || millis.to_string(),
+        |time| humantime::format_rfc3339_millis(time).to_string(),
+    )
 }
 
 #[cfg(test)]

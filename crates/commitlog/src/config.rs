@@ -6,6 +6,11 @@
 //! Not its job: parsing and validating users' input.
 
 use crate::format::TimestampType;
+use ottla_proto::Offset;
+
+/// Largest log end offset. It leaves room below 2^63 for one more batch, so that sums of
+/// offsets need no checks.
+pub const MAX_OFFSET: Offset = i64::MAX as u64 - (1 << 32);
 
 const DAY_MS: u64 = 24 * 60 * 60 * 1000;
 

@@ -1,19 +1,19 @@
-//! Records of a coordinator's topic: each is a fact under its key.
+//! Encoding that the records of all coordinators share.
 
 use ottla_proto::internal::v1 as wire;
 use ottla_proto::{PartitionId, TopicId};
 use std::collections::BTreeSet;
 
-/// Key and value of a fact's record.
-pub type FactRecord = (Vec<u8>, Option<Vec<u8>>);
+/// The key and value of a record. A missing value is a tombstone.
+pub type EncodedRecord = (Vec<u8>, Option<Vec<u8>>);
 
 /// A record that this release cannot read.
 #[derive(Debug, thiserror::Error)]
-pub enum UnreadableFact {
+pub enum UnreadableRecord {
     /// Not the expected protobuf.
     #[error("not the expected record: {0}")]
     Malformed(#[from] prost::DecodeError),
-    /// An unknown kind of fact, written by a newer release.
+    /// An unknown kind of record, written by a newer release.
     #[error("a kind of record that this release does not know")]
     Unknown,
     /// A topic id that is not 16 bytes long.
@@ -21,8 +21,8 @@ pub enum UnreadableFact {
     TopicId(usize),
 }
 
-pub(crate) fn topic_id(bytes: &[u8]) -> Result<TopicId, UnreadableFact> {
-    TopicId::from_wire(bytes).ok_or(UnreadableFact::TopicId(bytes.len()))
+pub(crate) fn topic_id(bytes: &[u8]) -> Result<TopicId, UnreadableRecord> {
+    TopicId::from_wire(bytes).ok_or(UnreadableRecord::TopicId(bytes.len()))
 }
 
 pub(crate) fn lists(partitions: &BTreeSet<PartitionId>) -> Vec<wire::PartitionList> {
@@ -42,7 +42,7 @@ pub(crate) fn lists(partitions: &BTreeSet<PartitionId>) -> Vec<wire::PartitionLi
 
 pub(crate) fn partitions(
     lists: Vec<wire::PartitionList>,
-) -> Result<BTreeSet<PartitionId>, UnreadableFact> {
+) -> Result<BTreeSet<PartitionId>, UnreadableRecord> {
     let mut all = BTreeSet::new();
     for list in lists {
         let topic = topic_id(&list.topic_id)?;

@@ -94,7 +94,7 @@ impl ChannelOptions {
         host: &str,
         port: u16,
     ) -> Result<Channel, ConnectError> {
-        Ok(lazy_channel(network, &self.endpoint(host, port)?))
+        Ok(self.endpoint(host, port)?.connect_with_connector_lazy(Connector(Arc::clone(network))))
     }
 
     fn endpoint(self, host: &str, port: u16) -> Result<Endpoint, ConnectError> {
@@ -121,11 +121,6 @@ impl ChannelOptions {
         }
         Ok(endpoint)
     }
-}
-
-/// Returns a channel to `endpoint` that connects on first use.
-pub fn lazy_channel(network: &Arc<dyn Network>, endpoint: &Endpoint) -> Channel {
-    endpoint.connect_with_connector_lazy(Connector(Arc::clone(network)))
 }
 
 fn root_cause(mut error: &dyn Error) -> String {

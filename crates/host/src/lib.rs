@@ -34,7 +34,7 @@ mod work;
 pub use boottime::boottime;
 pub use channel::{
     ChannelOptions, ConnectError, HTTP2_CONNECTION_WINDOW_BYTES, HTTP2_FRAME_BYTES,
-    HTTP2_STREAM_WINDOW_BYTES, lazy_channel,
+    HTTP2_STREAM_WINDOW_BYTES,
 };
 pub use coalescing_writer::{CoalescingWriter, joinable};
 pub use dedicated_runtime::DedicatedRuntime;

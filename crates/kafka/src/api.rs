@@ -1,9 +1,18 @@
 //! What is offered to clients, by number.
 
 use crate::messages::*;
-use crate::{Malformed, RequestHeader, Wire};
+use crate::{Malformed, Reader, Wire};
 use bytes::Bytes;
 use std::ops::RangeInclusive;
+
+/// The header of every request.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct RequestHeader {
+    pub api_key: i16,
+    pub version: i16,
+    pub correlation_id: i32,
+    pub client_id: Option<String>,
+}
 
 /// A kind of request.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -62,13 +71,21 @@ macro_rules! offered {
                 let RequestHeader { api_key, version, .. } = *header;
                 match api_key {
                     $($key if $request::API.versions.contains(&version) => {
-                        crate::decode(version, body).map(Self::$request)
+                        decode(version, body).map(Self::$request)
                     })*
                     _ => Err(Malformed::Unknown { api_key, version }),
                 }
             }
         }
     };
+}
+
+/// Reads a request of this version. Like Kafka, it ignores trailing bytes.
+///
+/// # Errors
+/// The body is malformed.
+pub fn decode<R: Request>(version: i16, body: Bytes) -> Result<R, Malformed> {
+    R::read(&mut Reader::new(body, version, R::API.is_flexible(version)))
 }
 
 const NEVER: i16 = i16::MAX;

@@ -2,17 +2,8 @@
 //! client's own number for it, under which it is answered.
 
 use crate::messages::ApiVersionsRequest;
-use crate::{Api, Malformed, Reader, Request, Wire, Writer};
+use crate::{Api, Malformed, Reader, Request, RequestHeader, Wire, Writer};
 use bytes::Bytes;
-
-/// The beginning of every request.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct RequestHeader {
-    pub api_key: i16,
-    pub version: i16,
-    pub correlation_id: i32,
-    pub client_id: Option<String>,
-}
 
 /// Reads the header of a request, whose length was taken off. Returns the rest with it.
 ///
@@ -28,14 +19,6 @@ pub fn header(frame: Bytes) -> Result<(RequestHeader, Bytes), Malformed> {
     from.flexible = Api::find(api_key, version).is_some_and(|api| api.is_flexible(version));
     from.skip_tags()?;
     Ok((RequestHeader { api_key, version, correlation_id, client_id }, from.rest()))
-}
-
-/// Reads a request of this version. Like Kafka, it does not mind bytes that are left over.
-///
-/// # Errors
-/// It is none.
-pub fn decode<R: Request>(version: i16, body: Bytes) -> Result<R, Malformed> {
-    R::read(&mut Reader::new(body, version, R::API.is_flexible(version)))
 }
 
 /// A request with its length and header, as clients send it.

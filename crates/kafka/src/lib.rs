@@ -25,11 +25,11 @@ mod primitives;
 mod read;
 mod write;
 
-pub use api::{APIS, AnyRequest, Api, Request};
+pub use api::{APIS, AnyRequest, Api, Request, RequestHeader, decode};
 pub use assignment::{AssignedTopic, ConsumerAssignment, ConsumerSubscription};
 pub use client_errors::{Handling, handling};
 pub use error_code::ErrorCode;
-pub use frame::{RequestHeader, decode, encode_request, encode_response, header, read_response};
+pub use frame::{encode_request, encode_response, header, read_response};
 pub use primitives::{Double, OrNull};
 pub use read::{Malformed, Reader};
 pub use write::Writer;

@@ -2,7 +2,7 @@
 //! TOML.
 
 use super::{ConfigError, HostPort};
-use crate::telemetry;
+use crate::log_filter;
 use ottla_metadata::records::{
     ConfigError as NotAValue, NodeDefault, NodeOption, NodeOptions, NodeValue, node_options,
 };
@@ -101,7 +101,7 @@ fn filter(option: &NodeOption, text: &str) -> Result<String, ConfigError> {
         Err(refusal) => refusal,
     };
     let is_clear = |part: &str| part.contains(['=', '[']) || set(option, part).is_ok();
-    let is_filter = text.split(',').all(is_clear) && telemetry::filter(text).is_ok();
+    let is_filter = text.split(',').all(is_clear) && log_filter::filter(text).is_ok();
     if is_filter { Ok(text.to_owned()) } else { Err(refusal) }
 }
 

@@ -3,7 +3,7 @@
 //! Partitions are counted by their leaders, and those without a leader by the active
 //! controller. So the sum over all nodes is right.
 
-use crate::changes::Changes;
+use super::changes::Changes;
 use ottla_metadata::Metadata;
 use ottla_metadata::image::Image;
 use ottla_proto::NodeId;

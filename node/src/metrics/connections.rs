@@ -1,6 +1,6 @@
 //! Connections to the gRPC port.
 
-use crate::limits::Connections;
+use ottla_broker::connection::Connections;
 use prometheus_client::collector::Collector;
 use prometheus_client::encoding::{DescriptorEncoder, NoLabelSet};
 use prometheus_client::metrics::MetricType;

@@ -1,6 +1,6 @@
 //! Lag of the groups that this node coordinates.
 
-use crate::lag::{Lag, Lags};
+use ottla_broker::group::{Lag, Lags};
 use prometheus_client::collector::Collector;
 use prometheus_client::encoding::{DescriptorEncoder, EncodeGaugeValue};
 use prometheus_client::metrics::MetricType;

@@ -6,6 +6,7 @@
 //! Not its job: measuring.
 
 mod access;
+mod changes;
 mod cluster;
 mod connections;
 mod disks;
@@ -21,52 +22,21 @@ mod requests;
 mod shares;
 #[cfg(test)]
 mod tests;
-mod timed;
 mod tls;
 mod transactions;
 
-pub(crate) use requests::{Kind, Requests};
-pub(crate) use timed::TimeLayer;
+pub(crate) use changes::Changes;
 
-use crate::access::Control;
-use crate::changes::Changes;
-use crate::lag::Lags;
-use crate::limits::Connections;
-use crate::quotas::Quotas;
-use ottla_commitlog::Shared;
-use ottla_coordinator::TransactionCoordinator;
-use ottla_metadata::Metadata;
+use crate::node::Node;
+use ottla_broker::connection::Connections;
 use ottla_proto::NodeId;
-use ottla_proto::v1::ListedShareGroup;
-use ottla_replication::{DiskStatus, LedPartition, ReplicationFigures};
-use ottla_tls::Tls;
 use prometheus_client::encoding::text::{encode_eof, encode_registry};
 use prometheus_client::registry::Registry;
 use std::fmt;
 use std::sync::Arc;
 use std::time::SystemTime;
-use tokio::sync::watch;
 
 pub(crate) use plain::{Format, shown_as};
-
-/// The parts of the node that metrics are read from.
-pub(crate) struct Sources<F, D, L> {
-    pub(crate) logs: Arc<Shared>,
-    pub(crate) replication: F,
-    pub(crate) lags: watch::Receiver<Arc<Lags>>,
-    pub(crate) requests: Arc<Requests>,
-    pub(crate) quotas: Arc<Quotas>,
-    pub(crate) connections: Arc<Connections>,
-    pub(crate) disks: D,
-    pub(crate) led: L,
-    pub(crate) metadata: Metadata,
-    pub(crate) changes: Arc<Changes>,
-    pub(crate) node_id: NodeId,
-    pub(crate) tls: Option<Arc<Tls>>,
-    pub(crate) control: Arc<Control>,
-    pub(crate) transactions: TransactionCoordinator,
-    pub(crate) shares: watch::Receiver<Arc<Vec<ListedShareGroup>>>,
-}
 
 pub(crate) struct Metrics {
     /// Metrics whose number does not grow with the cluster's contents.
@@ -76,33 +46,28 @@ pub(crate) struct Metrics {
 }
 
 impl Metrics {
-    pub(crate) fn new(
-        sources: Sources<
-            impl Fn() -> ReplicationFigures + Send + Sync + 'static,
-            impl Fn() -> Vec<DiskStatus> + Send + Sync + 'static,
-            impl Fn() -> Vec<LedPartition> + Send + Sync + 'static,
-        >,
-    ) -> Self {
-        let Sources { logs, replication, lags, requests, quotas, connections, .. } = sources;
-        let Sources { disks, led, metadata, changes, node_id, tls, control, .. } = sources;
-        let Sources { transactions, shares, .. } = sources;
+    pub(crate) fn new(node: &Node, connections: Arc<Connections>, changes: Arc<Changes>) -> Self {
+        let Node { runtime, metadata, .. } = node;
+        let [for_disks, for_led, for_figures] = [(); 3].map(|()| node.replicas.clone());
+        let (node_id, metadata) = (NodeId(node.config.node_id), metadata.clone());
         let mut few = Registry::with_prefix("ottla");
         few.register_collector(Box::new(machine::Machine { started: SystemTime::now() }));
-        few.register_collector(Box::new(disks::Disks(disks)));
+        few.register_collector(Box::new(disks::Disks(move || for_disks.disks())));
         let mut many = Registry::with_prefix("ottla");
-        let partitions = partitions::Partitions { metadata: metadata.clone(), led };
+        let partitions =
+            partitions::Partitions { metadata: metadata.clone(), led: move || for_led.led() };
         many.register_collector(Box::new(partitions));
         few.register_collector(Box::new(cluster::Cluster { node_id, metadata, changes }));
-        few.register_collector(Box::new(requests::Shown(requests)));
-        few.register_collector(Box::new(quotas::Shown(quotas)));
+        few.register_collector(Box::new(requests::Shown(Arc::clone(runtime.broker.metrics()))));
+        few.register_collector(Box::new(quotas::Shown(Arc::clone(&node.quotas))));
         few.register_collector(Box::new(connections::Shown(connections)));
-        few.register_collector(Box::new(tls::Shown(tls)));
-        few.register_collector(Box::new(access::Shown(control)));
-        few.register_collector(Box::new(transactions::Shown(transactions)));
-        few.register_collector(Box::new(logs::Logs(logs)));
-        few.register_collector(Box::new(replication::Replication(replication)));
-        many.register_collector(Box::new(groups::Groups(lags)));
-        many.register_collector(Box::new(shares::Shares(shares)));
+        few.register_collector(Box::new(tls::Shown(node.tls.clone())));
+        few.register_collector(Box::new(access::Shown(Arc::clone(runtime.broker.authorizer()))));
+        few.register_collector(Box::new(transactions::Shown(runtime.transactions())));
+        few.register_collector(Box::new(logs::Logs(Arc::clone(&node.shared))));
+        few.register_collector(Box::new(replication::Replication(move || for_figures.figures())));
+        many.register_collector(Box::new(groups::Groups(runtime.lags())));
+        many.register_collector(Box::new(shares::Shares(runtime.backlog())));
         Self { few, many }
     }
 

@@ -1,6 +1,6 @@
 //! Metrics of the quotas of client ids.
 
-use crate::quotas::Quotas;
+use ottla_broker::quotas::Quotas;
 use prometheus_client::collector::Collector;
 use prometheus_client::encoding::{DescriptorEncoder, NoLabelSet};
 use prometheus_client::metrics::MetricType;

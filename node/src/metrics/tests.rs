@@ -5,7 +5,7 @@ use super::encoded;
 use super::groups::Groups;
 use super::logs::Logs;
 use super::replication::Replication;
-use crate::lag::{Lag, Lags};
+use ottla_broker::group::{Lag, Lags};
 use ottla_commitlog::Shared;
 use ottla_commitlog::data_dir::{DirectoryState, DirectoryStatus};
 use ottla_commitlog::format::{BatchOptions, NewRecord, ValidBatch, encode_batch};

@@ -1,6 +1,6 @@
 //! Metrics of open transactions, for which readers of committed records wait.
 
-use ottla_coordinator::TransactionCoordinator;
+use ottla_coordinator::transaction::TransactionCoordinator;
 use prometheus_client::collector::Collector;
 use prometheus_client::encoding::DescriptorEncoder;
 use prometheus_client::metrics::MetricType;

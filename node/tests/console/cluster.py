@@ -67,10 +67,9 @@ class Cluster:
         """A worker that can do none of the jobs there are."""
         subprocess.run([sys.executable, EXAMPLES / "generate.py", stubs], check=True)
         sys.path.insert(0, str(stubs))
+        import grpc
         from ottla.v1 import share_service_pb2 as shares
         from ottla.v1 import share_service_pb2_grpc as service
-
-        import grpc
 
         left = self.run("consume", topic, "--until", "end").count("\n")
         requests: queue.Queue[shares.WorkRequest | None] = queue.Queue()

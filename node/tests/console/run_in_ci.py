@@ -66,6 +66,9 @@ def main() -> None:
     from cluster import Cluster
 
     named = [word for word in sys.argv[1:] if word != IN_VENV]
+    known = [story.__name__ for story in [*stories.OPEN, *(other[0] for other in stories.OTHERS)]]
+    if unknown := set(named) - set(known):
+        sys.exit(f"no such story: {', '.join(sorted(unknown))}")
     ottla = binary()
     browser = Browser(axe(), WORK / "pictures")
     try:
@@ -100,11 +103,7 @@ def main() -> None:
 
 if __name__ == "__main__":
     if not shutil.which("chromium") or not shutil.which("chromedriver"):
-        missing = (
-            "the console: NOT TRIED, for want of Debian's packages chromium and chromium-driver"
-        )
-        # As tests of the workspace do for want of a tool.
-        sys.exit(missing if "OTTLA_ALL_TESTS" in os.environ else print(missing))
+        sys.exit("the console's tests need chromium and chromedriver")
     WORK.mkdir(parents=True, exist_ok=True)
     if IN_VENV in sys.argv:
         main()

@@ -5,11 +5,11 @@ use crate::backoff::Backoff;
 use crate::consumer::fetch::shelf::Held;
 use crate::consumer::group::coordinator::CoordinatorLink;
 use crate::consumer::group::membership::{
-    Beat, Departure, Effect, End, Event, Membership, Millis, Partitions, Refused, Subscription,
-    Told,
+    Beat, Departure, Effect, End, Event, Membership, Millis, Partitions, Refused, Told,
 };
 use crate::consumer::group::reset_position::{begin, ids, listed};
 use crate::consumer::shared::{Asked, Command, Shared};
+use crate::consumer::types::Subscription;
 use crate::consumer::types::{ConsumerError, ConsumerEvent, TopicPartition};
 use futures::FutureExt;
 use futures::future::BoxFuture;

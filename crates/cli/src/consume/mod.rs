@@ -9,7 +9,6 @@ mod template;
 
 pub(crate) use position::{doubt, parse_from};
 pub(crate) use render::optional as json_bytes;
-pub(crate) use template::time as shown_time;
 
 use crate::connection::Connection;
 use ottla_cli::output::Format;

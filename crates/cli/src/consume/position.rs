@@ -1,7 +1,7 @@
 //! Positions on the command line: those of the client library, and times that need a clock or
 //! a calendar.
 
-use super::template::time;
+use ottla_cli::output::time;
 use ottla_client::{Client, ClientError, StartPosition, TopicPartition};
 use std::time::{SystemTime, UNIX_EPOCH};
 

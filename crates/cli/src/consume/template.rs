@@ -2,9 +2,9 @@
 
 use crate::escapes::escape;
 use bytes::Bytes;
+use ottla_cli::output::time;
 use ottla_client::{Record, RecordHeader};
 use std::io::{self, Write};
-use std::time::{Duration, UNIX_EPOCH};
 
 /// A literal text or a placeholder.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -123,18 +123,6 @@ fn headers(out: &mut impl Write, headers: &[RecordHeader], null: &str) -> io::Re
         out.write_all(header.value.as_deref().unwrap_or(null.as_bytes()))?;
     }
     Ok(())
-}
-
-/// As RFC 3339, or as plain milliseconds outside the years that RFC 3339 can express.
-pub(crate) fn time(millis: i64) -> String {
-    let since = u64::try_from(millis).ok().map(Duration::from_millis);
-    let time = since.and_then(|since| UNIX_EPOCH.checked_add(since));
-    // The end of the year 9999, the last that RFC 3339 can express.
-    let known = time.filter(|_| millis < 253_402_300_800_000);
-    known.map_or_else(
-        || millis.to_string(),
-        |time| humantime::format_rfc3339_millis(time).to_string(),
-    )
 }
 
 #[cfg(test)]

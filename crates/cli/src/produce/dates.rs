@@ -2,8 +2,8 @@
 //! that the topic will delete them. They are written all the same, and the user is warned
 //! once.
 
-use crate::consume::shown_time;
 use crate::topic::kept_ms;
+use ottla_cli::output;
 use ottla_client::Client;
 use std::time::{SystemTime, UNIX_EPOCH};
 
@@ -32,7 +32,7 @@ impl Dates {
     }
 
     fn at(&self, timestamp: i64, now_ms: i64) -> Option<String> {
-        let date = shown_time(timestamp);
+        let date = output::time(timestamp);
         if timestamp > now_ms.saturating_add(HOUR_MS) {
             return Some(format!(
                 "it is dated {date}, which is to come; timestamps are milliseconds since 1970"

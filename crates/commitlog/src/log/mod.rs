@@ -58,6 +58,7 @@ mod model_tests;
 #[cfg(test)]
 mod tests;
 
+pub use crate::config::MAX_OFFSET;
 pub use append::MAX_APPEND_BYTES;
 pub(crate) use compact::CLEANER_FILE;
 pub use compact::{Cleaner, Compacted, CompactionEnd, DEFAULT_KEY_MAP_BYTES, Dirtiness};
@@ -78,10 +79,6 @@ use recovery_point::Points;
 use segment::Segment;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-
-/// Largest log end offset. It leaves room below 2^63 for one more batch, so that sums of
-/// offsets need no checks.
-pub const MAX_OFFSET: Offset = i64::MAX as u64 - (1 << 32);
 
 /// Largest segment, in bytes: positions in it have 31 bits, as in Kafka.
 pub(crate) const MAX_SEGMENT_BYTES: u64 = i32::MAX as u64;

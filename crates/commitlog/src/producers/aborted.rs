@@ -48,7 +48,7 @@ impl AbortedTxn {
             last_stable_offset: number(26),
         };
         let possible = entry.first_offset < entry.last_offset
-            && entry.last_offset < crate::MAX_OFFSET
+            && entry.last_offset < crate::config::MAX_OFFSET
             && entry.last_stable_offset <= entry.last_offset + 1;
         (bytes[..2] == [0, 0] && possible).then_some(entry)
     }

@@ -2,7 +2,7 @@
 """Kafka's broker and a node of ours get the same requests, and their answers are compared.
 
 A difference fails the run, unless `beside/accepted.py` has it with a reason; so does an entry there
-that no longer occurs. Cases of requests that we do not serve are left out, and named.
+that no longer occurs, and a case for which the servers share no request version.
 
 Needs java 17, and mvn with a registry. Builds `ottla` unless OTTLA names a binary.
 """
@@ -142,6 +142,8 @@ def main() -> None:
     parser.add_argument("cases", nargs="*", default=["*"], help="patterns of their names")
     wanted = parser.parse_args().cases
     chosen = [one for one in cases.ALL if any(fnmatch.fnmatch(one.name, name) for name in wanted)]
+    if not chosen:
+        sys.exit(f"no case matches {wanted}")
     jars, binary = servers.jars(TARGET), servers.ottla()
     protocol = Protocol(next(jars.glob("kafka-clients-*.jar")))
     begun = time.monotonic()
@@ -160,10 +162,10 @@ def main() -> None:
         runs = [(case, version) for case in chosen for version in trial.runs(case)]
         found = [one for of in pool.map(lambda run: trial.compare(*run), runs) for one in of]
     is_fine = check(in_all_versions(found), wanted == ["*"])
-    left_out = sorted({case.api for case in chosen if not trial.runs(case)})
+    unserved = sorted({case.name for case in chosen if not trial.runs(case)})
     print(f"{len(runs)} runs of {len(chosen)} cases, {time.monotonic() - begun:.0f} s")
-    if left_out:
-        print(f"not served here, and left out: {', '.join(left_out)}")
+    if unserved:
+        sys.exit(f"the servers share no request version for: {', '.join(unserved)}")
     sys.exit(0 if is_fine else 1)
 
 

@@ -2,8 +2,8 @@
 """Kafka's clients log in to a secured node by each mechanism: each writes a record. A user
 without rights is refused until Kafka's own tool has given it some, and a wrong password always.
 
-A client that cannot be fetched is left out, and named at the end. Builds `ottla` unless OTTLA
-names a binary.
+A client that cannot be installed or compiled is a failure. Builds `ottla` unless OTTLA names a
+binary.
 """
 
 from __future__ import annotations
@@ -27,7 +27,7 @@ from run_in_ci import (
     Java,
     Kcat,
     binary,
-    prepared,
+    install_clients,
     run,
 )
 
@@ -154,11 +154,11 @@ def write(
     )
 
 
-def by_each_mechanism(secured: Secured, clients: list[Client]) -> list[str]:
+def by_each_mechanism(secured: Secured) -> list[str]:
     """Returns what is wrong."""
     # Debian's kcat is built without what asks a provider.
     knows = lambda client, mechanism: mechanism != "OAUTHBEARER" or not isinstance(client, Kcat)
-    tries = [(one, how) for one in clients for how in MECHANISMS if knows(one, how)]
+    tries = [(one, how) for one in CLIENTS for how in MECHANISMS if knows(one, how)]
 
     def attempt(one: tuple[Client, str]) -> subprocess.CompletedProcess[str]:
         client, mechanism = one
@@ -178,12 +178,10 @@ def by_each_mechanism(secured: Secured, clients: list[Client]) -> list[str]:
     return wrong
 
 
-def by_rights(secured: Secured, clients: list[Client]) -> list[str]:
+def by_rights(secured: Secured) -> list[str]:
     """A user without rights, then with the right that Kafka's own tool gives it."""
-    kcat = next((client for client in clients if isinstance(client, Kcat)), None)
-    java = next((client for client in clients if isinstance(client, Java)), None)
-    if kcat is None or java is None:
-        return []
+    kcat = next(client for client in CLIENTS if isinstance(client, Kcat))
+    java = next(client for client in CLIENTS if isinstance(client, Java))
     secured.command("user", "create", "bob", "--new-password-file", "-", text="secret\n")
     mechanism, wrong = MECHANISMS[1], []
     if write(secured, kcat, mechanism, "bob", "secret").returncode == 0:
@@ -202,12 +200,12 @@ def by_rights(secured: Secured, clients: list[Client]) -> list[str]:
     return wrong
 
 
-def by_token(secured: Secured, clients: list[Client]) -> list[str]:
+def by_token(secured: Secured) -> list[str]:
     """Tokens count for what their users may do, and only as they were signed."""
     wrong, tokens = [], secured.provider.tokens
-    client = next((client for client in clients if client.name == "confluent-kafka"), None)
+    client = next(client for client in CLIENTS if client.name == "confluent-kafka")
     for user, token in [("stranger", tokens["stranger"]), ("admin", f"{tokens['admin']}x")]:
-        if client and write(secured, client, "OAUTHBEARER", user, token).returncode == 0:
+        if write(secured, client, "OAUTHBEARER", user, token).returncode == 0:
             wrong.append(f"one may write with a token of {user}")
     # The same at the gRPC port.
     file = secured.directory / "token"
@@ -223,27 +221,21 @@ def by_token(secured: Secured, clients: list[Client]) -> list[str]:
 
 def main() -> None:
     begun = time.monotonic()
-    TARGET.mkdir(parents=True, exist_ok=True)
-    missing = {client.name: prepared(client) for client in CLIENTS}
-    clients = [client for client in CLIENTS if missing[client.name] is None]
+    install_clients()
     directory = pathlib.Path(tempfile.mkdtemp(prefix="ottla-logins-"))
     provider = Provider()
     secured = Secured(binary(), directory, provider)
     try:
         secured.command("topic", "create", TOPIC)
-        wrong = by_each_mechanism(secured, clients) + by_rights(secured, clients)
-        wrong += by_token(secured, clients)
+        wrong = by_each_mechanism(secured) + by_rights(secured) + by_token(secured)
     finally:
         secured.stop()
         provider.stop()
-    for name, why in missing.items():
-        if why is not None:
-            print(f"{name}: not tried: {why}")
     if wrong:
         sys.exit("\n".join(wrong) + f"\nwhat the node said is in {directory}")
     shutil.rmtree(directory)
     took = time.monotonic() - begun
-    print(f"{len(clients)} clients by {', '.join(MECHANISMS)}: all right, {took:.0f} s")
+    print(f"{len(CLIENTS)} clients by {', '.join(MECHANISMS)}: all right, {took:.0f} s")
 
 
 if __name__ == "__main__":

@@ -4,8 +4,8 @@ a node is killed. What was acknowledged must be there once, and the group must h
 Kafka's share consumers take jobs, while another node is killed. And our messages are compared with
 Kafka's definitions of them.
 
-All clients do so at the same time. One whose registry cannot be reached, or whose language is not
-there, is left out, and named at the end. Builds `ottla` unless OTTLA names a binary.
+All clients run concurrently. A client that cannot be installed or compiled is a failure. Builds
+`ottla` unless OTTLA names a binary.
 """
 
 import concurrent.futures
@@ -34,7 +34,7 @@ PATIENCE = 120
 
 
 def run(command, **more):
-    subprocess.run(command, check=True, stdout=subprocess.DEVNULL, stderr=subprocess.PIPE, **more)
+    subprocess.run(command, check=True, capture_output=True, **more)
 
 
 class Client:
@@ -280,13 +280,23 @@ class Cluster:
         self.process.wait()
 
 
-def prepared(client):
-    try:
-        client.prepare()
-        return None
-    except (subprocess.CalledProcessError, OSError) as error:
-        told = getattr(error, "stderr", None) or str(error).encode()
-        return told.decode(errors="replace").strip().splitlines()[-1:]
+def install_clients() -> None:
+    """Installs and compiles all clients, or exits with the output of those that failed."""
+
+    def install(client: Client) -> str:
+        try:
+            client.prepare()
+        except subprocess.CalledProcessError as error:
+            output = (error.stdout + error.stderr).decode(errors="replace")
+            return f"cannot install {client.name}: {error}\n{output[-2_000:]}\n"
+        except OSError as error:
+            return f"cannot install {client.name}: {error}\n"
+        return ""
+
+    TARGET.mkdir(parents=True, exist_ok=True)
+    with concurrent.futures.ThreadPoolExecutor() as pool:
+        if errors := "".join(pool.map(install, CLIENTS)):
+            sys.exit(errors)
 
 
 def binary():
@@ -298,18 +308,15 @@ def binary():
 
 def main():
     begun = time.monotonic()
-    TARGET.mkdir(parents=True, exist_ok=True)
-    with concurrent.futures.ThreadPoolExecutor() as pool:
-        missing = dict(zip(CLIENTS, pool.map(prepared, CLIENTS)))
-    clients = [client for client in CLIENTS if missing[client] is None]
+    install_clients()
     prepared_after = time.monotonic() - begun
     directory = tempfile.mkdtemp(prefix="ottla-kafka-clients-")
     ottla = binary()
     cluster, trials, wrong = Cluster(ottla, directory), [], {}
     try:
-        for client in clients:
+        for client in CLIENTS:
             cluster.command("topic", "create", f"of-{client.name}", "--partitions", str(PARTITIONS))
-        trials = [Trial(client, ",".join(cluster.kafka)) for client in clients]
+        trials = [Trial(client, ",".join(cluster.kafka)) for client in CLIENTS]
         # In the middle of everybody's work. One that ended early says so below. Until its first
         # answer franz-go takes a broker that goes away for one that wants a login, and gives up.
         for trial in trials:
@@ -322,30 +329,26 @@ def main():
                 print(f"{trial.client.name}: {problem or 'all right'}")
                 if problem:
                     wrong[trial.client.name] = trial.said()
-        java = next((client for client in clients if client.name == "java"), None)
-        if java is not None:
-            if different := definitions.differences(java.jar()):
-                wrong["definitions of messages"] = "\n".join(different)
-            with tempfile.TemporaryFile() as log:
-                problem = share_consumers.problem(java, cluster, log, PATIENCE)
-                print(f"java's share consumers: {problem or 'all right'}")
-                if problem:
-                    log.seek(0)
-                    wrong["java's share consumers"] = log.read().decode()[-2_000:]
+        java = next(client for client in CLIENTS if isinstance(client, Java))
+        if different := definitions.differences(java.jar()):
+            wrong["definitions of messages"] = "\n".join(different)
+        with tempfile.TemporaryFile() as log:
+            problem = share_consumers.problem(java, cluster, log, PATIENCE)
+            print(f"java's share consumers: {problem or 'all right'}")
+            if problem:
+                log.seek(0)
+                wrong["java's share consumers"] = log.read().decode()[-2_000:]
     finally:
         for trial in trials:
             trial.stop()
         cluster.stop()
     for name, said in wrong.items():
         print(f"\n{name} said:\n{said}")
-    for client, why in missing.items():
-        if why is not None:
-            print(f"{client.name}: not tried: {why}")
     if wrong:
         sys.exit(f"what the nodes said is in {directory}")
     shutil.rmtree(directory)
     took = time.monotonic() - begun
-    print(f"{len(clients)} clients of Kafka, {took:.0f} s, {prepared_after:.0f} of them to fetch them")
+    print(f"{len(CLIENTS)} clients of Kafka, {took:.0f} s, {prepared_after:.0f} of them to fetch them")
 
 
 if __name__ == "__main__":

@@ -4,8 +4,8 @@
     run_suites.py [SUITE]...
 
 Tests that do not pass are listed, with the reason, in docs/kafka-clients.md. Any other one that
-fails, and a listed one that passes, make this command fail. A suite that cannot be fetched or
-built is left out, and named at the end. Builds `ottla` unless OTTLA names a binary.
+fails, and a listed one that passes, make this command fail. So does a suite that cannot be
+fetched or built. Builds `ottla` unless OTTLA names a binary.
 """
 
 from __future__ import annotations
@@ -297,6 +297,10 @@ def run_rust_rdkafka(kafka: str, left_out: list[str]) -> Outcomes:
         env={"KAFKA_HOST": kafka, "RUST_LOG": "off"},
     )
     found = re.findall(r"^test (\S+) \.\.\. (ok|FAILED)", output, re.MULTILINE)
+    # A test binary that crashes or times out reports no result for its remaining tests.
+    started = re.findall(r"^running \d+ tests?$", output, re.MULTILINE)
+    if len(started) != len(re.findall(r"^test result: ", output, re.MULTILINE)):
+        found.append(("an unfinished test binary", "FAILED"))
     # Several of its programs have tests of the same name.
     return {test: (test, "FAILED") not in found for test, _ in found}
 
@@ -381,13 +385,14 @@ def main() -> None:
     signal.signal(signal.SIGTERM, lambda *_: sys.exit("ended from outside"))
     SUITES.mkdir(parents=True, exist_ok=True)
     ottla = binary()
-    is_good, missing = True, []
+    is_good = True
     for suite in [suite for suite in ALL if suite.name in names]:
         begun = time.monotonic()
         try:
             suite.prepare()
         except (RuntimeError, OSError, subprocess.TimeoutExpired) as error:
-            missing.append(f"{suite.name}: not tried: {error}")
+            print(f"{suite.name}: cannot be built: {error}", flush=True)
+            is_good = False
             continue
         built = time.monotonic()
         known = listed(suite.name)
@@ -400,8 +405,6 @@ def main() -> None:
         print(f"{suite.name}: {passed} of {len(outcomes)} tests pass; {times}", flush=True)
         for line in wrong:
             print(f"  {line}", flush=True)
-    for line in missing:
-        print(line)
     if not is_good:
         sys.exit(f"what was said is in {SUITES}")
 

@@ -1,8 +1,8 @@
 //! Keeps a connection to one leader: connects, replicates, and reconnects with backoff.
 
 use crate::core::Event;
-use crate::local::follow::outbox::{Credit, Outbox};
 use crate::local::follow::pieces::Pieces;
+use crate::local::outbox::{Credit, Outbox};
 use crate::local::partition::{Incoming, Message};
 use crate::local::{Context, wire};
 use ottla_grpc::{Client, Messages};

@@ -2,7 +2,6 @@
 //! followed here, reopened whenever it breaks.
 
 mod connection;
-mod outbox;
 mod pieces;
 
 use crate::core::{LogState, SessionRef};
@@ -13,8 +12,6 @@ use parking_lot::Mutex;
 use std::collections::HashMap;
 use std::sync::Arc;
 use tokio::sync::watch;
-
-pub(crate) use outbox::Credit;
 
 /// The connections of a node, at most one to each other node.
 #[derive(Default)]

@@ -18,8 +18,8 @@ use crate::budget::Share;
 use crate::core::{Acks, Event, Follow, ReplicaStatus, RoleKind, SessionRef, View};
 use crate::flow::Traffic;
 use crate::local::Context;
-use crate::local::follow::Credit;
 use crate::local::offline_replicas::OfflineReports;
+use crate::local::outbox::Credit;
 use bytes::Bytes;
 use followers::Followers;
 use gate::Gate;
@@ -273,7 +273,20 @@ impl Partition {
 
     /// Adds the current state to `counts`.
     pub(crate) fn count(&self, counts: &mut ReplicaCounts) {
-        counts.add(&self.state.borrow());
+        let count = match &*self.state.borrow() {
+            LocalPartition::Opening => &mut counts.opening,
+            LocalPartition::Offline { .. } => &mut counts.offline,
+            LocalPartition::Running { status, .. } => match status.role {
+                RoleKind::Leader => {
+                    counts.accepting += u32::from(status.can_commit);
+                    &mut counts.leading
+                }
+                RoleKind::Follower => &mut counts.following,
+                RoleKind::NoLeader => &mut counts.leaderless,
+                RoleKind::Offline => &mut counts.offline,
+            },
+        };
+        *count += 1;
     }
 
     /// The replica's status, if it leads and its leadership has started.

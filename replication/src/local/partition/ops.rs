@@ -2,7 +2,7 @@
 //! adjacent copies, are merged.
 
 use crate::core::{Durability, LogState, RequestId, Stage};
-use crate::local::follow::Credit;
+use crate::local::outbox::Credit;
 use crate::local::partition::fit::fit;
 use crate::local::partition::{Admission, is_full};
 use bytes::Bytes;

@@ -1,14 +1,7 @@
 //! Events and effects of a member.
 
 use crate::consumer::group::membership::{Millis, Partitions};
-
-/// What the member subscribes to.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(in crate::consumer) struct Subscription {
-    pub(in crate::consumer) topics: Vec<String>,
-    /// Also all topics whose whole name matches this.
-    pub(in crate::consumer) pattern: Option<String>,
-}
+use crate::consumer::types::Subscription;
 
 #[derive(Clone, Debug)]
 pub(in crate::consumer) enum Event {

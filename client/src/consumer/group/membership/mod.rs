@@ -31,9 +31,9 @@ mod effect;
 #[cfg(test)]
 mod tests;
 
-pub(in crate::consumer) use effect::{
-    Beat, Departure, Effect, End, Event, Refused, Subscription, Told,
-};
+pub(in crate::consumer) use effect::{Beat, Departure, Effect, End, Event, Refused, Told};
+
+use crate::consumer::types::Subscription;
 
 use ottla_proto::PartitionId;
 use std::collections::BTreeSet;

@@ -1,10 +1,11 @@
 """Makes the calls that it reads from stdin with librdkafka. See clients.py."""
 
+import concurrent.futures
 import os
 import sys
 import threading
 
-from confluent_kafka import Consumer, KafkaException, Producer, TopicPartition
+from confluent_kafka import Consumer, KafkaError, KafkaException, Producer, TopicPartition
 
 HANDLES = {}
 OUTPUT = threading.Lock()
@@ -34,7 +35,14 @@ class ProducerHandle:
 
     def send_offsets(self, consumer, *pairs):
         source = HANDLES[consumer]
-        self.producer.send_offsets_to_transaction(source.offsets(pairs), source.metadata, TIMEOUT)
+        # The call ignores its own timeout (https://github.com/confluentinc/librdkafka/issues/5456).
+        call = concurrent.futures.ThreadPoolExecutor(1).submit(
+            self.producer.send_offsets_to_transaction, source.offsets(pairs), source.metadata
+        )
+        try:
+            call.result(TIMEOUT)
+        except concurrent.futures.TimeoutError:
+            raise KafkaException(KafkaError(KafkaError._TIMED_OUT)) from None
 
     def close(self):
         self.producer.purge()

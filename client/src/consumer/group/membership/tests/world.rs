@@ -1,10 +1,10 @@
 //! Members and a coordinator's groups, over a lossy network.
 
 use crate::consumer::group::membership::*;
-use ottla_coordinator::groups::testing::FakeTopics;
-use ottla_coordinator::groups::{
-    self, Commit, Committer, Fact, GroupError, GroupOptions, GroupState, Groups, Heartbeat,
-    HeartbeatAnswer, MemberId, Now,
+use ottla_coordinator::group::consumer::testing::FakeTopics;
+use ottla_coordinator::group::consumer::{
+    self, Commit, Committer, GroupError, GroupOptions, GroupState, Groups, Heartbeat,
+    HeartbeatAnswer, MemberId, Now, Record,
 };
 use ottla_proto::TopicId;
 use std::collections::BTreeMap;
@@ -37,7 +37,7 @@ pub(super) struct World {
     delayed: Vec<Heartbeat>,
     topics: FakeTopics,
     now: Now,
-    log: Vec<Fact>,
+    log: Vec<Record>,
     clients: BTreeMap<u8, Client>,
     /// The first record of each partition that no member has read.
     seen: BTreeMap<PartitionId, u64>,
@@ -50,7 +50,7 @@ fn as_sent(id: &MemberId, sequence: u64, beat: Beat) -> Heartbeat {
         group: GROUP.into(),
         member: id.clone(),
         epoch: beat.epoch,
-        departure: beat.departure.map(|_| groups::Departure::Leave),
+        departure: beat.departure.map(|_| consumer::Departure::Leave),
         subscription: beat.subscription.map(wants),
         owned: beat.held,
         rebalance_timeout_ms: 60_000,
@@ -81,11 +81,11 @@ impl World {
         world
     }
 
-    fn write(&mut self, facts: Vec<Fact>) {
-        facts.iter().for_each(|fact| self.groups.replay(fact));
-        self.groups.settle(&facts, self.now);
+    fn write(&mut self, records: Vec<Record>) {
+        records.iter().for_each(|record| self.groups.replay(record));
+        self.groups.settle(&records, self.now);
         self.groups.confirmed(self.now);
-        self.log.extend(facts);
+        self.log.extend(records);
     }
 
     /// Creates a topic, or grows it to this number of partitions.
@@ -93,8 +93,8 @@ impl World {
         let id = TopicId(uuid::Uuid::from_u128(u128::from(topic) + 1));
         let known = self.topics.0.entry(format!("t{topic}")).or_insert((id, 0));
         known.1 = known.1.max(partitions);
-        let facts = self.groups.follow_topics(&self.topics, self.now, 100);
-        self.write(facts);
+        let records = self.groups.follow_topics(&self.topics, self.now, 100);
+        self.write(records);
     }
 
     pub(super) fn join(&mut self, member: u8, topics: u8) {
@@ -183,8 +183,8 @@ impl World {
     pub(super) fn deliver_delayed(&mut self, which: usize) {
         if !self.delayed.is_empty() {
             let beat = self.delayed.remove(which % self.delayed.len());
-            if let Ok((facts, _)) = self.groups.heartbeat(&beat, &self.topics, self.now) {
-                self.write(facts);
+            if let Ok((records, _)) = self.groups.heartbeat(&beat, &self.topics, self.now) {
+                self.write(records);
                 self.groups.heard(&beat, self.now);
             }
         }
@@ -196,8 +196,8 @@ impl World {
         let Some(deposed) = &mut self.deposed else { return };
         let Some(Under::Way(beat)) = &client.under else { return };
         let told = match deposed.heartbeat(beat, &self.topics, self.now) {
-            Ok((facts, answer))
-                if facts.is_empty() && !deposed.coordinator_lease_expired(self.now) =>
+            Ok((records, answer))
+                if records.is_empty() && !deposed.coordinator_lease_expired(self.now) =>
             {
                 deposed.heard(beat, self.now);
                 as_told(answer)
@@ -209,8 +209,8 @@ impl World {
 
     fn heartbeat(&mut self, beat: &Heartbeat) -> Result<Told, Refused> {
         match self.groups.heartbeat(beat, &self.topics, self.now) {
-            Ok((facts, answer)) => {
-                self.write(facts);
+            Ok((records, answer)) => {
+                self.write(records);
                 self.groups.heard(beat, self.now);
                 self.check_unmoved(&beat.member, answer.assignment.as_ref());
                 Ok(as_told(answer))
@@ -267,8 +267,8 @@ impl World {
         };
         let commits = positions.iter().map(commit).collect();
         let committer = Committer::Member(client.id.clone(), epoch);
-        if let Ok(facts) = self.groups.commit(&GROUP.into(), &committer, commits, self.now) {
-            self.write(facts);
+        if let Ok(records) = self.groups.commit(&GROUP.into(), &committer, commits, self.now) {
+            self.write(records);
         }
     }
 
@@ -290,8 +290,8 @@ impl World {
         self.now.monotonic += ms;
         self.now.boottime += ms;
         self.now.wall_ms += ms;
-        let facts = self.groups.expire(&self.topics, self.now, 100);
-        self.write(facts);
+        let records = self.groups.expire(&self.topics, self.now, 100);
+        self.write(records);
         for member in self.members() {
             self.tell(member, Event::Time);
         }
@@ -301,7 +301,7 @@ impl World {
     pub(super) fn fail_over(&mut self) {
         let next = Groups::new(GroupOptions::default());
         self.deposed = Some(std::mem::replace(&mut self.groups, next));
-        self.log.iter().for_each(|fact| self.groups.replay(fact));
+        self.log.iter().for_each(|record| self.groups.replay(record));
         self.groups.begin(self.now);
     }
 
@@ -354,7 +354,7 @@ impl World {
         let wanted = self.groups.get(GROUP).map_or(0, |group| {
             let wants = |client: &Client| group.members.contains_key(&client.id);
             assert!(self.clients.values().all(wants), "everybody is in it");
-            group.fact.topics.values().map(|count| *count as usize).sum()
+            group.record.topics.values().map(|count| *count as usize).sum()
         });
         let read: usize = self.clients.values().map(|client| client.positions.len()).sum();
         assert!(self.clients.is_empty() || read == wanted, "{read} of {wanted} are read");

@@ -1,0 +1,77 @@
+//! Crates depend only on what the tables allow, and share the workspace's lints and licence.
+
+use crate::assert_none;
+use crate::rules::{DEPENDENCIES, DEV_DEPENDENCIES, FORBIDDEN_DEPENDENCIES, Table};
+use crate::workspace::{Crate, Dependency, crates, read, root};
+
+fn row(table: Table, krate: &Crate) -> Option<&'static [&'static str]> {
+    table.iter().find(|(folder, _)| *folder == krate.folder).map(|(_, names)| *names)
+}
+
+fn violations(krate: &Crate) -> Vec<String> {
+    let Some(allowed) = row(DEPENDENCIES, krate) else {
+        return vec![format!("add {} to DEPENDENCIES", krate.folder)];
+    };
+    let allowed_in_tests = row(DEV_DEPENDENCIES, krate).unwrap_or_default();
+    let forbidden = row(FORBIDDEN_DEPENDENCIES, krate).unwrap_or_default();
+    let is_allowed = |Dependency { name, kind }: &Dependency| {
+        let is_dev = kind.as_deref() == Some("dev");
+        let matches = |pattern: &&str| match pattern.strip_suffix('*') {
+            Some(prefix) => name.starts_with(prefix),
+            None => name == pattern,
+        };
+        if crates().iter().any(|member| member.name == *name) {
+            let name = name.trim_start_matches("ottla-");
+            allowed.contains(&name) || is_dev && allowed_in_tests.contains(&name)
+        } else {
+            is_dev || !forbidden.iter().any(matches)
+        }
+    };
+    let rejected = krate.dependencies.iter().filter(|dependency| !is_allowed(dependency));
+    rejected.map(|it| format!("{} must not depend on {}", krate.folder, it.name)).collect()
+}
+
+#[test]
+fn crates_have_only_allowed_dependencies() {
+    assert_none(crates().iter().flat_map(violations));
+}
+
+#[test]
+fn tables_name_existing_crates() {
+    let rows = [DEPENDENCIES, DEV_DEPENDENCIES, FORBIDDEN_DEPENDENCIES].concat();
+    let stale = rows.iter().filter(|(folder, _)| crates().iter().all(|it| it.folder != *folder));
+    assert_none(stale.map(|(folder, _)| format!("{folder} is not a crate")));
+}
+
+#[test]
+fn dependency_violations_are_found() {
+    let count = |folder: &str, name: &str, kind: Option<&str>| {
+        let dependencies = vec![Dependency { name: name.into(), kind: kind.map(Into::into) }];
+        violations(&Crate { folder: folder.into(), dependencies, ..Crate::default() }).len()
+    };
+    assert_eq!(count("client", "ottla-proto", None), 0);
+    assert_eq!(count("client", "ottla-node", Some("dev")), 1);
+    assert_eq!(count("client", "ottla-coordinator", Some("dev")), 0);
+    assert_eq!(count("client", "ottla-coordinator", Some("build")), 1);
+    assert_eq!(count("crates/access", "tonic-types", None), 1);
+    assert_eq!(count("crates/access", "tonic-types", Some("dev")), 0);
+    assert_eq!(count("crates/unlisted", "bytes", None), 1);
+}
+
+#[test]
+fn every_crate_shares_lints_and_licence() {
+    for krate in crates() {
+        let manifest: toml::Table = toml::from_str(&read(&krate.manifest_path)).expect("TOML");
+        let package = &manifest["package"];
+        for (key, value) in [
+            ("lints", manifest.get("lints")),
+            ("version", package.get("version")),
+            ("license", package.get("license")),
+            ("edition", package.get("edition")),
+        ] {
+            let is_inherited = value.and_then(|value| value.get("workspace")?.as_bool());
+            assert_eq!(is_inherited, Some(true), "{} lacks `{key}.workspace`", krate.folder);
+        }
+    }
+    assert!(root().join("LICENSE").is_file());
+}

@@ -1,0 +1,204 @@
+//! The rules as tables. Paths are relative to the workspace root.
+
+/// Lists of names, by the folder of a crate.
+pub(crate) type Table = &'static [(&'static str, &'static [&'static str])];
+
+/// Folders or files whose code is a function of state and event.
+pub(crate) const PURE: &[&str] = &[
+    "crates/access/src",
+    "crates/coordinator/src/group/classic",
+    "crates/kafka/src",
+    "metadata/src/records",
+    "metadata/src/image",
+    "metadata/src/controller",
+    "metadata/src/health",
+    "replication/src/core",
+    "replication/src/flow",
+    "replication/src/room",
+    "crates/commitlog/src/format",
+    "crates/commitlog/src/producers",
+    "client/src/consumer/group/membership",
+    "client/src/producer/pipeline",
+    "crates/coordinator/src/group/consumer",
+    "crates/coordinator/src/share/core",
+    "crates/coordinator/src/transaction/core",
+    "crates/broker/src/quotas/ledger.rs",
+];
+
+/// Names that give access to a clock, randomness, files, threads or the network. An entry matches
+/// consecutive segments anywhere in a path, and `*` is any one segment. The traits of `std::io` are
+/// allowed, because codecs use them on memory.
+pub(crate) const IMPURE: &[&str] = &[
+    "async",
+    "await",
+    "tokio",
+    "tokio_stream",
+    "tokio_util",
+    "openraft",
+    "Instant",
+    "SystemTime",
+    "UNIX_EPOCH",
+    "std::fs",
+    "std::net",
+    "std::thread",
+    "std::env",
+    "std::process",
+    "stdin",
+    "stdout",
+    "stderr",
+    "print",
+    "println",
+    "eprint",
+    "eprintln",
+    "rand",
+    "rand_core",
+    "*::random",
+    "new_v4",
+    "Mutex",
+    "MutexGuard",
+    "RwLock",
+    "thread_local",
+    "crate::vfs",
+];
+
+/// Every workspace crate, and the workspace crates that it may depend on, without `ottla-`.
+pub(crate) const DEPENDENCIES: Table = &[
+    ("crates/access", &[]),
+    ("crates/input", &[]),
+    ("proto", &[]),
+    ("crates/host", &[]),
+    ("crates/grpc", &[]),
+    ("crates/trace", &[]),
+    ("crates/kafka", &[]),
+    ("crates/tls", &["host", "input"]),
+    ("crates/profiles", &["input"]),
+    ("crates/commitlog", &["proto"]),
+    ("metadata", &["access", "commitlog", "host", "input", "proto"]),
+    ("replication", &["commitlog", "grpc", "host", "metadata", "proto", "trace"]),
+    ("crates/coordinator", &["commitlog", "host", "metadata", "proto", "replication"]),
+    (
+        "crates/broker",
+        &[
+            "access",
+            "commitlog",
+            "coordinator",
+            "host",
+            "metadata",
+            "proto",
+            "replication",
+            "tls",
+            "trace",
+        ],
+    ),
+    // Adapters reach the cluster only through the broker. They use `access`, `commitlog` and `kafka`
+    // for data types and formats.
+    ("crates/grpc-api", &["broker", "grpc", "host", "kafka", "proto"]),
+    ("crates/kafka-api", &["access", "broker", "commitlog", "kafka", "proto"]),
+    ("crates/console", &["broker", "grpc-api", "proto"]),
+    (
+        "node",
+        &[
+            "access",
+            "broker",
+            "commitlog",
+            "console",
+            "coordinator",
+            "grpc-api",
+            "host",
+            "input",
+            "kafka-api",
+            "metadata",
+            "proto",
+            "replication",
+            "tls",
+            "trace",
+        ],
+    ),
+    (
+        "client",
+        &["access", "commitlog", "grpc", "host", "input", "profiles", "proto", "tls", "trace"],
+    ),
+    ("crates/cli", &["access", "client", "host", "input", "node", "profiles", "proto", "tls"]),
+    (
+        "chaos-tests",
+        &[
+            "client",
+            "commitlog",
+            "host",
+            "kafka",
+            "metadata",
+            "node",
+            "proto",
+            "replication",
+            "tls",
+        ],
+    ),
+];
+
+/// Workspace crates that are also allowed as dev-dependencies.
+pub(crate) const DEV_DEPENDENCIES: Table = &[
+    ("client", &["coordinator"]),
+    ("crates/grpc", &["proto"]),
+    ("crates/cli", &["commitlog"]),
+    ("chaos-tests", &["access"]),
+];
+
+/// External crates that a crate may depend on directly only in tests. A trailing `*` matches any
+/// suffix.
+pub(crate) const FORBIDDEN_DEPENDENCIES: Table = &[
+    ("crates/access", &["tokio*", "tonic*"]),
+    ("crates/broker", &["axum", "http*", "tonic*", "tower*"]),
+    ("crates/commitlog", &["tonic*"]),
+    ("crates/kafka-api", &["tonic*"]),
+    ("crates/kafka", &["tokio*", "tonic*"]),
+];
+
+/// Uses between sibling modules that the cycle check ignores: crate, user, used. Give the reason.
+pub(crate) const CYCLE_EXCEPTIONS: &[(&str, &str, &str)] = &[
+    // The partition's actor wakes the sessions of its followers, which read through its handle.
+    ("replication", "local::partition", "local::serve"),
+    // `Broker` holds the state of each area, and the operations of every area run on `Broker`.
+    ("crates/broker", "broker", "admin"),
+    ("crates/broker", "broker", "group"),
+    ("crates/broker", "broker", "log"),
+    ("crates/broker", "broker", "share"),
+    ("crates/broker", "broker", "transaction"),
+];
+
+/// The top-level modules of a crate. Each may use only those before it.
+pub(crate) const LAYERS: Table = &[
+    (
+        "metadata",
+        &[
+            "records",
+            "image",
+            "controller",
+            "health",
+            "quorum",
+            "status",
+            "options",
+            "error",
+            "context",
+            "membership",
+            "active_controller",
+            "broker",
+            "startup",
+            "metadata",
+        ],
+    ),
+    (
+        "replication",
+        &[
+            "core",
+            "flow",
+            "room",
+            "cluster",
+            "options",
+            "log_config",
+            "budget",
+            "api",
+            "local",
+            "replicas",
+        ],
+    ),
+];

@@ -1,0 +1,85 @@
+//! Reads users and ACLs, and deletes ACLs by filter.
+
+use crate::operation::{Call, Operation};
+use ottla_access::{Acl, Ask, Because, Resource};
+use ottla_metadata::access_wire::{acl_to_wire, operation, resource_kind, user};
+use ottla_proto::{ApiError, v1};
+use std::sync::Arc;
+
+pub struct ListUsers {
+    /// Whether this node's possibly stale metadata is enough.
+    pub local: bool,
+}
+
+impl Operation for ListUsers {
+    type Response = Vec<v1::User>;
+
+    async fn execute(
+        self,
+        Call { broker, deadline, .. }: Call<'_>,
+    ) -> Result<Self::Response, ApiError> {
+        let image = broker.image(self.local, deadline).await?;
+        Ok(image.access.users().iter().map(|(name, known)| user(name.clone(), known)).collect())
+    }
+}
+
+pub struct ListAcls {
+    /// Whether this node's possibly stale metadata is enough.
+    pub local: bool,
+}
+
+impl Operation for ListAcls {
+    type Response = Vec<Arc<Acl>>;
+
+    async fn execute(
+        self,
+        Call { broker, deadline, .. }: Call<'_>,
+    ) -> Result<Self::Response, ApiError> {
+        Ok(broker.image(self.local, deadline).await?.access.acls().iter().cloned().collect())
+    }
+}
+
+/// Deletes and returns the ACLs that match.
+pub struct DeleteAcls<'a>(pub &'a (dyn Fn(&Acl) -> bool + Sync));
+
+impl Operation for DeleteAcls<'_> {
+    type Response = Vec<Arc<Acl>>;
+
+    async fn execute(self, call: Call<'_>) -> Result<Self::Response, ApiError> {
+        // A stale image would miss ACLs, and leave revoked permissions in force.
+        let image = call.broker.metadata.current_image(call.deadline).await?;
+        let matching: Vec<_> =
+            image.access.acls().iter().filter(|acl| self.0(acl)).cloned().collect();
+        let remove = matching.iter().map(|acl| acl_to_wire(acl)).collect();
+        call.run(v1::AlterAclsRequest { remove, ..Default::default() }).await?;
+        Ok(matching)
+    }
+}
+
+impl Operation for v1::CheckAccessRequest {
+    type Response = v1::CheckAccessResponse;
+
+    async fn execute(
+        self,
+        Call { broker, deadline, .. }: Call<'_>,
+    ) -> Result<Self::Response, ApiError> {
+        let image = broker.metadata.current_image(deadline).await?;
+        let kind = resource_kind(self.kind)?;
+        let because = image.access.because(&Ask {
+            user: &self.user,
+            host: &self.host,
+            operation: operation(self.operation)?,
+            resource: Resource { kind, name: &self.name },
+        });
+        let acl = match &because {
+            Because::Acl(acl) => Some(acl_to_wire(acl)),
+            Because::Superuser | Because::NoAcl => None,
+        };
+        Ok(v1::CheckAccessResponse {
+            header: broker.header(),
+            allowed: because.is_allowed(),
+            because: because.to_string(),
+            acl,
+        })
+    }
+}

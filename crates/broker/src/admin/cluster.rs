@@ -1,0 +1,231 @@
+//! Describes the nodes, their disks and the health of the cluster.
+
+use crate::Broker;
+use crate::operation::{Call, Operation};
+use ottla_commitlog::data_dir::DirectoryState;
+use ottla_metadata::QuorumStatus;
+use ottla_metadata::controller::MAX_MEMBER_LAG;
+use ottla_metadata::image::{Image, Partition};
+use ottla_proto::{ApiError, NodeId, PartitionId, v1};
+use ottla_replication::{DiskStatus, LocalLog, ReplicaCounts, Room};
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+use tokio::time::Instant;
+
+/// Timeout for the quorum when a response is possible without it. Longer than an election, and
+/// shorter than the timeout of a health check.
+pub(super) const QUORUM_TIMEOUT: Duration = Duration::from_millis(800);
+
+impl Operation for v1::GetClusterInfoRequest {
+    type Response = v1::GetClusterInfoResponse;
+
+    async fn execute(
+        self,
+        Call { broker, deadline, .. }: Call<'_>,
+    ) -> Result<Self::Response, ApiError> {
+        let image = broker.image(self.local, deadline).await?;
+        let quorum = broker.metadata.quorum();
+        Ok(v1::GetClusterInfoResponse {
+            header: broker.header(),
+            controller_id: quorum.leader.map(|id| id.0),
+            controller_term: quorum.term,
+            nodes: nodes(broker, &image, &members(&quorum)),
+            voters: quorum.voters.iter().map(|id| id.0).collect(),
+            learners: quorum.learners.iter().map(|id| id.0).collect(),
+            version: env!("CARGO_PKG_VERSION").to_owned(),
+            data_directories: broker.replicas.disks().iter().map(directory).collect(),
+            feature_level: image.feature_level.0.into(),
+            open_ports: broker.settings.open_ports.clone(),
+            local_replicas: Some(local_replicas(broker.replicas.counts())),
+        })
+    }
+}
+
+impl Operation for v1::GetClusterHealthRequest {
+    type Response = v1::GetClusterHealthResponse;
+
+    async fn execute(
+        self,
+        Call { broker, deadline, .. }: Call<'_>,
+    ) -> Result<Self::Response, ApiError> {
+        let image = broker.metadata.current_image(deadline).await?;
+        let quorum = broker.metadata.quorum();
+        let controller_id = quorum.leader.map(|id| id.0);
+        let fenced: Vec<u64> = image
+            .brokers
+            .values()
+            .filter(|broker| broker.fenced)
+            .map(|broker| broker.node_id.0)
+            .collect();
+        let unregistered: Vec<u64> = members(&quorum)
+            .into_iter()
+            .filter(|id| !image.brokers.contains_key(id))
+            .map(|id| id.0)
+            .collect();
+        let leaderless = select(&image, |_, partition| partition.leader.is_none());
+        let under_replicated =
+            select(&image, |_, partition| partition.isr.len() < partition.replication_factor());
+        let under_min_isr = select(&image, |id, partition| {
+            image.topics.get(&id.topic).is_some_and(|topic| {
+                partition.isr.len() < topic.config.effective_min_isr(partition.replication_factor())
+            })
+        });
+        let deadline = Instant::now() + QUORUM_TIMEOUT;
+        let described = broker.metadata.administer(v1::DescribeQuorumRequest {}, deadline);
+        let described = described.await;
+        // False if there is no active controller, or it does not respond.
+        let has_controller = controller_id.is_some() && described.is_ok();
+        let described = described.unwrap_or_default();
+        let starting = starting(&image, described.brokers_heard.as_ref());
+        let members = described.members;
+        let silent: Vec<u64> = members
+            .iter()
+            .filter(|member| member.voter && !member.up)
+            .map(|member| member.node_id)
+            .collect();
+        let behind: Vec<u64> = members
+            .iter()
+            .filter(|member| !member.voter && (!member.up || member.lag > MAX_MEMBER_LAG))
+            .map(|member| member.node_id)
+            .collect();
+        let healthy = has_controller
+            && silent.is_empty()
+            && behind.is_empty()
+            && starting.is_empty()
+            && fenced.is_empty()
+            && unregistered.is_empty()
+            && leaderless.is_empty()
+            && under_replicated.is_empty();
+        Ok(v1::GetClusterHealthResponse {
+            header: broker.header(),
+            healthy,
+            controller_id: controller_id.filter(|_| has_controller),
+            fenced_nodes: fenced,
+            unregistered_nodes: unregistered,
+            leaderless_partitions: leaderless,
+            under_replicated_partitions: under_replicated,
+            under_min_isr_partitions: under_min_isr,
+            silent_voters: silent,
+            learners_behind: behind,
+            starting_nodes: starting,
+        })
+    }
+}
+
+/// Returns the data directories of this node, and its logs.
+pub struct DescribeLogDirs;
+
+impl Operation for DescribeLogDirs {
+    type Response = (Vec<v1::DataDirectory>, Vec<LocalLog>);
+
+    async fn execute(self, Call { broker, .. }: Call<'_>) -> Result<Self::Response, ApiError> {
+        Ok((broker.replicas.disks().iter().map(directory).collect(), broker.replicas.logs()))
+    }
+}
+
+fn nodes(broker: &Broker, image: &Image, members: &[NodeId]) -> Vec<v1::ClusterNode> {
+    let mut leaders: BTreeMap<NodeId, u32> = BTreeMap::new();
+    let mut replicas: BTreeMap<NodeId, u32> = BTreeMap::new();
+    let mut leaving: BTreeMap<NodeId, u32> = BTreeMap::new();
+    for partition in image.partitions.values() {
+        for replica in partition.removing() {
+            *leaving.entry(replica).or_default() += 1;
+        }
+        if let Some(leader) = partition.leader {
+            *leaders.entry(leader).or_default() += 1;
+        }
+        for replica in &partition.replicas {
+            *replicas.entry(*replica).or_default() += 1;
+        }
+    }
+    let known: BTreeSet<NodeId> = members.iter().chain(image.brokers.keys()).copied().collect();
+    known
+        .into_iter()
+        .map(|id| {
+            let node = image.brokers.get(&id);
+            let endpoint = node
+                .map(|node| (node.host.clone(), node.port))
+                .or_else(|| broker.settings.voters.get(&id).cloned());
+            v1::ClusterNode {
+                node_id: id.0,
+                endpoint: endpoint.map(|(host, port)| v1::Endpoint { host, port: port.into() }),
+                rack: node.and_then(|node| node.rack.clone()),
+                registered: node.is_some(),
+                fenced: node.is_none_or(|node| node.fenced),
+                broker_epoch: node.map_or(0, |node| node.epoch.0),
+                leaders: leaders.get(&id).copied().unwrap_or(0),
+                replicas: replicas.get(&id).copied().unwrap_or(0),
+                draining: image.draining.contains(&id),
+                leaving_replicas: leaving.get(&id).copied().unwrap_or(0),
+                min_feature_level: node.map_or(0, |node| node.levels.min.0.into()),
+                max_feature_level: node.map_or(0, |node| node.levels.max.0.into()),
+            }
+        })
+        .collect()
+}
+
+/// Voters and learners of the quorum, as this node knows them.
+fn members(quorum: &QuorumStatus) -> Vec<NodeId> {
+    quorum.voters.iter().chain(&quorum.learners).copied().collect()
+}
+
+/// Returns the unfenced brokers that have not registered again. The metadata alone cannot show
+/// this: it only changes when a controller commits a record.
+fn starting(image: &Image, registered: Option<&v1::BrokersHeard>) -> Vec<u64> {
+    let Some(registered) = registered else { return vec![] };
+    let is_serving = |id: NodeId| {
+        registered.brokers.iter().any(|broker| broker.node_id == id.0 && !broker.starting)
+    };
+    let unfenced = image.brokers.values().filter(|broker| !broker.fenced);
+    unfenced.map(|broker| broker.node_id).filter(|id| !is_serving(*id)).map(|id| id.0).collect()
+}
+
+fn directory(disk: &DiskStatus) -> v1::DataDirectory {
+    use v1::DataDirectoryState as S;
+    let status = &disk.directory;
+    let (state, reason) = match &status.state {
+        DirectoryState::Online => (S::Online, String::new()),
+        DirectoryState::Suspect { reason } => (S::Suspect, reason.clone()),
+        DirectoryState::Offline { reason } => (S::Offline, reason.clone()),
+    };
+    v1::DataDirectory {
+        path: status.path.display().to_string(),
+        partitions: u32::try_from(status.partitions).unwrap_or(u32::MAX),
+        state: state.into(),
+        reason,
+        free_bytes: disk.space.map(|space| space.free),
+        total_bytes: disk.space.map(|space| space.total),
+        room: match (disk.space, disk.room) {
+            (None, _) => v1::DiskRoom::Unspecified,
+            (Some(_), Room::Enough) => v1::DiskRoom::Enough,
+            (Some(_), Room::Low) => v1::DiskRoom::Low,
+            (Some(_), Room::NoWrites) => v1::DiskRoom::NoWrites,
+            (Some(_), Room::NoCopies) => v1::DiskRoom::NoCopies,
+        }
+        .into(),
+        alert_free_bytes: disk.levels.alert,
+        refuse_free_bytes: disk.levels.writes,
+        refuse_copies_free_bytes: disk.levels.copies,
+        log_bytes: disk.space.map(|_| disk.log_bytes),
+    }
+}
+
+fn local_replicas(counts: ReplicaCounts) -> v1::LocalReplicas {
+    let ReplicaCounts { opening, leading, accepting, following, leaderless, offline } = counts;
+    v1::LocalReplicas { opening, leading, accepting, following, leaderless, offline }
+}
+
+fn select(
+    image: &Image,
+    matches: impl Fn(PartitionId, &Partition) -> bool,
+) -> Vec<v1::PartitionRef> {
+    image
+        .partitions
+        .iter()
+        .filter(|(id, partition)| matches(**id, partition))
+        .filter_map(|(id, _)| {
+            let topic = image.topics.get(&id.topic)?;
+            Some(v1::PartitionRef { topic: topic.name.clone(), partition: id.index })
+        })
+        .collect()
+}

@@ -1,0 +1,236 @@
+//! Reads configuration and quotas, and applies changes that depend on their current values.
+
+use super::cluster::QUORUM_TIMEOUT;
+use super::{check_topic_name, settings, unknown_topic};
+use crate::operation::{Call, Operation};
+use crate::quotas::{ClientQuotas, Quota};
+use crate::{Broker, Topic};
+use ottla_metadata::controller::Precondition;
+use ottla_metadata::image::Image;
+use ottla_metadata::records::{ConfigResource, TopicSource};
+use ottla_proto::v1::{self, ConfigSource, ErrorReason};
+use ottla_proto::{ApiError, NodeId};
+use std::collections::{BTreeMap, HashMap};
+use std::sync::Arc;
+use tokio::time::timeout;
+
+/// Returns the options of a node, or the defaults of the cluster.
+pub struct DescribeNodeConfig {
+    pub node: Option<NodeId>,
+    /// Whether this node's possibly stale metadata is enough.
+    pub local: bool,
+}
+
+impl Operation for DescribeNodeConfig {
+    type Response = Vec<v1::ConfigOption>;
+
+    async fn execute(
+        self,
+        Call { broker, deadline, .. }: Call<'_>,
+    ) -> Result<Self::Response, ApiError> {
+        let current = broker.image(self.local, deadline);
+        let image = match self.node == Some(broker.node_id) {
+            // This node's own image is what applies here, even without a quorum.
+            true => timeout(QUORUM_TIMEOUT, current)
+                .await
+                .ok()
+                .and_then(Result::ok)
+                .unwrap_or_else(|| broker.metadata.image()),
+            false => current.await?,
+        };
+        node_config(broker, &image, self.node)
+    }
+}
+
+pub struct DescribeTopicConfig {
+    pub name: String,
+    /// Whether to return the cluster's defaults too.
+    pub with_defaults: bool,
+}
+
+impl Operation for DescribeTopicConfig {
+    type Response = (Arc<Topic>, Vec<v1::ConfigOption>);
+
+    async fn execute(self, Call { broker, .. }: Call<'_>) -> Result<Self::Response, ApiError> {
+        let image = broker.metadata.image();
+        let defaults = if self.with_defaults { settings::of_cluster(&image) } else { Vec::new() };
+        Ok((Arc::clone(find_topic(&image, &self.name)?), defaults))
+    }
+}
+
+pub enum ConfigTarget {
+    Topic(String),
+    /// One node, or all.
+    Node(Option<NodeId>),
+}
+
+pub enum ConfigEdit {
+    Set(String),
+    Delete,
+    /// Adds an item to a list.
+    Append(String),
+    /// Removes an item from a list.
+    Subtract(String),
+}
+
+pub struct AlterConfigs {
+    pub target: ConfigTarget,
+    pub edits: BTreeMap<String, ConfigEdit>,
+    /// Whether the options that are not edited return to their defaults.
+    pub replace: bool,
+    pub validate_only: bool,
+}
+
+impl Operation for AlterConfigs {
+    type Response = ();
+
+    async fn execute(self, call: Call<'_>) -> Result<Self::Response, ApiError> {
+        let Self { target, edits, replace, validate_only } = self;
+        call.broker.metadata.current_image(call.deadline).await?;
+        let _exclusive = call.broker.config_changes.lock().await;
+        // For an unknown target the controller returns the error.
+        let current = current_values(call.broker, &target).unwrap_or_default();
+        let dropped = current
+            .iter()
+            .filter(|(name, (_, is_set))| replace && *is_set && !edits.contains_key(*name));
+        let (mut set, mut unset) =
+            (HashMap::new(), dropped.map(|(name, _)| name.clone()).collect::<Vec<_>>());
+        for (name, edit) in edits {
+            let list = current.get(&name).map_or("", |(value, _)| value);
+            let without = |item: &str| {
+                list.split(',').filter(|one| !one.is_empty() && *one != item).collect::<Vec<_>>()
+            };
+            match edit {
+                ConfigEdit::Set(value) => _ = set.insert(name, value),
+                ConfigEdit::Delete => unset.push(name),
+                ConfigEdit::Append(item) => {
+                    _ = set.insert(name, [without(&item), vec![&item]].concat().join(","))
+                }
+                ConfigEdit::Subtract(item) => _ = set.insert(name, without(&item).join(",")),
+            }
+        }
+        match target {
+            ConfigTarget::Topic(name) => {
+                let request = v1::AlterTopicConfigRequest {
+                    name,
+                    set,
+                    unset,
+                    validate_only,
+                    ..Default::default()
+                };
+                call.run(request).await.map(drop)
+            }
+            ConfigTarget::Node(node) => {
+                let node_id = node.map(|node| node.0);
+                call.run(v1::AlterConfigRequest {
+                    node_id,
+                    set,
+                    unset,
+                    validate_only,
+                    ..Default::default()
+                })
+                .await
+                .map(drop)
+            }
+        }
+    }
+}
+
+/// The value of each option, and whether it is set on the target itself.
+fn current_values(
+    broker: &Broker,
+    target: &ConfigTarget,
+) -> Result<BTreeMap<String, (String, bool)>, ApiError> {
+    let image = broker.metadata.image();
+    Ok(match target {
+        ConfigTarget::Topic(name) => {
+            let entries = find_topic(&image, name)?.config.entries();
+            entries
+                .map(|(name, value, source)| {
+                    (name.to_owned(), (value, source == TopicSource::Topic))
+                })
+                .collect()
+        }
+        ConfigTarget::Node(node) => {
+            let own = if node.is_some() { ConfigSource::Node } else { ConfigSource::Cluster };
+            let entry = |one: v1::ConfigOption| {
+                (one.name.clone(), (one.value().to_owned(), one.source() == own))
+            };
+            node_config(broker, &image, *node)?.into_iter().map(entry).collect()
+        }
+    })
+}
+
+fn node_config(
+    broker: &Broker,
+    image: &Image,
+    node: Option<NodeId>,
+) -> Result<Vec<v1::ConfigOption>, ApiError> {
+    match node {
+        None => Ok(settings::of_cluster(image)),
+        Some(node) => settings::of_node(image, node, broker.node_id, &broker.settings.options),
+    }
+}
+
+fn find_topic<'a>(image: &'a Image, name: &str) -> Result<&'a Arc<Topic>, ApiError> {
+    image
+        .topic_by_name(name)
+        .ok_or_else(|| check_topic_name(name).err().unwrap_or_else(|| unknown_topic(name)))
+}
+
+pub struct DescribeQuotas;
+
+impl Operation for DescribeQuotas {
+    type Response = ClientQuotas;
+
+    async fn execute(self, Call { broker, .. }: Call<'_>) -> Result<Self::Response, ApiError> {
+        Ok(client_quotas(broker, &broker.metadata.image()))
+    }
+}
+
+/// Changes the quotas of one client id or user, and leaves the others as they are.
+#[derive(Debug)]
+pub struct AlterQuota {
+    pub id: String,
+    /// `None` removes a quota, and 0 means unlimited.
+    pub changes: Vec<(Quota, Option<u64>)>,
+    pub validate_only: bool,
+}
+
+impl Operation for AlterQuota {
+    type Response = ();
+
+    async fn execute(
+        self,
+        Call { broker, deadline, .. }: Call<'_>,
+    ) -> Result<Self::Response, ApiError> {
+        let _exclusive = broker.config_changes.lock().await;
+        // Compare and swap: another node may change the quotas of other clients concurrently.
+        let mut image = broker.metadata.image();
+        loop {
+            let mut quotas = client_quotas(broker, &image);
+            self.changes.iter().for_each(|&(quota, rate)| quotas.set(&self.id, quota, rate));
+            let request = v1::AlterConfigRequest {
+                set: [("client_quotas".to_owned(), quotas.to_string())].into(),
+                validate_only: self.validate_only,
+                ..Default::default()
+            };
+            let base = Precondition::client_quotas(&image);
+            let error =
+                match broker.metadata.administer_if(request, Some(base.clone()), deadline).await {
+                    Err(error) if error.reason == ErrorReason::InvalidRequest => error,
+                    result => return result.map(drop),
+                };
+            image = broker.metadata.current_image(deadline).await?;
+            if Precondition::client_quotas(&image) == base {
+                return Err(error);
+            }
+        }
+    }
+}
+
+/// The quotas of the cluster, or else those of this node's configuration.
+fn client_quotas(broker: &Broker, image: &Image) -> ClientQuotas {
+    let set = image.settings_of(ConfigResource::Cluster).nodes.client_quotas.clone();
+    set.unwrap_or_else(|| broker.quotas.in_force())
+}

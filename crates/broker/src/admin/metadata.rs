@@ -1,0 +1,154 @@
+//! The metadata that clients need to find leaders, once or as a stream.
+
+use crate::auth::Permission;
+use crate::connection::Reservation;
+use crate::operation::{Call, Operation};
+use crate::{Broker, RequestContext};
+use ottla_access::Resource;
+use ottla_metadata::image::{Image, Partition, Topic};
+use ottla_proto::{ApiError, v1};
+use prost::Message as _;
+use std::sync::Arc;
+use tokio::sync::mpsc;
+
+impl Operation for v1::GetMetadataRequest {
+    type Response = (v1::GetMetadataResponse, Option<Reservation>);
+
+    async fn execute(
+        self,
+        Call { broker, context, .. }: Call<'_>,
+    ) -> Result<Self::Response, ApiError> {
+        let respond = || async {
+            let header = broker.header();
+            v1::GetMetadataResponse {
+                header,
+                metadata: Some(snapshot(broker, context, &self.topics).await),
+            }
+        };
+        let first = respond().await;
+        let Some(connection) = &context.connection else { return Ok((first, None)) };
+        let bytes = first.encoded_len();
+        if let Some(reservation) = connection.outgoing.try_reserve(bytes) {
+            return Ok((first, Some(reservation)));
+        }
+        // A client that does not read its responses must not keep snapshots in memory.
+        drop(first);
+        let reservation = connection.outgoing.reserve(bytes).await;
+        Ok((respond().await, Some(reservation)))
+    }
+}
+
+/// An authorized watch that has not started.
+pub struct MetadataWatch {
+    broker: Arc<Broker>,
+    context: RequestContext,
+    topics: Vec<String>,
+}
+
+impl Operation for v1::WatchMetadataRequest {
+    type Response = MetadataWatch;
+
+    async fn execute(
+        self,
+        Call { broker, context, .. }: Call<'_>,
+    ) -> Result<Self::Response, ApiError> {
+        Ok(MetadataWatch {
+            broker: Arc::clone(broker),
+            context: context.clone(),
+            topics: self.topics,
+        })
+    }
+}
+
+impl MetadataWatch {
+    /// Sends the latest snapshot whenever it differs, until the receiver is dropped or the login ends.
+    pub async fn run<E>(
+        self,
+        responses: &mpsc::Sender<Result<v1::WatchMetadataResponse, E>>,
+    ) -> Result<(), ApiError> {
+        let Self { broker, context, topics } = self;
+        let (mut images, mut quorum) = (broker.metadata.images(), broker.metadata.quorum_changes());
+        let mut last = None;
+        loop {
+            let (header, metadata) =
+                (broker.header(), Some(snapshot(&broker, &context, &topics).await));
+            // Without a login every topic is hidden, which clients would mistake for a deletion.
+            context.check_login()?;
+            if last != metadata {
+                last.clone_from(&metadata);
+                if responses.send(Ok(v1::WatchMetadataResponse { header, metadata })).await.is_err()
+                {
+                    return Ok(());
+                }
+            }
+            let changed = tokio::select! {
+                changed = images.changed() => changed,
+                changed = quorum.changed() => changed,
+                error = context.revoked(Permission::PerResource) => return Err(error),
+            };
+            if changed.is_err() {
+                return Ok(());
+            }
+        }
+    }
+}
+
+async fn snapshot(
+    broker: &Broker,
+    context: &RequestContext,
+    topics: &[String],
+) -> v1::ClusterMetadata {
+    let _permit = match broker.snapshots.try_acquire() {
+        Ok(permit) => Ok(permit),
+        Err(_) => broker.snapshots.acquire().await,
+    };
+    let image = broker.metadata.image();
+    let topics = image
+        .topics
+        .values()
+        .filter(|topic| topics.is_empty() || topics.contains(&topic.name))
+        .filter(|topic| context.can_describe(Resource::topic(&topic.name)))
+        .map(|topic| describe(&image, topic))
+        .collect();
+    let nodes = image
+        .brokers
+        .values()
+        .map(|node| v1::NodeMetadata {
+            node_id: node.node_id.0,
+            endpoint: Some(v1::Endpoint { host: node.host.clone(), port: node.port.into() }),
+            rack: node.rack.clone(),
+            fenced: node.fenced,
+            broker_epoch: node.epoch.0,
+        })
+        .collect();
+    let controller_id = broker.metadata.quorum().leader.map(|id| id.0);
+    v1::ClusterMetadata { nodes, topics, controller_id }
+}
+
+pub(super) fn describe(image: &Image, topic: &Topic) -> v1::TopicMetadata {
+    let partitions =
+        image.partitions_of(topic.id).map(|(id, found)| partition(id.index, found)).collect();
+    v1::TopicMetadata {
+        name: topic.name.clone(),
+        topic_id: topic.id.to_wire().into(),
+        partitions,
+        configs: topic.config.set_options().into_iter().collect(),
+        max_message_bytes: topic.config.max_message_bytes,
+    }
+}
+
+fn partition(index: u32, partition: &Partition) -> v1::PartitionMetadata {
+    v1::PartitionMetadata {
+        partition: index,
+        leader_id: partition.leader.map(|id| id.0),
+        leader_epoch: partition.leader_epoch.0,
+        partition_epoch: partition.partition_epoch.0,
+        replicas: partition.replicas.iter().map(|id| id.0).collect(),
+        isr: partition.isr.iter().map(|id| id.0).collect(),
+        elr: partition.elr.iter().map(|id| id.0).collect(),
+        last_known_elr: partition.last_known_elr.iter().map(|id| id.0).collect(),
+        recovering: partition.recovering,
+        adding_replicas: partition.adding().iter().map(|id| id.0).collect(),
+        removing_replicas: partition.removing().iter().map(|id| id.0).collect(),
+    }
+}

@@ -1,0 +1,51 @@
+//! Operations on the cluster's metadata: topics, nodes, configuration, users and ACLs.
+
+mod access;
+mod cluster;
+mod configs;
+mod metadata;
+mod reassignments;
+mod settings;
+mod topics;
+
+pub use access::{DeleteAcls, ListAcls, ListUsers};
+pub use cluster::DescribeLogDirs;
+pub use configs::{
+    AlterConfigs, AlterQuota, ConfigEdit, ConfigTarget, DescribeNodeConfig, DescribeQuotas,
+    DescribeTopicConfig,
+};
+pub use metadata::MetadataWatch;
+pub use ottla_metadata::access_wire::acl_to_wire;
+pub use ottla_metadata::controller::{DEFAULT_REPLICATION_FACTOR, check_topic_name};
+pub use ottla_metadata::records::{TopicSource, node_option, topic_options};
+pub use reassignments::ListAssignments;
+pub use settings::NodeSettings;
+pub use topics::{DeleteTopicById, FindTopic, ListVisibleTopics, TopicRef};
+
+use crate::operation::{Call, Operation};
+use ottla_metadata::AdminCall;
+use ottla_proto::{ApiError, v1};
+
+/// Implements the operations that the active controller executes unchanged.
+macro_rules! controller_operations {
+    ($($request:ident)*) => {
+        $(impl Operation for v1::$request {
+            type Response = <Self as AdminCall>::Response;
+
+            async fn execute(self, call: Call<'_>) -> Result<Self::Response, ApiError> {
+                call.broker.metadata.administer(self, call.deadline).await
+            }
+        })*
+    };
+}
+
+controller_operations! {
+    DeleteTopicRequest AlterTopicConfigRequest CreatePartitionsRequest ElectLeaderRequest
+    ReassignPartitionsRequest CancelReassignmentsRequest DescribeQuorumRequest AddVoterRequest
+    RemoveNodeRequest ReplaceDiskRequest DrainNodeRequest UpgradeFeaturesRequest AlterConfigRequest
+    AlterUserRequest DeleteUserRequest AlterAclsRequest
+}
+
+fn unknown_topic(name: &str) -> ApiError {
+    ApiError::new(v1::ErrorReason::UnknownTopic, format!("there is no topic `{name}`"))
+}

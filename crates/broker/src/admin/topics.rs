@@ -1,0 +1,186 @@
+//! Creates, finds, describes and deletes topics.
+
+use super::metadata::describe;
+use super::unknown_topic;
+use crate::auth::Permission;
+use crate::operation::{Call, Operation};
+use crate::{Catalog, Topic};
+use ottla_access::{Operation::Describe, Resource};
+use ottla_metadata::controller::Precondition;
+use ottla_metadata::image::Image;
+use ottla_metadata::records::{OptionInfo, TopicSource, topic_options};
+use ottla_proto::v1::{self, ErrorReason as R, topic_option::Source};
+use ottla_proto::{ApiError, TopicId, is_internal_topic};
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::time::timeout;
+
+/// How long to wait for the leaders of an auto-created topic.
+const LEADERS_TIMEOUT: Duration = Duration::from_secs(5);
+
+impl Operation for v1::CreateTopicRequest {
+    type Response = v1::CreateTopicResponse;
+
+    async fn execute(
+        mut self,
+        Call { broker, deadline, .. }: Call<'_>,
+    ) -> Result<Self::Response, ApiError> {
+        if self.partitions == 0 && self.assignments.is_empty() {
+            self.partitions = (broker.settings.num_partitions)(&broker.metadata.image());
+        }
+        broker.metadata.administer(self, deadline).await
+    }
+}
+
+/// Deletes a topic only if its name still has this id, so that a newer topic survives.
+#[derive(Debug)]
+pub struct DeleteTopicById {
+    pub name: String,
+    /// `None` if the topic is unknown. The caller learns that only if it may delete the topic.
+    pub id: Option<TopicId>,
+}
+
+impl Operation for DeleteTopicById {
+    type Response = ();
+
+    async fn execute(
+        self,
+        Call { broker, deadline, .. }: Call<'_>,
+    ) -> Result<Self::Response, ApiError> {
+        let exists = Precondition::TopicExists(self.id.ok_or_else(|| unknown_topic(&self.name))?);
+        let request = v1::DeleteTopicRequest { name: self.name, ..Default::default() };
+        broker.metadata.administer_if(request, Some(exists), deadline).await.map(drop)
+    }
+}
+
+impl Operation for v1::ListTopicsRequest {
+    type Response = v1::ListTopicsResponse;
+
+    async fn execute(
+        self,
+        Call { broker, context, deadline }: Call<'_>,
+    ) -> Result<Self::Response, ApiError> {
+        let image = broker.image(self.local, deadline).await?;
+        let topics = image
+            .topic_ids
+            .values()
+            .filter_map(|id| image.topics.get(id))
+            .filter(|topic| context.can_describe(Resource::topic(&topic.name)))
+            .map(|topic| v1::TopicSummary {
+                name: topic.name.clone(),
+                topic_id: topic.id.to_wire().into(),
+                partitions: topic.partitions,
+                replication_factor: image
+                    .partitions_of(topic.id)
+                    .next()
+                    .map_or(0, |(_, partition)| partition.target().len() as u32),
+            })
+            .collect();
+        Ok(v1::ListTopicsResponse { header: broker.header(), topics })
+    }
+}
+
+impl Operation for v1::DescribeTopicRequest {
+    type Response = v1::DescribeTopicResponse;
+
+    async fn execute(
+        self,
+        Call { broker, deadline, .. }: Call<'_>,
+    ) -> Result<Self::Response, ApiError> {
+        let image = broker.image(self.local, deadline).await?;
+        let topic = image.topic_by_name(&self.name).ok_or_else(|| unknown_topic(&self.name))?;
+        let option = |(info, (name, value, source)): (OptionInfo, (&str, String, TopicSource))| {
+            let source = match source {
+                TopicSource::Topic => Source::Topic,
+                TopicSource::Cluster => Source::Cluster,
+                TopicSource::Default => Source::Default,
+            };
+            v1::TopicOption {
+                name: name.to_owned(),
+                value,
+                source: source.into(),
+                about: info.what.to_owned(),
+                takes: info.takes,
+            }
+        };
+        Ok(v1::DescribeTopicResponse {
+            header: broker.header(),
+            topic: Some(describe(&image, topic)),
+            options: topic_options().into_iter().zip(topic.config.entries()).map(option).collect(),
+        })
+    }
+}
+
+/// Returns the topics that the caller may describe, from this node's metadata.
+pub struct ListVisibleTopics;
+
+impl Operation for ListVisibleTopics {
+    type Response = (Catalog, Vec<Arc<Topic>>);
+
+    async fn execute(
+        self,
+        Call { broker, context, .. }: Call<'_>,
+    ) -> Result<Self::Response, ApiError> {
+        let catalog = broker.catalog();
+        let visible = catalog
+            .0
+            .topics
+            .values()
+            .filter(|topic| context.can_describe(Resource::topic(&topic.name)));
+        let topics = visible.cloned().collect();
+        Ok((catalog, topics))
+    }
+}
+
+pub enum TopicRef {
+    Name(String),
+    Id(TopicId),
+}
+
+/// Looks a topic up in this node's metadata.
+pub struct FindTopic {
+    pub topic: TopicRef,
+    /// Whether to create a missing topic, if `auto_create_topics` allows it.
+    pub create: bool,
+}
+
+impl Operation for FindTopic {
+    type Response = Option<(Catalog, Arc<Topic>)>;
+
+    async fn execute(self, call: Call<'_>) -> Result<Self::Response, ApiError> {
+        let (broker, catalog) = (call.broker, call.broker.catalog());
+        let (found, name) = match &self.topic {
+            TopicRef::Name(name) => (catalog.topic(name), name),
+            TopicRef::Id(id) => match catalog.topic_by_id(*id) {
+                Some(topic) => (Some(topic), &topic.name),
+                None => return Ok(None),
+            },
+        };
+        call.context.authorize(&Permission::topic(Describe, name))?;
+        if found.is_some()
+            || !self.create
+            || !broker.settings.auto_create_topics
+            || is_internal_topic(name)
+        {
+            return Ok(found.map(|topic| (catalog.clone(), Arc::clone(topic))));
+        }
+        if let Err(error) =
+            call.run(v1::CreateTopicRequest { name: name.clone(), ..Default::default() }).await
+            && error.reason != R::TopicAlreadyExists
+        {
+            return Err(error);
+        }
+        let has_leaders = |image: &Arc<Image>| {
+            let topic = image.topic_by_name(name);
+            topic.is_some_and(|topic| {
+                image.partitions_of(topic.id).all(|(_, one)| one.leader.is_some())
+            })
+        };
+        // Without leaders the topic is returned as it is, and the client retries.
+        drop(timeout(LEADERS_TIMEOUT, broker.metadata.images().wait_for(has_leaders)).await);
+        let catalog = broker.catalog();
+        let creating = || ApiError::new(R::LeaderNotAvailable, "the topic is being created");
+        let topic = Arc::clone(catalog.topic(name).ok_or_else(creating)?);
+        Ok(Some((catalog, topic)))
+    }
+}

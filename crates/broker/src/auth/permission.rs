@@ -1,0 +1,54 @@
+//! What an operation requires of its caller.
+
+use ottla_access::{Operation, Resource, ResourceKind};
+
+/// A requirement that the ACLs must meet.
+pub enum Permission<'a> {
+    /// An ACL operation on a resource.
+    On(Operation, Resource<'a>),
+    /// An ACL operation on the cluster, or else on this resource.
+    OnClusterOr(Operation, Resource<'a>),
+    /// An ACL operation on at least one resource of a kind.
+    OnAny(Operation, ResourceKind),
+    /// Each of these, checked in order.
+    All(Vec<Self>),
+    /// The caller is a node of this cluster.
+    Node,
+    /// Nothing for the request as a whole: the operation authorizes each resource, and rejects or
+    /// omits it individually.
+    PerResource,
+    /// Nothing: the operation only gives up what the caller already holds.
+    Release,
+}
+
+impl<'a> Permission<'a> {
+    pub(crate) fn cluster(operation: Operation) -> Self {
+        Self::On(operation, Resource::CLUSTER)
+    }
+
+    pub(crate) fn topic(operation: Operation, name: &'a str) -> Self {
+        Self::On(operation, Resource::topic(name))
+    }
+
+    pub(crate) fn group(operation: Operation, name: &'a str) -> Self {
+        Self::On(operation, Resource::group(name))
+    }
+
+    pub(crate) fn transactional_id(operation: Operation, id: &'a str) -> Self {
+        Self::On(operation, Resource::transactional_id(id))
+    }
+
+    pub(crate) fn and(self, other: Self) -> Self {
+        Self::All(vec![self, other])
+    }
+
+    /// Adds an ACL operation on each of the topics.
+    pub(crate) fn and_topics(
+        self,
+        operation: Operation,
+        names: impl IntoIterator<Item = &'a String>,
+    ) -> Self {
+        let topics = names.into_iter().map(|name| Self::topic(operation, name));
+        Self::All([self].into_iter().chain(topics).collect())
+    }
+}

@@ -1,0 +1,135 @@
+//! Verifies tokens against the cached keys of an identity provider.
+
+use crate::now_ms;
+use ottla_access::token::{Expected, Holder, Keys, Refused};
+use ottla_proto::ApiError;
+use ottla_proto::v1::ErrorReason;
+use parking_lot::Mutex;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::time::Instant;
+
+/// Maximum age of cached keys. A key that the provider has withdrawn is accepted for this long.
+const REFRESH_INTERVAL: Duration = Duration::from_secs(300);
+
+/// Minimum interval between refreshes caused by an unknown key.
+const MIN_REFRESH_INTERVAL: Duration = Duration::from_secs(5);
+
+/// The identity provider whose tokens are accepted.
+pub struct TokenOptions {
+    pub expected: Expected,
+    /// Loads the provider's keys. May block.
+    pub load_keys: Arc<dyn Fn() -> anyhow::Result<Keys> + Send + Sync>,
+}
+
+pub(super) struct Tokens {
+    options: TokenOptions,
+    cache: Mutex<KeyCache>,
+    /// Serializes refreshes, so that concurrent callers share one.
+    refresh_lock: tokio::sync::Mutex<()>,
+}
+
+#[derive(Default)]
+struct KeyCache {
+    keys: Option<Arc<Keys>>,
+    loaded_at: Option<Instant>,
+}
+
+impl Tokens {
+    pub(super) fn new(options: TokenOptions) -> Arc<Self> {
+        let (cache, refresh_lock) = Default::default();
+        Arc::new(Self { options, cache, refresh_lock })
+    }
+
+    /// Verifies a token, and returns its holder.
+    pub(super) async fn check(self: &Arc<Self>, token: &str) -> Result<Holder, ApiError> {
+        if self.is_older_than(REFRESH_INTERVAL) {
+            // In the background, so that tokens with a known key do not wait.
+            let this = Arc::clone(self);
+            tokio::spawn(async move { this.refresh(REFRESH_INTERVAL).await });
+        }
+        let mut checked = self.check_cached(token);
+        if checked == Err(Refused::UnknownKey) {
+            self.refresh(MIN_REFRESH_INTERVAL).await;
+            checked = self.check_cached(token);
+        }
+        checked.map_err(|error| {
+            if self.cache.lock().keys.is_some() {
+                return ApiError::new(ErrorReason::AuthenticationFailed, error.to_string());
+            }
+            let message =
+                "tokens cannot be checked: the identity provider's keys are not known yet";
+            ApiError::new(ErrorReason::RequestTimedOut, message)
+                .with_retry_after(MIN_REFRESH_INTERVAL)
+        })
+    }
+
+    fn check_cached(&self, token: &str) -> Result<Holder, Refused> {
+        let keys = self.cache.lock().keys.clone().ok_or(Refused::UnknownKey)?;
+        keys.check(token, &self.options.expected, now_ms().unsigned_abs())
+    }
+
+    fn is_older_than(&self, age: Duration) -> bool {
+        self.cache.lock().loaded_at.is_none_or(|loaded_at| loaded_at.elapsed() >= age)
+    }
+
+    async fn refresh(&self, age: Duration) {
+        let _guard = self.refresh_lock.lock().await;
+        if !self.is_older_than(age) {
+            return;
+        }
+        let load_keys = Arc::clone(&self.options.load_keys);
+        let keys = ottla_host::blocking(move || load_keys()).await;
+        let mut cache = self.cache.lock();
+        cache.loaded_at = Some(Instant::now());
+        match keys.unwrap_or_else(|error| Err(error.into())) {
+            Ok(keys) => cache.keys = Some(Arc::new(keys)),
+            Err(error) => tracing::warn!("keys of the identity provider: {error:#}"),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use base64::Engine as _;
+    use base64::engine::general_purpose::URL_SAFE_NO_PAD as BASE64;
+    use ring::signature::{Ed25519KeyPair, KeyPair as _};
+
+    /// Publishes a new key, and returns a token signed with it.
+    fn publish(published: &Mutex<String>, user: &str) -> String {
+        let key = Ed25519KeyPair::from_seed_unchecked(&rand::random::<[u8; 32]>()).expect("a key");
+        let public = BASE64.encode(key.public_key());
+        let keys = format!(r#"{{"keys": [{{"kty": "OKP", "crv": "Ed25519", "x": "{public}"}}]}}"#);
+        *published.lock() = keys;
+        let claims = format!(r#"{{"sub": "{user}", "aud": "ottla", "exp": 99999999999}}"#);
+        let said = [r#"{"alg": "EdDSA"}"#, &claims].map(|part| BASE64.encode(part)).join(".");
+        let signature = BASE64.encode(key.sign(said.as_bytes()));
+        format!("{said}.{signature}")
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn new_keys_are_found() {
+        let published = Arc::new(Mutex::new(String::new()));
+        let source = Arc::clone(&published);
+        let tokens = Tokens::new(TokenOptions {
+            expected: Expected { audience: "ottla".into(), issuer: None, user_claim: "sub".into() },
+            load_keys: Arc::new(move || Keys::read(&source.lock()).map_err(anyhow::Error::msg)),
+        });
+        let user = async |token: &str| tokens.check(token).await.map(|holder| holder.user);
+        let early = user("a.b.c").await.expect_err("there are no keys");
+        assert!(early.is_retriable(), "{early:?}");
+        let alice = publish(&published, "alice");
+        tokio::time::advance(MIN_REFRESH_INTERVAL).await;
+        assert_eq!(user(&alice).await.as_deref(), Ok("alice"));
+        let bob = publish(&published, "bob");
+        assert!(user(&bob).await.is_err(), "strangers cannot have the provider asked all the time");
+        assert_eq!(user(&alice).await.as_deref(), Ok("alice"));
+        tokio::time::advance(MIN_REFRESH_INTERVAL).await;
+        assert_eq!(user(&bob).await.as_deref(), Ok("bob"));
+        assert!(user(&alice).await.is_err(), "its key is not published any more");
+        *published.lock() = "{".to_owned();
+        tokio::time::advance(REFRESH_INTERVAL).await;
+        assert_eq!(user(&bob).await.as_deref(), Ok("bob"), "broken keys are not used");
+    }
+}

@@ -1,0 +1,114 @@
+//! The state that operations work on.
+
+use crate::admin::NodeSettings;
+use crate::auth::{Authorizer, Principal, Session};
+use crate::connection::Connection;
+use crate::group::{GroupCoordinator, LagHistory, LagMeter};
+use crate::log::Partitions;
+use crate::metrics::RequestMetrics;
+use crate::quotas::Quotas;
+use crate::share::Shares;
+use crate::transaction::{Markers, Transactions};
+use crate::{Catalog, CatalogWatch, Peers, RequestContext};
+use ottla_metadata::Metadata;
+use ottla_metadata::image::Image;
+use ottla_proto::{ApiError, NodeId, v1};
+use ottla_replication::Replicas;
+use ottla_trace::Tracer;
+use std::sync::Arc;
+use tokio::sync::{Mutex, Semaphore};
+use tokio::time::Instant;
+
+/// The broker of a node. Adapters act on the cluster only through [`call`](Self::call).
+pub struct Broker {
+    pub(crate) cluster_id: String,
+    pub(crate) node_id: NodeId,
+    pub(crate) settings: NodeSettings,
+    pub(crate) metadata: Metadata,
+    pub(crate) replicas: Replicas,
+    pub(crate) peers: Arc<dyn Peers>,
+    pub(crate) partitions: Partitions,
+    pub(crate) authorizer: Arc<Authorizer>,
+    pub(crate) quotas: Arc<Quotas>,
+    pub(crate) metrics: Arc<RequestMetrics>,
+    pub(crate) tracer: Tracer,
+    pub(crate) groups: GroupCoordinator,
+    pub(crate) lags: LagMeter,
+    pub(crate) lag_history: LagHistory,
+    pub(crate) transactions: Transactions,
+    pub(crate) markers: Markers,
+    pub(crate) shares: Shares,
+    /// Serializes configuration changes that are derived from the current values.
+    pub(crate) config_changes: Mutex<()>,
+    /// Limits concurrent metadata snapshots. A large one takes milliseconds, and a burst of
+    /// requests would otherwise delay writes.
+    pub(crate) snapshots: Semaphore,
+}
+
+impl Broker {
+    /// Creates the context for the requests of a client.
+    pub fn context(
+        &self,
+        principal: Arc<Principal>,
+        client_id: &str,
+        session: Option<&Session>,
+        connection: Option<Arc<Connection>>,
+    ) -> RequestContext {
+        RequestContext {
+            quota: self.quotas.account(client_id, principal.quota_name()),
+            principal,
+            authorizer: Arc::clone(&self.authorizer),
+            host: session.map(Session::host),
+            connection,
+        }
+    }
+
+    pub fn authorizer(&self) -> &Arc<Authorizer> {
+        &self.authorizer
+    }
+
+    pub fn metrics(&self) -> &Arc<RequestMetrics> {
+        &self.metrics
+    }
+
+    pub fn cluster_id(&self) -> &str {
+        &self.cluster_id
+    }
+
+    pub fn node_id(&self) -> NodeId {
+        self.node_id
+    }
+
+    /// The active controller, as far as this node knows.
+    pub fn controller_id(&self) -> Option<NodeId> {
+        self.metadata.quorum().leader
+    }
+
+    pub fn catalog(&self) -> Catalog {
+        Catalog(self.metadata.image())
+    }
+
+    pub fn watch_catalog(&self) -> CatalogWatch {
+        let mut images = self.metadata.images();
+        images.mark_unchanged();
+        CatalogWatch(images)
+    }
+
+    /// The header of a response: this node and its metadata version.
+    pub fn header(&self) -> Option<v1::ResponseHeader> {
+        Some(v1::ResponseHeader {
+            cluster_id: self.cluster_id.clone(),
+            node_id: self.node_id.0,
+            metadata_offset: self.metadata.image().offset.0,
+        })
+    }
+
+    /// This node's image if `local`, and otherwise one with every change committed so far.
+    pub(crate) async fn image(
+        &self,
+        local: bool,
+        deadline: Instant,
+    ) -> Result<Arc<Image>, ApiError> {
+        if local { Ok(self.metadata.image()) } else { self.metadata.current_image(deadline).await }
+    }
+}

@@ -1,0 +1,71 @@
+//! The part of the metadata that adapters need to translate: names, ids and addresses.
+
+use ottla_metadata::image::Image;
+pub use ottla_metadata::image::{Broker as NodeInfo, Partition, Topic};
+use ottla_metadata::records::FeatureLevel;
+use ottla_proto::{NodeId, PartitionId, TopicId};
+use std::sync::Arc;
+use tokio::sync::watch;
+
+/// A snapshot for lookups. Listing topics, and reading users, ACLs or node options, are operations.
+#[derive(Clone)]
+pub struct Catalog(pub(crate) Arc<Image>);
+
+impl Catalog {
+    pub fn topic(&self, name: &str) -> Option<&Arc<Topic>> {
+        self.0.topic_by_name(name)
+    }
+
+    pub fn topic_by_id(&self, id: TopicId) -> Option<&Arc<Topic>> {
+        self.0.topics.get(&id)
+    }
+
+    /// The id of a partition that exists.
+    pub fn partition_id(&self, topic: &str, index: u32) -> Option<PartitionId> {
+        let topic = self.topic(topic).filter(|topic| index < topic.partitions)?;
+        Some(PartitionId { topic: topic.id, index })
+    }
+
+    pub fn partition(&self, id: PartitionId) -> Option<&Arc<Partition>> {
+        self.0.partitions.get(&id)
+    }
+
+    pub fn partitions_of(
+        &self,
+        topic: TopicId,
+    ) -> impl Iterator<Item = (PartitionId, &Arc<Partition>)> {
+        self.0.partitions_of(topic)
+    }
+
+    pub fn leader(&self, id: PartitionId) -> Option<&Arc<NodeInfo>> {
+        self.node(self.partition(id)?.leader?)
+    }
+
+    pub fn node(&self, id: NodeId) -> Option<&Arc<NodeInfo>> {
+        self.0.brokers.get(&id)
+    }
+
+    pub fn nodes(&self) -> impl Iterator<Item = &Arc<NodeInfo>> {
+        self.0.brokers.values()
+    }
+
+    /// The offset of the last metadata record in this snapshot.
+    pub fn version(&self) -> u64 {
+        self.0.offset.0
+    }
+
+    pub fn supports_transactions(&self) -> bool {
+        self.0.feature_level >= FeatureLevel::TRANSACTIONS
+    }
+}
+
+/// Notifies of new snapshots.
+pub struct CatalogWatch(pub(crate) watch::Receiver<Arc<Image>>);
+
+impl CatalogWatch {
+    /// Waits for the next snapshot. Returns `None` when the node stops. Cancel safe.
+    pub async fn changed(&mut self) -> Option<Catalog> {
+        self.0.changed().await.ok()?;
+        Some(Catalog(Arc::clone(&self.0.borrow_and_update())))
+    }
+}

@@ -1,0 +1,216 @@
+//! Tracks the open connections of a port, and evicts one at the limit. See [`super`].
+
+use super::budget::Budget;
+use crate::auth::Session;
+use futures::task::AtomicWaker;
+use parking_lot::Mutex;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering::Relaxed};
+
+/// Limits of a port.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct ConnectionLimits {
+    pub connections: usize,
+    /// Open requests and streams of one connection.
+    pub requests: usize,
+    /// Buffered bytes per connection and direction.
+    pub bytes: u32,
+}
+
+/// The connections of a port.
+#[derive(Debug)]
+pub struct Connections {
+    limits: ConnectionLimits,
+    open: Mutex<Open>,
+    /// A logical clock that advances whenever any connection receives data.
+    activity: AtomicU64,
+    closed: AtomicU64,
+    refused: AtomicU64,
+}
+
+#[derive(Debug, Default)]
+struct Open {
+    next: u64,
+    by_id: BTreeMap<u64, Arc<Connection>>,
+}
+
+#[derive(Debug)]
+pub struct Connection {
+    id: u64,
+    registry: Arc<Connections>,
+    /// The value of `Connections::activity` when data last arrived.
+    activity: AtomicU64,
+    is_closed: AtomicBool,
+    /// Wakes the task that reads from it.
+    reader: AtomicWaker,
+    requests: AtomicUsize,
+    session: Arc<Session>,
+    /// The budget for received bytes.
+    pub incoming: Budget,
+    /// The budget for bytes to send.
+    pub outgoing: Budget,
+}
+
+/// Counts as an open request until dropped.
+#[derive(Debug)]
+pub struct OpenRequest(Arc<Connection>);
+
+impl Drop for OpenRequest {
+    fn drop(&mut self) {
+        self.0.requests.fetch_sub(1, Relaxed);
+    }
+}
+
+impl Connections {
+    pub fn new(limits: ConnectionLimits) -> Arc<Self> {
+        Arc::new(Self {
+            limits,
+            open: Mutex::default(),
+            activity: AtomicU64::new(0),
+            closed: AtomicU64::new(0),
+            refused: AtomicU64::new(0),
+        })
+    }
+
+    pub fn count(&self) -> usize {
+        self.open.lock().by_id.len()
+    }
+
+    /// Open requests and streams of all connections.
+    pub fn requests(&self) -> usize {
+        self.open.lock().by_id.values().map(|one| one.requests.load(Relaxed)).sum()
+    }
+
+    /// Connections evicted to admit new ones.
+    pub fn closed(&self) -> u64 {
+        self.closed.load(Relaxed)
+    }
+
+    /// Requests rejected because their connection was at its request limit.
+    pub fn refused(&self) -> u64 {
+        self.refused.load(Relaxed)
+    }
+
+    /// Registers a connection. The caller must remove it with [`Connection::unregister`].
+    pub fn add(self: &Arc<Self>, session: Session) -> Arc<Connection> {
+        let mut open = self.open.lock();
+        while open.by_id.len() >= self.limits.connections.max(1) {
+            // Evict unauthenticated connections first.
+            let priority = |(_, one): &(&u64, &Arc<Connection>)| {
+                (one.session.is_authenticated(), one.activity.load(Relaxed))
+            };
+            let Some((&victim, _)) = open.by_id.iter().min_by_key(priority) else { break };
+            if let Some(victim) = open.by_id.remove(&victim) {
+                victim.close();
+                self.closed.fetch_add(1, Relaxed);
+            }
+        }
+        let id = open.next;
+        open.next += 1;
+        let connection = Arc::new(Connection {
+            id,
+            registry: Arc::clone(self),
+            activity: AtomicU64::new(self.activity.fetch_add(1, Relaxed)),
+            is_closed: AtomicBool::new(false),
+            reader: AtomicWaker::new(),
+            requests: AtomicUsize::new(0),
+            session: Arc::new(session),
+            incoming: Budget::new(self.limits.bytes),
+            outgoing: Budget::new(self.limits.bytes),
+        });
+        open.by_id.insert(id, Arc::clone(&connection));
+        connection
+    }
+}
+
+impl Connection {
+    pub fn session(&self) -> &Arc<Session> {
+        &self.session
+    }
+
+    /// Records that data was received.
+    pub(super) fn touch(&self) {
+        self.activity.store(self.registry.activity.fetch_add(1, Relaxed), Relaxed);
+    }
+
+    fn close(&self) {
+        self.is_closed.store(true, Relaxed);
+        self.reader.wake();
+    }
+
+    /// Whether the node has closed the connection. Registers `reader` to be woken when it does.
+    pub(super) fn is_closed(&self, reader: &std::task::Waker) -> bool {
+        self.reader.register(reader);
+        self.is_closed.load(Relaxed)
+    }
+
+    pub(super) fn unregister(&self) {
+        self.registry.open.lock().by_id.remove(&self.id);
+    }
+
+    /// Returns `None` if the connection is at its request limit.
+    pub fn open_request(self: &Arc<Self>) -> Option<OpenRequest> {
+        let request = OpenRequest(Arc::clone(self));
+        if self.requests.fetch_add(1, Relaxed) < self.registry.limits.requests {
+            return Some(request);
+        }
+        self.registry.refused.fetch_add(1, Relaxed);
+        None
+    }
+
+    pub fn max_requests(&self) -> usize {
+        self.registry.limits.requests
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn limits(connections: usize) -> ConnectionLimits {
+        ConnectionLimits { connections, requests: 2, bytes: 100 }
+    }
+
+    fn session() -> Session {
+        Session::new(ottla_host::Peer::Open, std::net::Ipv4Addr::LOCALHOST.into())
+    }
+
+    fn closed(connection: &Connection) -> bool {
+        connection.is_closed(futures::task::noop_waker_ref())
+    }
+
+    #[test]
+    fn evicts_the_longest_idle_connection() {
+        let registry = Connections::new(limits(3));
+        let connections: Vec<_> = (0..3).map(|_| registry.add(session())).collect();
+        connections[0].touch();
+        let fourth = registry.add(session());
+        assert_eq!(
+            connections.iter().map(|one| closed(one)).collect::<Vec<_>>(),
+            [false, true, false]
+        );
+        // A new connection counts as active.
+        let fifth = registry.add(session());
+        assert!(closed(&connections[2]) && !closed(&connections[0]) && !closed(&fourth));
+        assert_eq!((registry.count(), registry.closed()), (3, 2));
+        fifth.unregister();
+        fifth.unregister();
+        assert_eq!(registry.count(), 2);
+        assert!(!closed(&registry.add(session())) && !closed(&connections[0]));
+    }
+
+    #[test]
+    fn limits_open_requests() {
+        let registry = Connections::new(limits(1));
+        let connection = registry.add(session());
+        let first = connection.open_request().expect("one");
+        let _second = connection.open_request().expect("two");
+        assert!(connection.open_request().is_none());
+        assert!(connection.open_request().is_none(), "who is refused does not count");
+        assert_eq!(registry.requests(), 2);
+        drop(first);
+        assert!(connection.open_request().is_some());
+        assert_eq!(registry.refused(), 2);
+    }
+}

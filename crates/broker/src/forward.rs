@@ -1,0 +1,161 @@
+//! Sends a request to a transaction or share coordinator, on this node or on another.
+
+use crate::{PeerResponse, Peers, internal_topics};
+use ottla_coordinator::share::ShareCoordinator;
+use ottla_coordinator::transaction::TransactionCoordinator;
+use ottla_coordinator::{Coordinator, Request};
+use ottla_metadata::Metadata;
+use ottla_metadata::image::Image;
+use ottla_proto::v1::ErrorReason as R;
+use ottla_proto::{ApiError, Leader};
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::time::{Instant, sleep};
+
+const RETRY_BACKOFF: Duration = Duration::from_millis(20);
+
+/// What a node does with a request whose coordinator is another node.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Routing {
+    /// Forwards it, and retries until the deadline. Only for requests that are harmless when late.
+    Forward,
+    /// Rejects it with `NOT_COORDINATOR`.
+    Local,
+}
+
+/// A coordinator that other nodes call.
+pub(crate) trait Remote: Coordinator {
+    /// How long a replaced coordinator may still take to respond.
+    const HANDOVER: Duration;
+
+    fn send(
+        peers: &dyn Peers,
+        node: &Leader,
+        request: Self::WireRequest,
+        timeout: Duration,
+    ) -> PeerResponse<Self::WireResponse>;
+}
+
+impl Remote for TransactionCoordinator {
+    const HANDOVER: Duration = Duration::ZERO;
+
+    fn send(
+        peers: &dyn Peers,
+        node: &Leader,
+        request: Self::WireRequest,
+        timeout: Duration,
+    ) -> PeerResponse<Self::WireResponse> {
+        peers.coordinate(node, request, timeout)
+    }
+}
+
+impl Remote for ShareCoordinator {
+    /// Its response may carry leases, which would otherwise have to expire.
+    const HANDOVER: Duration = Duration::from_secs(1);
+
+    fn send(
+        peers: &dyn Peers,
+        node: &Leader,
+        request: Self::WireRequest,
+        timeout: Duration,
+    ) -> PeerResponse<Self::WireResponse> {
+        // A request for jobs waits for its whole timeout before the coordinator responds.
+        peers.share(node, request, timeout + Duration::from_secs(5))
+    }
+}
+
+#[derive(Clone)]
+pub(crate) struct Router<C> {
+    pub(crate) coordinator: C,
+    pub(crate) metadata: Metadata,
+    pub(crate) peers: Arc<dyn Peers>,
+}
+
+impl<C: Remote> Router<C> {
+    pub(crate) async fn route<Q: Request<Coordinator = C>>(
+        &self,
+        routing: Routing,
+        key: &Arc<str>,
+        request: Q,
+        deadline: Instant,
+    ) -> Result<Q::Response, ApiError> {
+        if routing == Routing::Forward {
+            return self.send(key, request, deadline).await;
+        }
+        internal_topics::ensure(&self.metadata, C::TOPIC, deadline).await?;
+        request.execute(&self.coordinator, key, deadline).await
+    }
+
+    /// Sends a request with [`Routing::Forward`].
+    pub(crate) async fn send<Q: Request<Coordinator = C>>(
+        &self,
+        key: &Arc<str>,
+        request: Q,
+        deadline: Instant,
+    ) -> Result<Q::Response, ApiError> {
+        self.send_tracked(key, request, deadline, &mut false).await
+    }
+
+    /// Like [`send`](Self::send), and sets `in_doubt` if a failed attempt may have taken effect.
+    pub(crate) async fn send_tracked<Q: Request<Coordinator = C>>(
+        &self,
+        key: &Arc<str>,
+        request: Q,
+        deadline: Instant,
+        in_doubt: &mut bool,
+    ) -> Result<Q::Response, ApiError> {
+        internal_topics::ensure(&self.metadata, C::TOPIC, deadline).await?;
+        loop {
+            let error = match request.clone().execute(&self.coordinator, key, deadline).await {
+                Ok(response) => return Ok(response),
+                Err(ApiError { reason: R::NotCoordinator, leader: Some(node), .. }) => {
+                    match self
+                        .send_to(&node, key, request.clone().encode(key, deadline), deadline)
+                        .await
+                    {
+                        Ok(response) => return Q::decode(response),
+                        Err(error) => error,
+                    }
+                }
+                Err(error) => error,
+            };
+            // After a stale fencing token, only the client knows whether it still wants the change.
+            let is_retriable = error.is_retriable() && error.fencing_token().is_none();
+            if !is_retriable || Instant::now() + RETRY_BACKOFF >= deadline {
+                return Err(error);
+            }
+            tracing::debug!(%key, topic = C::TOPIC, %error, "retrying a coordinator request");
+            *in_doubt |= error.is_indefinite();
+            sleep(RETRY_BACKOFF).await;
+        }
+    }
+
+    async fn send_to(
+        &self,
+        node: &Leader,
+        key: &str,
+        request: C::WireRequest,
+        deadline: Instant,
+    ) -> Result<C::WireResponse, ApiError> {
+        let is_replaced = |image: &Arc<Image>| {
+            let partition = C::partition_of(image, key).and_then(|id| image.partitions.get(&id));
+            partition.is_some_and(|now| {
+                now.leader_epoch > node.epoch && now.leader != Some(node.node_id)
+            })
+        };
+        // Waiting for a frozen coordinator would delay the retry until the client has moved on.
+        let replaced = async {
+            drop(self.metadata.images().wait_for(is_replaced).await);
+            sleep(C::HANDOVER).await;
+        };
+        let response = tokio::select! {
+            biased;
+            response = C::send(&*self.peers, node, request, deadline - Instant::now()) => response,
+            () = replaced => Err(ApiError::new(R::LeadershipLost, "the coordinator was replaced")),
+        };
+        response.map_err(|error| match error.reason {
+            R::Internal => ApiError::new(R::LeadershipLost, error.message),
+            _ => error,
+        })
+    }
+}

@@ -1,0 +1,107 @@
+//! Lists, describes and deletes groups.
+
+use super::{CoordinatorError, Lag, classic, coordinate, messages};
+use crate::operation::{Call, Operation};
+use ottla_access::Resource;
+use ottla_coordinator::group::consumer::{GroupError, GroupId};
+use ottla_proto::{ApiError, v1};
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+/// Lists the groups that this node coordinates.
+pub struct ListGroups;
+
+pub enum GroupSummary {
+    /// With epoch 0 the group has only ever had offsets or classic members.
+    Consumer { state: v1::GroupState, epoch: u32, members: usize },
+    /// It has classic members.
+    Classic(classic::Described),
+}
+
+impl Operation for ListGroups {
+    type Response = BTreeMap<GroupId, GroupSummary>;
+
+    async fn execute(
+        self,
+        Call { broker, context, .. }: Call<'_>,
+    ) -> Result<Self::Response, ApiError> {
+        let (consumer, classic) = tokio::join!(broker.groups.list(), broker.groups.list_classic());
+        let consumer = consumer.into_iter().map(|(id, group)| {
+            let (state, members) = (messages::state(&group), group.members.len());
+            (id, GroupSummary::Consumer { state, epoch: group.record.epoch, members })
+        });
+        let mut all: Self::Response = consumer.collect();
+        // A classic group with offsets is in both lists.
+        all.extend(classic.into_iter().map(|(id, group)| (id, GroupSummary::Classic(group))));
+        all.retain(|id, _| context.can_describe(Resource::group(id)));
+        Ok(all)
+    }
+}
+
+pub struct DescribeGroup(pub String);
+
+pub struct GroupDescription {
+    /// The offsets, and the members of the consumer protocol.
+    pub consumer: v1::DescribeGroupResponse,
+    pub classic: classic::Described,
+}
+
+impl Operation<CoordinatorError> for DescribeGroup {
+    type Response = GroupDescription;
+
+    async fn execute(self, call: Call<'_>) -> Result<GroupDescription, CoordinatorError> {
+        let (groups, name) = (&call.broker.groups, &self.0);
+        let classic = coordinate(call, name, groups.classic_describe(name)).await?;
+        let group = match coordinate(call, name, groups.get(name)).await {
+            // Classic members may not have committed anything.
+            Err(CoordinatorError::Group(GroupError::UnknownGroup))
+                if !classic.members.is_empty() =>
+            {
+                Default::default()
+            }
+            group => group?,
+        };
+        let mut consumer = messages::describe(&call.broker.metadata.image(), name, &group);
+        consumer.header = call.broker.header();
+        Ok(GroupDescription { consumer, classic })
+    }
+}
+
+impl Operation<CoordinatorError> for v1::DeleteGroupRequest {
+    type Response = v1::DeleteGroupResponse;
+
+    async fn execute(self, call: Call<'_>) -> Result<Self::Response, CoordinatorError> {
+        coordinate(call, &self.group, call.broker.groups.delete(&self.group)).await?;
+        Ok(v1::DeleteGroupResponse { header: call.broker.header() })
+    }
+}
+
+impl Operation for v1::DescribeLagRequest {
+    type Response = v1::DescribeLagResponse;
+
+    async fn execute(
+        self,
+        Call { broker, context, .. }: Call<'_>,
+    ) -> Result<Self::Response, ApiError> {
+        let Self { group } = self;
+        broker.lags.measure().await;
+        let lags = Arc::clone(&broker.lags.watch().borrow());
+        let is_requested = |lag: &&Lag| match group.is_empty() {
+            true => context.can_describe(Resource::group(&lag.group)),
+            false => *lag.group == *group,
+        };
+        let convert = |lag: &Lag| v1::PartitionLag {
+            group: lag.group.to_string(),
+            topic: lag.topic.clone(),
+            partition: lag.partition,
+            records: lag.records,
+            seconds: lag.seconds,
+            before: if group.is_empty() { Vec::new() } else { broker.lag_history.of(lag) },
+        };
+        Ok(v1::DescribeLagResponse {
+            header: broker.header(),
+            partitions: lags.known.iter().filter(is_requested).map(convert).collect(),
+            left_out: lags.left_out as u64,
+        })
+    }
+}

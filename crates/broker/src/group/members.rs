@@ -1,0 +1,100 @@
+//! Requests of group members, under the consumer protocol and the classic protocol.
+
+use super::classic::{self, ClassicError};
+use super::{CoordinatorError, coordinate, messages, offsets_partition};
+use crate::operation::{Call, Operation};
+use crate::{NodeInfo, internal_topics};
+use ottla_coordinator::Coordinator as _;
+use ottla_coordinator::group::consumer::{GroupOptions, Heartbeat};
+use ottla_coordinator::transaction::TransactionCoordinator;
+use ottla_proto::v1::{self, ErrorReason as R};
+use ottla_proto::{ApiError, LeaderEpoch, TRANSACTIONS_TOPIC};
+use std::sync::Arc;
+
+pub enum CoordinatorKey {
+    Group(String),
+    TransactionalId(String),
+}
+
+pub struct FindCoordinator(pub CoordinatorKey);
+
+impl Operation for FindCoordinator {
+    type Response = (Arc<NodeInfo>, LeaderEpoch);
+
+    async fn execute(self, call: Call<'_>) -> Result<Self::Response, ApiError> {
+        let id = match &self.0 {
+            CoordinatorKey::Group(group) => Some(offsets_partition(call, group).await?),
+            CoordinatorKey::TransactionalId(id) => {
+                let image = internal_topics::ensure(
+                    &call.broker.metadata,
+                    TRANSACTIONS_TOPIC,
+                    call.deadline,
+                );
+                TransactionCoordinator::partition_of(&*image.await?, id)
+            }
+        };
+        let catalog = call.broker.catalog();
+        let found = id.and_then(|id| {
+            Some((Arc::clone(catalog.leader(id)?), catalog.partition(id)?.leader_epoch))
+        });
+        found.ok_or_else(|| {
+            ApiError::new(R::CoordinatorNotAvailable, "there is no coordinator at the moment")
+        })
+    }
+}
+
+/// A heartbeat of a member whose partitions the coordinator assigns.
+pub struct ConsumerHeartbeat {
+    pub request: v1::HeartbeatRequest,
+    /// The member's session timeout, unless the operator has configured one.
+    pub default_session_ms: Option<u32>,
+}
+
+impl Operation for ConsumerHeartbeat {
+    type Response = v1::HeartbeatResponse;
+
+    async fn execute(self, call: Call<'_>) -> Result<Self::Response, ApiError> {
+        let groups = &call.broker.groups;
+        let is_default =
+            groups.options().session_timeout_ms == GroupOptions::default().session_timeout_ms;
+        let heartbeat = Heartbeat {
+            session_timeout_ms: self.default_session_ms.filter(|_| is_default),
+            ..messages::heartbeat(self.request, call.context.host())?
+        };
+        let group = Arc::clone(&heartbeat.group);
+        let (response, heartbeat_interval_ms) =
+            coordinate(call, &group, groups.heartbeat(heartbeat)).await?;
+        let image = call.broker.metadata.image();
+        let assignment =
+            |owned| v1::OwnedPartitions { topics: messages::partitions(&image, &owned) };
+        Ok(v1::HeartbeatResponse {
+            header: call.broker.header(),
+            member_epoch: response.epoch,
+            heartbeat_interval_ms,
+            assignment: response.assignment.map(assignment),
+            session_timeout_ms: groups.options().member_lease_ms(),
+        })
+    }
+}
+
+macro_rules! classic_operations {
+    ($($name:ident($request:ty) -> $response:ty = $method:ident;)*) => {
+        $(/// A request to a classic group: its name and the parameters.
+        pub struct $name(pub String, pub $request);
+
+        impl Operation<CoordinatorError> for $name {
+            type Response = $response;
+
+            async fn execute(self, call: Call<'_>) -> Result<$response, CoordinatorError> {
+                coordinate(call, &self.0, call.broker.groups.$method(&self.0, self.1)).await
+            }
+        })*
+    };
+}
+
+classic_operations! {
+    JoinGroup(classic::Join) -> classic::Joined = classic_join;
+    SyncGroup(classic::Sync) -> classic::Synced = classic_sync;
+    ClassicHeartbeat(classic::Member) -> () = classic_heartbeat;
+    LeaveGroup(Vec<classic::Leave>) -> Vec<Result<(), ClassicError>> = classic_leave;
+}

@@ -1,0 +1,132 @@
+//! Reads and deletes committed offsets.
+
+use super::{CoordinatorError, coordinate, messages};
+use crate::Routing;
+use crate::auth::Permission;
+use crate::operation::{Call, Operation};
+use bytes::Bytes;
+use ottla_access::{Operation::Read, Resource};
+use ottla_coordinator::group::consumer::{Group, GroupError};
+use ottla_proto::v1::{self, ErrorReason as R};
+use ottla_proto::{ApiError, PartitionId};
+use std::collections::BTreeSet;
+use std::time::Duration;
+use tokio::time::{Instant, sleep};
+
+/// How long a forwarded read waits for the group to have a coordinator again.
+const COORDINATOR_CHANGE: Duration = Duration::from_secs(3);
+
+/// Time for the coordinator on another node, which must confirm its leadership.
+const FORWARD_TIMEOUT: Duration = Duration::from_secs(2);
+
+const RETRY_BACKOFF: Duration = Duration::from_millis(50);
+
+/// Returns the offsets of the topics that the caller may describe.
+pub struct FetchOffsets(pub v1::FetchOffsetsRequest, pub Routing);
+
+impl Operation for FetchOffsets {
+    type Response = v1::FetchOffsetsResponse;
+
+    async fn execute(self, call: Call<'_>) -> Result<Self::Response, ApiError> {
+        let mut response = match self.1 {
+            Routing::Local => fetch_here(call, &self.0).await?,
+            Routing::Forward => fetch_anywhere(call, &self.0).await?,
+        };
+        // A deleted topic has no name.
+        let is_visible =
+            |topic: &str| topic.is_empty() || call.context.can_describe(Resource::topic(topic));
+        response.offsets.retain(|one| is_visible(&one.topic));
+        response.appeared.retain(|one| is_visible(&one.topic));
+        response.unstable.retain(|one| is_visible(&one.topic));
+        Ok(response)
+    }
+}
+
+async fn fetch_here(
+    call: Call<'_>,
+    request: &v1::FetchOffsetsRequest,
+) -> Result<v1::FetchOffsetsResponse, ApiError> {
+    let requested = messages::partition_ids(&request.partitions)?;
+    let group = match coordinate(call, &request.group, call.broker.groups.get(&request.group)).await
+    {
+        Err(CoordinatorError::Group(GroupError::UnknownGroup)) => Group::default(),
+        group => group?,
+    };
+    let image = call.broker.metadata.image();
+    let is_requested = |id: &PartitionId| requested.is_empty() || requested.contains(id);
+    let offsets = group.offsets.iter().filter(|(id, _)| is_requested(id));
+    let unstable = group.pending.values().flat_map(|pending| pending.offsets.keys());
+    Ok(v1::FetchOffsetsResponse {
+        header: call.broker.header(),
+        offsets: offsets.map(|(id, offset)| messages::committed(&image, *id, offset)).collect(),
+        appeared: messages::partitions(&image, &messages::appeared(&group, &requested)),
+        unstable: messages::partitions(&image, &unstable.copied().filter(is_requested).collect()),
+    })
+}
+
+async fn fetch_anywhere(
+    call: Call<'_>,
+    request: &v1::FetchOffsetsRequest,
+) -> Result<v1::FetchOffsetsResponse, ApiError> {
+    let until = Instant::now() + COORDINATOR_CHANGE;
+    loop {
+        let mut result = fetch_here(call, request).await;
+        if let Err(ApiError { leader: Some(coordinator), .. }) = &result {
+            let forwarded =
+                call.broker.peers.fetch_offsets(coordinator, request.clone(), FORWARD_TIMEOUT);
+            result = forwarded
+                .await
+                .map_err(|error| ApiError::new(R::CoordinatorNotAvailable, error.message));
+        }
+        match result {
+            Err(error) if error.is_retriable() && Instant::now() < until => {
+                sleep(RETRY_BACKOFF).await
+            }
+            result => return result,
+        }
+    }
+}
+
+/// Deletes the offsets of partitions to whose topics no member subscribes.
+pub struct DeleteOffsets {
+    pub group: String,
+    pub partitions: Vec<(String, u32)>,
+    /// Reads the topics from a classic member's metadata. `None` for an unknown protocol.
+    pub subscription: fn(&Bytes) -> Option<Vec<String>>,
+}
+
+impl Operation<CoordinatorError> for DeleteOffsets {
+    /// The error of each partition: `GROUP_NOT_EMPTY` if a member subscribes to its topic.
+    type Response = Vec<Option<ApiError>>;
+
+    async fn execute(self, call: Call<'_>) -> Result<Self::Response, CoordinatorError> {
+        let (groups, group) = (&call.broker.groups, &*self.group);
+        let members = coordinate(call, group, groups.classic_describe(group)).await?.members;
+        let mut subscribed = BTreeSet::new();
+        for member in &members {
+            let topics = (self.subscription)(&member.metadata);
+            subscribed.extend(topics.ok_or(GroupError::NotEmpty { members: members.len() })?);
+        }
+        if members.is_empty() {
+            let members = coordinate(call, group, groups.get(group)).await?.members;
+            subscribed.extend(members.into_values().flat_map(|member| member.record.topics));
+        }
+        let (catalog, mut ids) = (call.broker.catalog(), BTreeSet::new());
+        let mut resolve = |(topic, index): &(String, u32)| {
+            call.context.authorize(&Permission::topic(Read, topic))?;
+            let unknown =
+                || GroupError::UnknownPartition { topic: topic.clone(), partition: *index };
+            let id = catalog.partition_id(topic, *index).ok_or_else(unknown)?;
+            if subscribed.contains(topic) {
+                return Err(ApiError::new(
+                    R::GroupNotEmpty,
+                    format!("a member subscribes to `{topic}`"),
+                ));
+            }
+            Ok(ids.insert(id))
+        };
+        let errors = self.partitions.iter().map(|partition| resolve(partition).err()).collect();
+        coordinate(call, group, groups.delete_offsets(group, ids)).await?;
+        Ok(errors)
+    }
+}

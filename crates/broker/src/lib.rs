@@ -1,0 +1,39 @@
+//! The broker: every operation of a node, implemented once for all protocols.
+//!
+//! A protocol adapter builds a [`RequestContext`], translates a request into an [`Operation`] and
+//! passes it to [`Broker::call`], which authorizes, executes and audits it. The `policy` module
+//! lists the permission and the audit rule of every operation.
+//!
+//! Operations use the `ottla.v1` messages where those fit. The broker knows neither tonic nor
+//! Kafka's messages, and reaches other nodes through [`Peers`].
+
+pub mod admin;
+mod audit;
+mod audit_writer;
+pub mod auth;
+mod broker;
+mod catalog;
+pub mod connection;
+mod context;
+mod forward;
+pub mod group;
+mod internal_topics;
+pub mod log;
+pub mod metrics;
+mod operation;
+mod peers;
+mod policy;
+pub mod quotas;
+mod runtime;
+pub mod share;
+pub mod transaction;
+mod wall_clock;
+
+pub use broker::Broker;
+pub use catalog::{Catalog, CatalogWatch, NodeInfo, Partition, Topic};
+pub use context::RequestContext;
+pub use forward::Routing;
+pub use operation::{MAX_TIMEOUT, Operation};
+pub use peers::{PeerResponse, Peers};
+pub use runtime::{BrokerOptions, BrokerRuntime};
+pub use wall_clock::now_ms;

@@ -1,0 +1,50 @@
+//! Limits concurrent decompression.
+
+use super::payload;
+use bytes::Bytes;
+use ottla_commitlog::AbortedTxn;
+use ottla_proto::v1::{self, ErrorReason};
+use ottla_proto::{ApiError, Offset};
+use std::sync::Arc;
+use tokio::sync::Semaphore;
+
+/// Each job briefly needs up to 130 MiB: the decompressed batch, and its decoded or recompressed
+/// form.
+const MAX_CONCURRENT: usize = 2;
+
+#[derive(Clone)]
+pub(crate) struct Decompression(Arc<Semaphore>);
+
+impl Default for Decompression {
+    fn default() -> Self {
+        Self(Arc::new(Semaphore::new(MAX_CONCURRENT)))
+    }
+}
+
+impl Decompression {
+    /// Runs `work` on a blocking thread once a permit is free.
+    pub(crate) async fn run<T: Send + 'static>(
+        &self,
+        work: impl FnOnce() -> T + Send + 'static,
+    ) -> Result<T, ApiError> {
+        let internal = |error: &dyn std::fmt::Display| {
+            ApiError::new(ErrorReason::Internal, format!("records were not unpacked: {error}"))
+        };
+        let _permit = self.0.acquire().await.map_err(|closed| internal(&closed))?;
+        ottla_host::blocking(work).await.map_err(|error| internal(&error))
+    }
+
+    /// Runs [`payload::records`], under the limit if any batch is compressed: even a small one can
+    /// be expensive to decompress.
+    pub(crate) async fn records(
+        &self,
+        (batches, aborted): (Bytes, Vec<AbortedTxn>),
+        from: Offset,
+        limit: u64,
+    ) -> Result<(Vec<v1::ConsumedRecord>, Offset), ApiError> {
+        if !payload::is_compressed(&batches) {
+            return payload::records(&batches, &aborted, from, limit);
+        }
+        self.run(move || payload::records(&batches, &aborted, from, limit)).await?
+    }
+}

@@ -1,0 +1,206 @@
+//! Reads of one partition for a client, within its quota and its connection's memory budget.
+
+use super::{FetchParams, Format, payload};
+use crate::auth::Permission;
+use crate::connection::Reservation;
+use crate::metrics::RequestKind;
+use crate::operation::{Call, Operation};
+use crate::quotas::Quota;
+use crate::{Broker, RequestContext};
+use ottla_access::Operation::Read;
+use ottla_commitlog::AbortedTxn;
+use ottla_proto::ApiError;
+use ottla_proto::v1::{self, ErrorReason, fetch_response::Payload};
+use ottla_replication::{Fetched, Isolation};
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::time::Instant;
+
+/// The backoff for a client that does not read its responses.
+const BUDGET_BACKOFF: Duration = Duration::from_millis(100);
+
+/// One read. It is rejected if the client ignores its quota.
+pub struct Fetch(pub FetchParams, pub Format);
+
+/// Opens a [`Consumer`].
+pub struct Consume(pub FetchParams, pub Format);
+
+pub struct FetchResult {
+    pub response: v1::FetchResponse,
+    pub bytes: usize,
+    pub records: u64,
+    /// To be kept until the response is encoded.
+    pub reservation: Option<Reservation>,
+}
+
+impl Operation for Fetch {
+    type Response = FetchResult;
+
+    async fn execute(
+        self,
+        Call { broker, context, deadline }: Call<'_>,
+    ) -> Result<FetchResult, ApiError> {
+        let Self(mut params, format) = self;
+        context.quota.admit(Quota::ConsumerBytes)?;
+        params.max_bytes = context.quota.limit_read(params.max_bytes);
+        read_as(broker, context, &params, format, u64::MAX, Some(deadline)).await
+    }
+}
+
+/// Reads a partition sequentially, and waits for its quota.
+pub struct Consumer {
+    broker: Arc<Broker>,
+    context: RequestContext,
+    params: FetchParams,
+    format: Format,
+}
+
+impl Operation for Consume {
+    type Response = Consumer;
+
+    async fn execute(self, Call { broker, context, .. }: Call<'_>) -> Result<Consumer, ApiError> {
+        let Self(params, format) = self;
+        Ok(Consumer { broker: Arc::clone(broker), context: context.clone(), params, format })
+    }
+}
+
+impl Consumer {
+    /// Waits until the position advances. Only decoded records are limited to `max_records`.
+    pub async fn next(
+        &mut self,
+        max_bytes: usize,
+        max_records: u64,
+    ) -> Result<FetchResult, ApiError> {
+        let Self { broker, context, params, format } = self;
+        loop {
+            params.max_bytes = context.quota.limit_read(max_bytes);
+            context.quota.wait_to_read().await;
+            let result = read_as(broker, context, params, *format, max_records, None).await?;
+            if result.response.next_offset != params.offset {
+                params.offset = result.response.next_offset;
+                return Ok(result);
+            }
+        }
+    }
+
+    /// Completes when the caller may no longer read the topic.
+    pub fn revoked(&self) -> impl Future<Output = ApiError> + use<> {
+        let (context, topic) = (self.context.clone(), self.params.topic.clone());
+        async move { context.revoked(Permission::topic(Read, &topic)).await }
+    }
+}
+
+/// Stored batches that were read for a client.
+pub(crate) struct ClientRead {
+    pub(crate) fetched: Fetched,
+    pub(crate) next: u64,
+    pub(crate) reservation: Option<Reservation>,
+}
+
+/// Reads stored batches and charges them to the client, which was authorized before.
+pub(crate) async fn read(
+    broker: &Broker,
+    context: &RequestContext,
+    params: &FetchParams,
+    deadline: Instant,
+) -> Result<ClientRead, ApiError> {
+    let (fetched, reservation) = fetch(broker, context, params, Some(deadline)).await?;
+    let (records, next) = payload::extent(&fetched.batches, params.offset)?;
+    charge(broker, context, fetched.batches.len(), records);
+    Ok(ClientRead { fetched, next, reservation })
+}
+
+async fn read_as(
+    broker: &Broker,
+    context: &RequestContext,
+    params: &FetchParams,
+    format: Format,
+    max_records: u64,
+    deadline: Option<Instant>,
+) -> Result<FetchResult, ApiError> {
+    let (fetched, reservation) = fetch(broker, context, params, deadline).await?;
+    let Fetched { batches, aborted, .. } = fetched;
+    let (payload, aborted, bytes, records, next_offset) = match format {
+        Format::Batches => {
+            let ((records, next), bytes) =
+                (payload::extent(&batches, params.offset)?, batches.len());
+            (Payload::RecordBatches(batches), aborted_transactions(&aborted), bytes, records, next)
+        }
+        Format::Records => {
+            let decoded = broker.partitions.decompression.records(
+                (batches, aborted),
+                params.offset,
+                max_records,
+            );
+            let (records, next) = decoded.await?;
+            let (count, set) = (records.len() as u64, v1::ConsumedRecordSet { records });
+            let bytes = prost::Message::encoded_len(&set);
+            (Payload::Records(set), Vec::new(), bytes, count, next)
+        }
+    };
+    let response = v1::FetchResponse {
+        header: broker.header(),
+        high_watermark: fetched.high_watermark,
+        log_start_offset: fetched.log_start,
+        leader_epoch: fetched.leader_epoch.0,
+        next_offset,
+        payload: Some(payload),
+        throttle_ms: charge(broker, context, bytes, records),
+        last_stable_offset: (params.isolation == Isolation::ReadCommitted)
+            .then_some(fetched.last_stable_offset),
+        aborted,
+    };
+    Ok(FetchResult { response, bytes, records, reservation })
+}
+
+/// Reads within the connection's budget. Without a deadline it waits for the budget indefinitely.
+async fn fetch(
+    broker: &Broker,
+    context: &RequestContext,
+    params: &FetchParams,
+    deadline: Option<Instant>,
+) -> Result<(Fetched, Option<Reservation>), ApiError> {
+    let (mut reservation, mut started) = (None, None);
+    let reserve = async {
+        if let Some(connection) = &context.connection {
+            let (budget, bytes) = (&connection.outgoing, params.max_bytes);
+            reservation = Some(match (budget.try_reserve(bytes), deadline) {
+                (Some(reserved), _) => reserved,
+                (None, None) => budget.reserve(bytes).await,
+                (None, Some(deadline)) => {
+                    budget.reserve_until(bytes, deadline).await.ok_or_else(not_reading)?
+                }
+            });
+        }
+        started = Some(Instant::now());
+        Ok(())
+    };
+    let fetched = broker.partitions.fetch(params, reserve).await;
+    context.reauthorize(&Permission::topic(Read, &params.topic))?;
+    let fetched = fetched?;
+    if let Some(started) = started {
+        broker.metrics.succeeded(RequestKind::Fetch, started.elapsed());
+    }
+    let unused = params.max_bytes.saturating_sub(fetched.batches.len());
+    Ok((fetched, reservation.map(|reservation| reservation.release(unused))))
+}
+
+fn not_reading() -> ApiError {
+    let message = "this connection has not read the responses that wait for it";
+    ApiError::new(ErrorReason::Overloaded, message).with_retry_after(BUDGET_BACKOFF)
+}
+
+/// Counts a read. Returns the client's throttle time in milliseconds.
+fn charge(broker: &Broker, context: &RequestContext, bytes: usize, records: u64) -> u32 {
+    broker.metrics.fetched(bytes, records);
+    context.quota.charge(Quota::ConsumerBytes, bytes).ms()
+}
+
+pub(super) fn aborted_transactions(aborted: &[AbortedTxn]) -> Vec<v1::AbortedTransaction> {
+    let convert = |&AbortedTxn { producer_id, first_offset, last_offset, .. }| {
+        v1::AbortedTransaction { producer_id, first_offset, last_offset }
+    };
+    let mut all: Vec<_> = aborted.iter().map(convert).collect();
+    all.sort_unstable_by_key(|one| one.first_offset);
+    all
+}

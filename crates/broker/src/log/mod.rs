@@ -1,0 +1,48 @@
+//! Operations on the logs of partitions.
+
+mod decompression;
+mod fetch;
+mod fetch_many;
+mod offsets;
+mod partitions;
+mod payload;
+mod placeholders;
+mod positions;
+mod produce;
+mod search;
+
+pub use fetch::{Consume, Consumer, Fetch, FetchResult};
+pub use fetch_many::{FetchMany, FetchManyResponse, FetchPartition, FetchedPartition};
+pub use offsets::{EndOfEpoch, ListOffset};
+pub use ottla_replication::{INVALID_RECORDS, Isolation, ListedOffset, OffsetPosition};
+pub use partitions::{FetchParams, ReadFrom};
+pub use payload::{DAMAGED, Format};
+pub use produce::{PendingAppend, Produce};
+pub use search::Search;
+
+pub(crate) use fetch::read;
+pub(crate) use partitions::{Partitions, Records};
+pub(crate) use positions::Position;
+
+use ottla_proto::v1::ErrorReason;
+use ottla_proto::{ApiError, LeaderEpoch, is_internal_topic};
+use std::cmp::Ordering;
+
+fn check_not_internal(topic: &str) -> Result<(), ApiError> {
+    if is_internal_topic(topic) {
+        let message = format!("`{topic}` is internal: only nodes change what is in it");
+        return Err(ApiError::new(ErrorReason::InvalidTopicName, message));
+    }
+    Ok(())
+}
+
+/// Rejects a client that expects another leader epoch.
+fn check_epoch(expected: Option<LeaderEpoch>, current: LeaderEpoch) -> Result<(), ApiError> {
+    let Some(expected) = expected else { return Ok(()) };
+    let reason = match expected.cmp(&current) {
+        Ordering::Less => ErrorReason::FencedLeaderEpoch,
+        Ordering::Equal => return Ok(()),
+        Ordering::Greater => ErrorReason::UnknownLeaderEpoch,
+    };
+    Err(ApiError::new(reason, format!("the leader's epoch is {}, not {}", current.0, expected.0)))
+}

@@ -1,0 +1,67 @@
+//! Finds offsets in a log, and moves its start.
+
+use super::{Isolation, ListedOffset, OffsetPosition, check_epoch, check_not_internal};
+use crate::operation::{Call, Operation};
+use ottla_proto::{ApiError, LeaderEpoch, Offset, v1};
+
+pub struct ListOffset {
+    pub topic: String,
+    pub partition: u32,
+    pub position: OffsetPosition,
+    pub isolation: Isolation,
+    pub leader_epoch: Option<LeaderEpoch>,
+}
+
+impl Operation for ListOffset {
+    type Response = ListedOffset;
+
+    async fn execute(
+        self,
+        Call { broker, deadline, .. }: Call<'_>,
+    ) -> Result<ListedOffset, ApiError> {
+        let Self { topic, partition, position, isolation, leader_epoch } = self;
+        let found =
+            broker.replicas.list_offset(&topic, partition, position, isolation, deadline).await?;
+        check_epoch(leader_epoch, found.leader_epoch)?;
+        Ok(found)
+    }
+}
+
+/// Finds where an epoch ends, so that a consumer can detect truncation.
+pub struct EndOfEpoch {
+    pub topic: String,
+    pub partition: u32,
+    pub epoch: LeaderEpoch,
+    pub leader_epoch: Option<LeaderEpoch>,
+}
+
+impl Operation for EndOfEpoch {
+    /// The latest epoch up to the requested one, and its end. `None` for a future epoch.
+    type Response = Option<(LeaderEpoch, Offset)>;
+
+    async fn execute(
+        self,
+        Call { broker, deadline, .. }: Call<'_>,
+    ) -> Result<Self::Response, ApiError> {
+        let Self { topic, partition, epoch, leader_epoch } = self;
+        let (end, current) =
+            broker.replicas.end_of_epoch(&topic, partition, epoch, deadline).await?;
+        check_epoch(leader_epoch, current)?;
+        Ok((epoch <= current).then_some((end.epoch, end.end_offset)))
+    }
+}
+
+impl Operation for v1::DeleteRecordsRequest {
+    type Response = v1::DeleteRecordsResponse;
+
+    async fn execute(
+        self,
+        Call { broker, deadline, .. }: Call<'_>,
+    ) -> Result<Self::Response, ApiError> {
+        let Self { topic, partition, before_offset, .. } = self;
+        check_not_internal(&topic)?;
+        let low_watermark =
+            broker.replicas.delete_records(&topic, partition, before_offset, deadline).await?;
+        Ok(v1::DeleteRecordsResponse { header: broker.header(), low_watermark })
+    }
+}

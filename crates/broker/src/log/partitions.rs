@@ -1,0 +1,209 @@
+//! The read path of all operations, and the node's own writes, wherever the leader is.
+
+use super::decompression::Decompression;
+use super::payload;
+use crate::{Peers, now_ms};
+use ottla_commitlog::AbortedTxn;
+use ottla_metadata::Metadata;
+use ottla_metadata::image::Image;
+use ottla_proto::v1::produce_request::Payload;
+use ottla_proto::v1::{self, ErrorReason as R, fetch_response};
+use ottla_proto::{ApiError, Leader, LeaderEpoch, NodeId, Offset, PartitionId, TopicId};
+use ottla_replication::{
+    Acks, FetchOptions, Fetched, Isolation, ProduceOptions, Replicas, leader_in,
+};
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::time::Instant;
+
+/// Time for the response of another node, in addition to its wait for records.
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// The replicas that may serve a read.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum ReadFrom {
+    /// This node, if it is the leader.
+    Leader,
+    /// This node, if it is the leader or an in-sync follower.
+    Replica,
+    /// This node's replica, or else the leader on another node.
+    Anywhere,
+}
+
+/// The parameters of one read.
+#[derive(Clone)]
+pub struct FetchParams {
+    pub topic: String,
+    /// Fails the read if the topic was re-created.
+    pub topic_id: Option<TopicId>,
+    pub partition: u32,
+    pub offset: Offset,
+    /// The first batch is returned even if it is larger.
+    pub max_bytes: usize,
+    /// How long to wait for the first record.
+    pub wait: Duration,
+    pub from: ReadFrom,
+    pub isolation: Isolation,
+}
+
+impl FetchParams {
+    /// A read of committed records from any node.
+    pub(crate) fn committed(
+        topic: &str,
+        partition: u32,
+        offset: Offset,
+        max_bytes: usize,
+        wait: Duration,
+    ) -> Self {
+        let (from, isolation) = (ReadFrom::Anywhere, Isolation::ReadCommitted);
+        Self {
+            topic: topic.to_owned(),
+            topic_id: None,
+            partition,
+            offset,
+            max_bytes,
+            wait,
+            from,
+            isolation,
+        }
+    }
+}
+
+/// Decoded records.
+pub(crate) struct Records {
+    pub(crate) records: Vec<v1::ConsumedRecord>,
+    /// The offset to continue from.
+    pub(crate) next: Offset,
+    pub(crate) log_start: Offset,
+}
+
+/// Accesses partitions without authorization or retries.
+#[derive(Clone)]
+pub(crate) struct Partitions {
+    pub(crate) metadata: Metadata,
+    pub(super) node_id: NodeId,
+    pub(super) replicas: Replicas,
+    pub(super) peers: Arc<dyn Peers>,
+    pub(super) decompression: Decompression,
+}
+
+impl Partitions {
+    pub(crate) fn new(
+        node_id: NodeId,
+        metadata: Metadata,
+        replicas: Replicas,
+        peers: Arc<dyn Peers>,
+    ) -> Self {
+        Self { metadata, node_id, replicas, peers, decompression: Decompression::default() }
+    }
+
+    /// Reads stored batches. `reserve` runs once there is data, before it is read into memory.
+    pub(crate) async fn fetch(
+        &self,
+        params: &FetchParams,
+        reserve: impl Future<Output = Result<(), ApiError>>,
+    ) -> Result<Fetched, ApiError> {
+        self.check_topic_id(params)?;
+        let FetchParams { partition, offset, max_bytes, wait, isolation, .. } = *params;
+        let (topic, allow_follower) = (&*params.topic, params.from != ReadFrom::Leader);
+        let options =
+            FetchOptions { topic, partition, offset, max_bytes, wait, allow_follower, isolation };
+        let fetched = match self.replicas.fetch(options, reserve).await {
+            Err(ApiError { reason: R::NotLeader, leader: Some(leader), .. })
+                if params.from == ReadFrom::Anywhere =>
+            {
+                Box::pin(self.fetch_from(&leader, params)).await
+            }
+            fetched => fetched,
+        };
+        // Ids are never reused, so one that matches before and after also matched in between. An
+        // error, too, may concern a newer topic.
+        self.check_topic_id(params)?;
+        fetched
+    }
+
+    fn check_topic_id(
+        &self,
+        FetchParams { topic, topic_id, .. }: &FetchParams,
+    ) -> Result<(), ApiError> {
+        let Some(expected) = *topic_id else { return Ok(()) };
+        // The partition lookup reports an unknown topic.
+        match self.replicas.images().borrow().topic_by_name(topic) {
+            Some(found) if found.id != expected => {
+                let message =
+                    format!("topic {topic:?} was deleted, and is another one now than was read");
+                Err(ApiError::new(R::UnknownTopic, message).with("topic_id_now", found.id))
+            }
+            _ => Ok(()),
+        }
+    }
+
+    async fn fetch_from(&self, leader: &Leader, params: &FetchParams) -> Result<Fetched, ApiError> {
+        let isolation = match params.isolation {
+            Isolation::ReadCommitted => v1::IsolationLevel::ReadCommitted,
+            Isolation::ReadUncommitted => v1::IsolationLevel::ReadUncommitted,
+        };
+        let request = v1::FetchRequest {
+            topic: params.topic.clone(),
+            partition: params.partition,
+            offset: params.offset,
+            max_bytes: u32::try_from(params.max_bytes).unwrap_or(u32::MAX),
+            max_wait_ms: u32::try_from(params.wait.as_millis()).unwrap_or(u32::MAX),
+            isolation: isolation.into(),
+            // A stored batch always fits in a response; its decoded records may not.
+            format: v1::PayloadFormat::RecordBatches.into(),
+            ..Default::default()
+        };
+        let response = self.peers.fetch(leader, request, params.wait + RESPONSE_TIMEOUT).await?;
+        // Only the log's index uses the last stable offset of an aborted transaction.
+        let aborted = |v1::AbortedTransaction { producer_id, first_offset, last_offset }| {
+            AbortedTxn { producer_id, first_offset, last_offset, last_stable_offset: 0 }
+        };
+        Ok(Fetched {
+            batches: match response.payload {
+                Some(fetch_response::Payload::RecordBatches(batches)) => batches,
+                _ => Default::default(),
+            },
+            aborted: response.aborted.into_iter().map(aborted).collect(),
+            high_watermark: response.high_watermark,
+            last_stable_offset: response.last_stable_offset.unwrap_or(response.high_watermark),
+            log_start: response.log_start_offset,
+            leader_epoch: LeaderEpoch(response.leader_epoch),
+        })
+    }
+
+    /// Reads and decodes records.
+    pub(crate) async fn records(&self, params: FetchParams) -> Result<Records, ApiError> {
+        let Fetched { batches, aborted, log_start, .. } =
+            self.fetch(&params, async { Ok(()) }).await?;
+        let (records, next) =
+            self.decompression.records((batches, aborted), params.offset, u64::MAX).await?;
+        Ok(Records { records, next, log_start })
+    }
+
+    /// Writes records, and waits until they are committed.
+    pub(crate) async fn write(
+        &self,
+        image: &Image,
+        topic: &str,
+        index: u32,
+        records: v1::RecordSet,
+        deadline: Instant,
+    ) -> Result<(), ApiError> {
+        let id = image.topic_by_name(topic).map(|topic| PartitionId { topic: topic.id, index });
+        let payload = Some(Payload::Records(records));
+        match id.and_then(|id| leader_in(image, id)) {
+            Some(leader) if leader.node_id != self.node_id => {
+                let (topic, partition) = (topic.to_owned(), index);
+                let request =
+                    v1::ProduceRequest { topic, partition, payload, ..Default::default() };
+                self.peers.produce(&leader, request, deadline - Instant::now()).await.map(drop)
+            }
+            _ => {
+                let batch = payload::batch(payload, None, false, now_ms())?;
+                let options = ProduceOptions::new(Acks::All, deadline);
+                self.replicas.produce(topic, index, batch, options).await?.wait().await.map(drop)
+            }
+        }
+    }
+}

@@ -1,0 +1,156 @@
+//! Validates and appends client writes.
+
+use super::{check_not_internal, payload};
+use crate::operation::{Call, Operation};
+use crate::quotas::{Quota, Throttle};
+use crate::transaction::TransactionRef;
+use crate::{Broker, now_ms};
+use ottla_commitlog::format::ValidBatch;
+use ottla_proto::v1::{self, ErrorReason};
+use ottla_proto::{AUDIT_TOPIC, ApiError};
+use ottla_replication::{Acks, ProduceOptions, ProduceTicket};
+use ottla_trace::{Side, Span};
+use std::sync::Arc;
+
+/// Puts a batch into its partition's queue. Batches are appended in the order in which these calls
+/// complete.
+pub struct Produce {
+    pub request: v1::ProduceRequest,
+    /// Whether the write adds its partition to the transaction (KIP-890).
+    pub adds_partition: bool,
+    /// See [`ValidBatch::waiting_for`].
+    pub rejected_sequence: Option<i32>,
+}
+
+impl From<v1::ProduceRequest> for Produce {
+    fn from(request: v1::ProduceRequest) -> Self {
+        Self { request, adds_partition: true, rejected_sequence: None }
+    }
+}
+
+/// A batch in its partition's queue.
+pub struct PendingAppend {
+    broker: Arc<Broker>,
+    ticket: ProduceTicket,
+    span: Span,
+    throttle: Throttle,
+    /// With acks=0, the response to send without waiting.
+    pub immediate: Option<v1::ProduceResponse>,
+}
+
+impl Operation for Produce {
+    type Response = PendingAppend;
+
+    async fn execute(
+        self,
+        Call { broker, context, deadline }: Call<'_>,
+    ) -> Result<PendingAppend, ApiError> {
+        let v1::ProduceRequest {
+            topic,
+            partition,
+            acks,
+            payload,
+            producer,
+            transactional_id,
+            trace_parent,
+            ..
+        } = self.request;
+        context.quota.admit(Quota::ProducerBytes)?;
+        let (acks, is_awaited) = match v1::Acks::try_from(acks) {
+            Ok(v1::Acks::Unspecified | v1::Acks::All) => (Acks::All, true),
+            Ok(v1::Acks::Leader) => (Acks::Leader, true),
+            Ok(v1::Acks::None) => (Acks::Leader, false),
+            Err(_) => {
+                let message = format!("acks {acks} is unknown: none, leader or all");
+                return Err(ApiError::new(ErrorReason::InvalidAcks, message));
+            }
+        };
+        // Nodes write the audit log wherever its leader is.
+        if !(topic == AUDIT_TOPIC && context.principal.is_node()) {
+            check_not_internal(&topic)?;
+        }
+        let is_transactional = !transactional_id.is_empty();
+        let batch = payload::batch(payload, producer, is_transactional, now_ms())?;
+        let throttle = context.quota.charge(Quota::ProducerBytes, batch.len());
+        let record_count = batch.header().record_count;
+        let mut span = span(broker, &trace_parent, &topic, partition, record_count);
+        let options =
+            ProduceOptions { acks, deadline, leader_epoch: None, trace_parent: span.traceparent() };
+        let queued = async {
+            let mut batch =
+                recompress(broker, &topic, batch.waiting_for(self.rejected_sequence)).await?;
+            if is_transactional {
+                let transaction = TransactionRef {
+                    id: transactional_id.into(),
+                    adds_partition: self.adds_partition,
+                };
+                // Boxed, so that other writes do not carry the size of this future.
+                let admitted =
+                    broker.transactions.admit((&topic, partition), batch, &transaction, deadline);
+                batch = Box::pin(admitted).await?;
+            }
+            broker.replicas.produce(&topic, partition, batch, options).await
+        };
+        let ticket = queued.await.inspect_err(|error| span.fail(error))?;
+        let immediate = (!is_awaited).then(|| v1::ProduceResponse {
+            header: broker.header(),
+            record_count,
+            throttle_ms: throttle.ms(),
+            ..Default::default()
+        });
+        Ok(PendingAppend { broker: Arc::clone(broker), ticket, span, throttle, immediate })
+    }
+}
+
+impl PendingAppend {
+    /// Returns the immediate response if there is one, and otherwise waits for what `acks` promises.
+    pub async fn response(self) -> Result<v1::ProduceResponse, ApiError> {
+        let Self { broker, ticket, mut span, throttle, immediate } = self;
+        if let Some(response) = immediate {
+            return Ok(response);
+        }
+        let produced = ticket.wait().await.inspect_err(|error| span.fail(error))?;
+        Ok(v1::ProduceResponse {
+            header: broker.header(),
+            base_offset: Some(produced.base_offset),
+            record_count: produced.record_count,
+            log_end_offset: Some(produced.end_offset),
+            leader_epoch: produced.leader_epoch.0,
+            throttle_ms: throttle.ms(),
+            log_append_time_ms: produced.append_time,
+        })
+    }
+}
+
+/// The span of a write. Most writes have none.
+fn span(broker: &Broker, trace_parent: &str, topic: &str, partition: u32, records: u32) -> Span {
+    if trace_parent.is_empty() {
+        return Span::default();
+    }
+    let mut span = broker.tracer.below(trace_parent, "produce", Side::Server);
+    if span.is_recorded() {
+        span.set("messaging.system", "ottla");
+        span.set("messaging.destination.name", topic.to_owned());
+        span.set("messaging.destination.partition.id", partition.to_string());
+        span.set("messaging.batch.message_count", i64::from(records));
+    }
+    span
+}
+
+/// Applies the topic's `compression.type`.
+async fn recompress(
+    broker: &Broker,
+    topic: &str,
+    batch: ValidBatch,
+) -> Result<ValidBatch, ApiError> {
+    let image = broker.metadata.image();
+    match image.topic_by_name(topic).and_then(|topic| payload::codec(topic.config.compression_type))
+    {
+        Some(codec) if batch.header().compression() != Ok(codec) => {
+            let recompressed =
+                broker.partitions.decompression.run(move || batch.recompressed(codec));
+            recompressed.await?.map_err(payload::format_error)
+        }
+        _ => Ok(batch),
+    }
+}

@@ -1,0 +1,34 @@
+//! Calls to other nodes. The gRPC adapter implements them.
+
+use futures::future::BoxFuture;
+use ottla_proto::internal::v1 as internal;
+use ottla_proto::{ApiError, Leader, v1};
+use std::time::Duration;
+
+/// A broken connection fails with `INTERNAL`.
+pub type PeerResponse<T> = BoxFuture<'static, Result<T, ApiError>>;
+
+macro_rules! peers {
+    ($($method:ident($request:ty) -> $response:ty;)*) => {
+        /// Sends requests to other nodes, with this node's identity.
+        pub trait Peers: Send + Sync {
+            $(fn $method(
+                &self,
+                node: &Leader,
+                request: $request,
+                timeout: Duration,
+            ) -> PeerResponse<$response>;)*
+        }
+    };
+}
+
+peers! {
+    produce(v1::ProduceRequest) -> v1::ProduceResponse;
+    fetch(v1::FetchRequest) -> v1::FetchResponse;
+    list_offsets(v1::ListOffsetsRequest) -> v1::ListOffsetsResponse;
+    fetch_offsets(v1::FetchOffsetsRequest) -> v1::FetchOffsetsResponse;
+    coordinate(internal::CoordinateRequest) -> internal::CoordinateResponse;
+    write_marker(internal::WriteMarkerRequest) -> internal::WriteMarkerResponse;
+    share(internal::ShareRequest) -> internal::ShareResponse;
+    hold(internal::HoldRequest) -> internal::HoldResponse;
+}

@@ -1,0 +1,184 @@
+//! The permission and the audit rule of every operation.
+//!
+//! [`Operation`](crate::Operation) requires a row here, so an operation without one does not compile.
+
+use crate::admin::*;
+use crate::auth::Permission as P;
+use crate::group::*;
+use crate::log::*;
+use crate::operation::Policy;
+use crate::share::*;
+use crate::transaction::*;
+use ottla_access::Operation::{
+    self, Alter, Create, Delete, Describe, DescribeConfigs, Read, Write,
+};
+use ottla_access::{Resource, ResourceKind};
+use ottla_proto::internal::v1 as internal;
+use ottla_proto::v1;
+
+/// A row is `operation: permission, audit;`, where `op` is the operation. The audit rule is
+/// `audited` (with its `Debug` text), `audited(format, ...)`, `not_audited`, or `audited_inside` for
+/// an operation that makes its change through an audited one.
+macro_rules! policies {
+    ($op:ident => $($operation:ty: $permission:expr, $audit:ident $(($($text:tt)*))?;)*) => {
+        $(#[allow(unused_variables)]
+        impl Policy for $operation {
+            fn permission(&self) -> P<'_> {
+                let $op = self;
+                $permission
+            }
+
+            fn audit(&self) -> Option<String> {
+                let $op = self;
+                policies!(@$audit $op $($($text)*)?)
+            }
+        })*
+    };
+    (@audited $op:ident) => { Some(format!("{:?}", $op)) };
+    (@audited $op:ident $($text:tt)+) => { Some(format!($($text)+)) };
+    (@audited_inside $op:ident) => { None };
+    (@not_audited $op:ident) => { None };
+}
+
+policies! { op =>
+    // Records
+    Produce: produce(&op.request), not_audited;
+    Fetch: P::topic(Read, &op.0.topic), not_audited;
+    Consume: P::topic(Read, &op.0.topic), not_audited;
+    FetchMany: P::PerResource, not_audited;
+    v1::SearchRequest: P::topic(Read, &op.topic), not_audited;
+    ListOffset: P::topic(Describe, &op.topic), not_audited;
+    EndOfEpoch: P::topic(Describe, &op.topic), not_audited;
+    v1::DeleteRecordsRequest: P::topic(Delete, &op.topic), audited;
+
+    // Topics
+    v1::GetMetadataRequest: named_topics(&op.topics), not_audited;
+    v1::WatchMetadataRequest: named_topics(&op.topics), not_audited;
+    v1::ListTopicsRequest: P::PerResource, not_audited;
+    ListVisibleTopics: P::PerResource, not_audited;
+    FindTopic: P::PerResource, audited_inside;
+    v1::DescribeTopicRequest: P::topic(Describe, &op.name), not_audited;
+    v1::CreateTopicRequest: P::OnClusterOr(Create, Resource::topic(&op.name)), audited;
+    v1::CreatePartitionsRequest: P::topic(Alter, &op.name), audited;
+    v1::DeleteTopicRequest: P::topic(Delete, &op.name), audited;
+    DeleteTopicById: P::topic(Delete, &op.name),
+        audited("DeleteTopicRequest {{ name: {:?}, id: {:?} }}", op.name, op.id);
+
+    // Configuration
+    DescribeTopicConfig: P::topic(DescribeConfigs, &op.name), not_audited;
+    DescribeNodeConfig: P::cluster(DescribeConfigs), not_audited;
+    DescribeQuotas: P::cluster(DescribeConfigs), not_audited;
+    v1::AlterTopicConfigRequest: P::topic(Operation::AlterConfigs, &op.name), audited;
+    v1::AlterConfigRequest: P::cluster(Operation::AlterConfigs), audited;
+    AlterConfigs: P::PerResource, audited_inside;
+    AlterQuota: P::cluster(Operation::AlterConfigs), audited;
+
+    // Cluster
+    v1::GetClusterInfoRequest: P::cluster(Describe), not_audited;
+    v1::GetClusterHealthRequest: P::cluster(Describe), not_audited;
+    v1::DescribeQuorumRequest: P::cluster(Describe), not_audited;
+    v1::ListReassignmentsRequest: P::cluster(Describe), not_audited;
+    ListAssignments: P::cluster(Describe), not_audited;
+    DescribeLogDirs: P::cluster(Describe), not_audited;
+    v1::ElectLeaderRequest: P::cluster(Alter), audited;
+    v1::ReassignPartitionsRequest: P::cluster(Alter), audited;
+    v1::CancelReassignmentsRequest: P::cluster(Alter), audited;
+    v1::AddVoterRequest: P::cluster(Alter), audited;
+    v1::RemoveNodeRequest: P::cluster(Alter), audited;
+    v1::ReplaceDiskRequest: P::cluster(Alter), audited;
+    v1::DrainNodeRequest: P::cluster(Alter), audited;
+    v1::UpgradeFeaturesRequest: P::cluster(Alter), audited;
+
+    // Users and ACLs
+    ListUsers: P::cluster(Describe), not_audited;
+    ListAcls: P::cluster(Describe), not_audited;
+    v1::CheckAccessRequest: P::cluster(Describe), not_audited;
+    v1::AlterUserRequest: P::cluster(Alter), audited(
+        "AlterUserRequest {{ name: {:?}, superuser: {:?}, passwords: {} new, {} forgotten }}",
+        op.name, op.superuser, op.passwords.len(), op.forget.len()
+    );
+    v1::DeleteUserRequest: P::cluster(Alter), audited;
+    v1::AlterAclsRequest: P::cluster(Alter), audited;
+    DeleteAcls<'_>: P::cluster(Alter), audited_inside;
+
+    // Consumer groups
+    FindCoordinator: match &op.0 {
+        CoordinatorKey::Group(group) => P::group(Describe, group),
+        CoordinatorKey::TransactionalId(id) => P::transactional_id(Describe, id),
+    }, not_audited;
+    ConsumerHeartbeat: P::group(Read, &op.request.group)
+        .and_topics(Describe, op.request.subscription.iter().flat_map(|one| &one.topics)),
+        not_audited;
+    JoinGroup: P::group(Read, &op.0), not_audited;
+    SyncGroup: P::group(Read, &op.0), not_audited;
+    ClassicHeartbeat: P::group(Read, &op.0), not_audited;
+    LeaveGroup: P::group(Read, &op.0), not_audited;
+    // Each offset also needs Read on its topic.
+    CommitOffsets: match &op.transaction {
+        Some((_, of)) => P::transactional_id(Write, &of.id).and(P::group(Read, &op.group)),
+        None => P::group(Read, &op.group),
+    }, not_audited;
+    FetchOffsets: P::group(Describe, &op.0.group), not_audited;
+    // Each partition also needs Read on its topic.
+    DeleteOffsets: P::group(Delete, &op.group),
+        audited("DeleteOffsets {{ group: {:?}, partitions: {:?} }}", op.group, op.partitions);
+    ListGroups: P::PerResource, not_audited;
+    DescribeGroup: P::group(Describe, &op.0), not_audited;
+    v1::DescribeLagRequest: match &*op.group {
+        "" => P::PerResource,
+        group => P::group(Describe, group),
+    }, not_audited;
+    v1::DeleteGroupRequest: P::group(Delete, &op.group), audited;
+
+    // Producers and transactions
+    v1::InitProducerIdRequest: P::OnAny(Write, ResourceKind::Topic), not_audited;
+    InitTransactions: P::transactional_id(Write, &op.id), not_audited;
+    // Each partition also needs Write on its topic.
+    AddPartitions: P::transactional_id(Write, &op.id), not_audited;
+    AddOffsets: P::transactional_id(Write, &op.id).and(P::group(Read, &op.group)), not_audited;
+    EndTransaction: P::transactional_id(Write, &op.id), not_audited;
+    v1::ListTransactionsRequest: P::PerResource, not_audited;
+    DescribeTransaction: P::transactional_id(Describe, &op.id), not_audited;
+    v1::AbortTransactionRequest: P::cluster(Alter), audited;
+    v1::PauseCommitsRequest: P::cluster(Alter), not_audited;
+
+    // Share groups. Each job also needs Read on its topic.
+    v1::WorkStart: P::group(Read, &op.group).and_topics(Read, &op.topics), not_audited;
+    CheckShareGroup: P::group(Read, &op.0), not_audited;
+    JoinShareGroup: P::group(Read, &op.0.group).and_topics(Describe, &op.1), not_audited;
+    LeaveShareGroup: P::group(Read, &op.0.group), not_audited;
+    AcquireBatches: P::group(Read, &op.key.group), not_audited;
+    AcknowledgeJobs: P::group(Read, &op.0.group), not_audited;
+    ReleaseJobs: P::Release, not_audited;
+    ListShareGroups: P::PerResource, not_audited;
+    v1::DescribeShareGroupRequest: P::group(Describe, &op.group), not_audited;
+    v1::AlterShareGroupRequest: alter_share_group(op), audited;
+    v1::CancelJobsRequest: P::group(Read, &op.group), audited;
+    v1::DeleteShareGroupRequest: P::group(Delete, &op.group), audited;
+
+    // Between nodes
+    internal::CoordinateRequest: P::Node, not_audited;
+    internal::WriteMarkerRequest: P::Node, not_audited;
+    internal::ShareRequest: P::Node, not_audited;
+    internal::HoldRequest: P::Node, not_audited;
+}
+
+fn produce(request: &v1::ProduceRequest) -> P<'_> {
+    match &*request.transactional_id {
+        "" => P::topic(Write, &request.topic),
+        id => P::topic(Write, &request.topic).and(P::transactional_id(Write, id)),
+    }
+}
+
+/// A hidden topic that is named is rejected, because a client would wait for an omitted one.
+fn named_topics(topics: &[String]) -> P<'_> {
+    P::PerResource.and_topics(Describe, topics.iter().filter(|name| !name.is_empty()))
+}
+
+/// The nodes write dead letters on the caller's behalf.
+fn alter_share_group(request: &v1::AlterShareGroupRequest) -> P<'_> {
+    let dead_letters = request.options.iter().filter_map(|set| set.dead_letter_topic.as_ref());
+    P::group(Alter, &request.group)
+        .and_topics(Write, dead_letters.filter(|topic| !topic.is_empty()))
+        .and_topics(Read, &request.topics)
+}

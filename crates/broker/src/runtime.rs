@@ -1,0 +1,147 @@
+//! Starts and stops the broker, and runs its background tasks.
+
+use crate::admin::NodeSettings;
+use crate::audit::{AuditLog, Event};
+use crate::auth::{AccessMode, AuthOptions, Authorizer};
+use crate::forward::Router;
+use crate::group::{GroupCoordinator, LagMeter, Lags};
+use crate::log::Partitions;
+use crate::quotas::Quotas;
+use crate::share::{self, JobRecords, Shares};
+use crate::transaction::{Markers, ProducerIds, Transactions};
+use crate::{Broker, Peers, audit_writer};
+use ottla_coordinator::group::consumer::GroupOptions;
+use ottla_coordinator::share::ShareCoordinator;
+use ottla_coordinator::transaction::{TransactionCoordinator, TransactionOptions};
+use ottla_metadata::Metadata;
+use ottla_proto::NodeId;
+use ottla_proto::v1::ListedShareGroup;
+use ottla_replication::Replicas;
+use ottla_trace::Tracer;
+use parking_lot::Mutex;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::sync::{Semaphore, mpsc, watch};
+use tokio::task::JoinSet;
+use tokio::time::timeout;
+
+/// Well below a scrape's usual ten seconds. After that the previous measurement is shown.
+const BACKLOG_TIMEOUT: Duration = Duration::from_secs(3);
+
+pub struct BrokerOptions {
+    pub cluster_id: String,
+    pub node_id: NodeId,
+    pub metadata: Metadata,
+    pub replicas: Replicas,
+    pub peers: Arc<dyn Peers>,
+    pub quotas: Arc<Quotas>,
+    pub tracer: Tracer,
+    pub auth: AuthOptions,
+    pub settings: NodeSettings,
+    pub groups: GroupOptions,
+    pub transactions: TransactionOptions,
+    pub max_lag_partitions: usize,
+}
+
+/// The node's handle on its broker. Adapters get only the [`Broker`].
+pub struct BrokerRuntime {
+    pub broker: Arc<Broker>,
+    audit_events: Mutex<Option<mpsc::Receiver<Event>>>,
+    backlog: watch::Sender<Arc<Vec<ListedShareGroup>>>,
+}
+
+impl BrokerRuntime {
+    /// Starts the coordinators. Must be called within a Tokio runtime.
+    #[must_use]
+    pub fn start(options: BrokerOptions) -> Self {
+        let BrokerOptions { cluster_id, node_id, metadata, replicas, peers, auth, .. } = options;
+        let (audit, events) = AuditLog::new(node_id, auth.mode != AccessMode::Off);
+        let partitions =
+            Partitions::new(node_id, metadata.clone(), replicas.clone(), Arc::clone(&peers));
+        let groups = GroupCoordinator::start(replicas.clone(), options.groups);
+        let markers = Markers {
+            node_id,
+            metadata: metadata.clone(),
+            replicas: replicas.clone(),
+            groups: groups.clone(),
+            peers: Arc::clone(&peers),
+        };
+        let ids = Arc::new(ProducerIds::new(metadata.clone()));
+        let coordinator = TransactionCoordinator::start(
+            replicas.clone(),
+            options.transactions,
+            Arc::new(markers.clone()),
+            ids.clone(),
+        );
+        let router = Router { coordinator, metadata: metadata.clone(), peers: Arc::clone(&peers) };
+        let transactions = Transactions { router, replicas: replicas.clone(), ids };
+        let records = JobRecords::new(partitions.clone());
+        let coordinator = ShareCoordinator::start(replicas.clone(), Arc::new(records.clone()));
+        let router = Router { coordinator, metadata: metadata.clone(), peers: Arc::clone(&peers) };
+        let cpus = std::thread::available_parallelism().map_or(1, usize::from);
+        let broker = Arc::new(Broker {
+            cluster_id,
+            node_id,
+            settings: options.settings,
+            authorizer: Arc::new(Authorizer::new(auth, metadata.clone(), audit)),
+            lags: LagMeter::new(groups.clone(), partitions.clone(), options.max_lag_partitions),
+            metadata,
+            replicas,
+            peers,
+            partitions,
+            quotas: options.quotas,
+            metrics: Arc::default(),
+            tracer: options.tracer,
+            groups,
+            lag_history: Default::default(),
+            transactions,
+            markers,
+            shares: Shares { router, records },
+            config_changes: Default::default(),
+            snapshots: Semaphore::new((cpus / 2).max(1)),
+        });
+        Self { broker, audit_events: Mutex::new(Some(events)), backlog: watch::Sender::default() }
+    }
+
+    /// Starts the background tasks, once the node has joined its cluster.
+    pub fn spawn_tasks(&self, tasks: &mut JoinSet<()>, records_lag_history: bool) {
+        if let Some(events) = self.audit_events.lock().take() {
+            // Detached, so that it still writes while the node hands its partitions over.
+            tokio::spawn(audit_writer::run(self.broker.partitions.clone(), events));
+        }
+        let broker = Arc::clone(&self.broker);
+        tasks.spawn(async move { share::retention::run(&broker).await });
+        if records_lag_history {
+            let broker = Arc::clone(&self.broker);
+            tasks.spawn(async move { broker.lag_history.follow(&broker.lags).await });
+        }
+    }
+
+    /// Refreshes [`lags`](Self::lags) and [`backlog`](Self::backlog).
+    pub async fn measure(&self) {
+        let backlog = timeout(BACKLOG_TIMEOUT, share::list_measured(&self.broker));
+        if let ((), Ok(groups)) = tokio::join!(self.broker.lags.measure(), backlog) {
+            self.backlog
+                .send_replace(Arc::new(groups.into_iter().filter_map(|one| one.group).collect()));
+        }
+    }
+
+    pub fn lags(&self) -> watch::Receiver<Arc<Lags>> {
+        self.broker.lags.watch()
+    }
+
+    pub fn backlog(&self) -> watch::Receiver<Arc<Vec<ListedShareGroup>>> {
+        self.backlog.subscribe()
+    }
+
+    pub fn transactions(&self) -> TransactionCoordinator {
+        self.broker.transactions.router.coordinator.clone()
+    }
+
+    /// Stops the coordinators. Waiting requests fail.
+    pub async fn shutdown(&self) {
+        self.broker.shares.router.coordinator.shutdown().await;
+        self.broker.transactions.router.coordinator.shutdown().await;
+        self.broker.groups.shutdown().await;
+    }
+}

@@ -1,0 +1,212 @@
+//! Lists, describes, alters, purges and deletes share groups.
+
+use super::partition_of;
+use crate::Broker;
+use crate::group::check_group;
+use crate::operation::{Call, Operation};
+use futures::future::{join_all, try_join_all};
+use ottla_access::Resource;
+use ottla_coordinator::share::{Alter, Cancel, Delete, Describe, ShareCoordinator, Subscribe};
+use ottla_coordinator::{Coordinator as _, Request};
+use ottla_metadata::controller::check_topic_name;
+use ottla_proto::internal::v1 as internal;
+use ottla_proto::v1::{self, ErrorReason as R};
+use ottla_proto::{ApiError, Offset, PartitionId};
+use std::collections::BTreeSet;
+use std::ops::Range;
+use std::time::Duration;
+use tokio::time::Instant;
+
+/// How long leaders may take to report a backlog. Partitions without a response count as read.
+const MEASURE_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// Lists the share groups that this node coordinates.
+pub struct ListShareGroups {
+    /// Whether to ask the partition leaders for the backlog.
+    pub measure: bool,
+}
+
+impl Operation for ListShareGroups {
+    type Response = Vec<v1::DescribeShareGroupResponse>;
+
+    async fn execute(
+        self,
+        Call { broker, context, .. }: Call<'_>,
+    ) -> Result<Self::Response, ApiError> {
+        let mut all = match self.measure {
+            true => list_measured(broker).await,
+            false => broker.shares.router.coordinator.list().await,
+        };
+        all.retain(|one| {
+            one.group.as_ref().is_some_and(|one| context.can_describe(Resource::group(&one.group)))
+        });
+        Ok(all)
+    }
+}
+
+pub(crate) async fn list_measured(broker: &Broker) -> Vec<v1::DescribeShareGroupResponse> {
+    let mut all = broker.shares.router.coordinator.list().await;
+    join_all(all.iter_mut().map(|one| measure(broker, one))).await;
+    all
+}
+
+impl Operation for v1::DescribeShareGroupRequest {
+    type Response = v1::DescribeShareGroupResponse;
+
+    async fn execute(self, call: Call<'_>) -> Result<Self::Response, ApiError> {
+        let mut found = send(call, &self.group, Describe).await?;
+        measure(call.broker, &mut found).await;
+        let catalog = call.broker.catalog();
+        let coordinator = ShareCoordinator::partition_of(&catalog.0, &self.group)
+            .and_then(|id| catalog.leader(id));
+        found.coordinator_id = coordinator.map_or(0, |node| node.node_id.0);
+        found.header = call.broker.header();
+        Ok(found)
+    }
+}
+
+impl Operation for v1::AlterShareGroupRequest {
+    type Response = v1::AlterShareGroupResponse;
+
+    async fn execute(self, call: Call<'_>) -> Result<Self::Response, ApiError> {
+        let dead_letters =
+            self.options.as_ref().and_then(|options| options.dead_letter_topic.as_deref());
+        dead_letters.filter(|topic| !topic.is_empty()).map_or(Ok(()), check_topic_name)?;
+        let before = match send(call, &self.group, Describe).await {
+            Err(error) if error.reason == R::UnknownGroup => Default::default(),
+            found => found?,
+        };
+        check_no_cycle(&before, &self)?;
+        let Self { group, options, replace, topics, fencing_token } = self;
+        let mut partitions = Vec::new();
+        for topic in BTreeSet::from_iter(topics) {
+            partitions.extend(offset_ranges(call, &topic).await?);
+        }
+        // The options come first: they determine where the group starts in new topics.
+        send(call, &group, Alter { options: options.unwrap_or_default(), replace, fencing_token })
+            .await?;
+        if !partitions.is_empty() {
+            send(call, &group, Subscribe { partitions }).await?;
+        }
+        Ok(v1::AlterShareGroupResponse { header: call.broker.header() })
+    }
+}
+
+impl Operation for v1::CancelJobsRequest {
+    type Response = v1::CancelJobsResponse;
+
+    async fn execute(self, call: Call<'_>) -> Result<Self::Response, ApiError> {
+        let Self { group, topic, partition, offset, mut fencing_token } = self;
+        let (targets, all_before) = match (partition, offset) {
+            (Some(index), Some(offset)) => {
+                let image = call.broker.metadata.current_image(call.deadline).await?;
+                (vec![(partition_of(&image, &topic, index)?, offset)], false)
+            }
+            (None, None) => {
+                let ranges = offset_ranges(call, &topic).await?.into_iter();
+                (ranges.map(|(partition, range)| (partition, range.end)).collect(), true)
+            }
+            _ => {
+                let message = "partition and offset name one job: give both, or none for all";
+                return Err(ApiError::new(R::InvalidRequest, message));
+            }
+        };
+        let mut cancelled = 0;
+        for (partition, offset) in targets {
+            // All offsets are fixed by now, so only the first request needs the token.
+            let cancel =
+                Cancel { partition, offset, all_before, fencing_token: fencing_token.take() };
+            cancelled += send(call, &group, cancel).await?;
+        }
+        Ok(v1::CancelJobsResponse { header: call.broker.header(), cancelled })
+    }
+}
+
+impl Operation for v1::DeleteShareGroupRequest {
+    type Response = v1::DeleteShareGroupResponse;
+
+    async fn execute(self, call: Call<'_>) -> Result<Self::Response, ApiError> {
+        send(call, &self.group, Delete { fencing_token: self.fencing_token }).await?;
+        Ok(v1::DeleteShareGroupResponse { header: call.broker.header() })
+    }
+}
+
+impl Operation for internal::ShareRequest {
+    type Response = internal::ShareResponse;
+
+    async fn execute(
+        self,
+        Call { broker, deadline, .. }: Call<'_>,
+    ) -> Result<Self::Response, ApiError> {
+        broker.shares.router.coordinator.serve(self, deadline).await
+    }
+}
+
+/// Validates a group's name, and sends a request to its coordinator.
+pub(super) async fn send<Q: Request<Coordinator = ShareCoordinator>>(
+    Call { broker, deadline, .. }: Call<'_>,
+    group: &str,
+    request: Q,
+) -> Result<Q::Response, ApiError> {
+    check_group(group)?;
+    broker.shares.router.send(&group.into(), request, deadline).await
+}
+
+/// The current offsets of each partition of a topic.
+async fn offset_ranges(
+    Call { broker, deadline, .. }: Call<'_>,
+    topic: &str,
+) -> Result<Vec<(PartitionId, Range<Offset>)>, ApiError> {
+    let image = &broker.metadata.current_image(deadline).await?;
+    let topic = partition_of(image, topic, 0)?.topic;
+    let ranges = image.partitions_of(topic).map(|(id, _)| async move {
+        let position = broker.partitions.position(image, id, 0, deadline).await?;
+        Ok((id, position.next..position.high_watermark))
+    });
+    try_join_all(ranges).await
+}
+
+/// Adds what only the partition leaders know: the unread records, and the age of the next job.
+async fn measure(broker: &Broker, described: &mut v1::DescribeShareGroupResponse) {
+    let (image, deadline) = (&broker.metadata.image(), Instant::now() + MEASURE_TIMEOUT);
+    let backlogs = described.partitions.iter().map(|queue| async move {
+        let id = partition_of(image, &queue.topic, queue.partition).ok()?;
+        let unread = broker.partitions.position(image, id, queue.next, deadline).await.ok()?;
+        let oldest_ms = match queue.first_ready {
+            Some(ready) => {
+                broker.partitions.position(image, id, ready, deadline).await.ok()?.timestamp_ms
+            }
+            None => unread.timestamp_ms,
+        };
+        Some((unread.remaining(), oldest_ms))
+    });
+    let backlogs = join_all(backlogs).await;
+    let group = described.group.get_or_insert_default();
+    for (queue, backlog) in described.partitions.iter_mut().zip(backlogs) {
+        let Some((unread, oldest_ms)) = backlog else { continue };
+        queue.unread = unread;
+        group.unread += unread;
+        group.oldest_ms = [group.oldest_ms, oldest_ms].into_iter().flatten().min();
+    }
+}
+
+/// Rejects a group that would consume its own dead letters: a failing job would fill the disks.
+fn check_no_cycle(
+    before: &v1::DescribeShareGroupResponse,
+    change: &v1::AlterShareGroupRequest,
+) -> Result<(), ApiError> {
+    let kept = before.options.iter().filter(|_| !change.replace);
+    let dead = change.options.iter().chain(kept).find_map(|set| set.dead_letter_topic.as_ref());
+    let mut topics = before.partitions.iter().map(|queue| &queue.topic).chain(&change.topics);
+    // A group without topics uses the topic of its own name.
+    let first = topics.next().unwrap_or(&change.group);
+    match topics.chain([first]).find(|topic| Some(*topic) == dead) {
+        Some(topic) => Err(ApiError::new(
+            R::InvalidConfig,
+            format!(
+                "dead letters in {topic:?} would be this queue's jobs again: use another topic"
+            ),
+        )),
+        None => Ok(()),
+    }
+}

@@ -1,0 +1,179 @@
+//! Reads the records of jobs, and writes dead letters.
+
+use super::dead_letter::dead_letter;
+use super::recent::Recent;
+use crate::internal_topics;
+use crate::log::{FetchParams, Partitions};
+use futures::FutureExt as _;
+use futures::future::BoxFuture;
+use ottla_coordinator::share::{DeadLetter, JobLog, Read, ReadFrom};
+use ottla_metadata::controller::check_topic_name;
+use ottla_proto::v1::{self, ErrorReason as R};
+use ottla_proto::{ApiError, MAX_BATCH_BYTES, Offset, PartitionId};
+use parking_lot::Mutex;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::time::{Instant, sleep};
+
+const READ_BYTES: usize = 1024 * 1024;
+
+/// How long a read waits for new records before the coordinator checks whether it still needs them.
+const POLL_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// Timeout for offset lookups, single-record reads and dead-letter writes.
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// Backoff after a failed read, which usually means a leader change.
+const RETRY_BACKOFF: Duration = Duration::from_millis(50);
+
+/// Minimum interval between warnings about failed reads.
+const WARNING_INTERVAL: Duration = Duration::from_secs(10);
+
+/// Backoff after each failed dead-letter write. After the last, the coordinator decides again.
+const LETTER_BACKOFF_MS: [u64; 4] = [100, 400, 1_500, 3_000];
+
+#[derive(Clone)]
+pub(crate) struct JobRecords {
+    partitions: Partitions,
+    recent: Arc<Recent>,
+    last_warning: Arc<Mutex<Option<Instant>>>,
+}
+
+impl JobLog for JobRecords {
+    fn read(&self, id: PartitionId, from: ReadFrom) -> BoxFuture<'static, Result<Read, ApiError>> {
+        let this = self.clone();
+        async move {
+            let read = this.read_from(id, from).await;
+            if let Err(error) = &read {
+                this.warn_rate_limited(id, error);
+                sleep(RETRY_BACKOFF).await;
+            }
+            read
+        }
+        .boxed()
+    }
+
+    fn dead_letter(&self, letter: DeadLetter) -> BoxFuture<'static, bool> {
+        let this = self.clone();
+        async move {
+            for backoff in LETTER_BACKOFF_MS.map(Duration::from_millis) {
+                let Err(error) = this.write(&letter).await else { return true };
+                let DeadLetter { group, partition, lease, .. } = &letter;
+                let offset = lease.offset;
+                tracing::warn!(%group, %partition, offset, %error, "a dead letter is not written");
+                sleep(backoff).await;
+            }
+            false
+        }
+        .boxed()
+    }
+}
+
+impl JobRecords {
+    pub(crate) fn new(partitions: Partitions) -> Self {
+        Self { partitions, recent: Arc::default(), last_warning: Arc::default() }
+    }
+
+    fn warn_rate_limited(&self, partition: PartitionId, error: &ApiError) {
+        // Expected when a leader changes or a topic is deleted.
+        let is_routine = matches!(error.reason, R::NotLeader | R::ShuttingDown | R::UnknownTopic);
+        let mut last = self.last_warning.lock();
+        if !is_routine && last.is_none_or(|at| at.elapsed() >= WARNING_INTERVAL) {
+            *last = Some(Instant::now());
+            tracing::warn!(%partition, %error, "cannot read jobs, retrying");
+        }
+    }
+
+    fn topic(&self, id: PartitionId) -> Result<String, ApiError> {
+        let image = self.partitions.metadata.image();
+        let topic = image.topics.get(&id.topic).map(|topic| topic.name.clone());
+        topic.ok_or_else(|| ApiError::new(R::UnknownTopic, "the topic was deleted"))
+    }
+
+    async fn read_from(&self, id: PartitionId, from: ReadFrom) -> Result<Read, ApiError> {
+        let empty_at = |at| Read { from: at, next: at, log_start: at, ..Read::default() };
+        let offset = match from {
+            ReadFrom::At(offset) => offset,
+            ReadFrom::Start => return self.first(id, 0).await.map(empty_at),
+            ReadFrom::End => {
+                let image = self.partitions.metadata.image();
+                let position = self
+                    .partitions
+                    .position(&image, id, 0, Instant::now() + REQUEST_TIMEOUT)
+                    .await?;
+                return Ok(empty_at(position.high_watermark));
+            }
+        };
+        let topic = self.topic(id)?;
+        let found = self
+            .partitions
+            .records(FetchParams::committed(&topic, id.index, offset, READ_BYTES, POLL_TIMEOUT))
+            .await;
+        match found {
+            Ok(found) => Ok(Read {
+                from: offset,
+                records: found.records,
+                next: found.next,
+                log_start: found.log_start,
+            }),
+            // Retention has deleted the offset.
+            Err(error) if error.reason == R::OffsetOutOfRange => {
+                self.first(id, offset).await.map(empty_at)
+            }
+            Err(error) => Err(error),
+        }
+    }
+
+    /// Returns the first existing offset at or after `offset`, or the end of the log.
+    async fn first(&self, id: PartitionId, offset: Offset) -> Result<Offset, ApiError> {
+        let image = self.partitions.metadata.image();
+        let position =
+            self.partitions.position(&image, id, offset, Instant::now() + REQUEST_TIMEOUT).await?;
+        Ok(position.next)
+    }
+
+    /// Reads one record. Returns `None` if it is no longer in the log.
+    pub(crate) async fn one(
+        &self,
+        id: PartitionId,
+        offset: Offset,
+    ) -> Result<Option<v1::ConsumedRecord>, ApiError> {
+        let topic = self.topic(id)?;
+        // A limit of one byte reads exactly one batch.
+        let read = self.partitions.records(FetchParams::committed(
+            &topic,
+            id.index,
+            offset,
+            1,
+            REQUEST_TIMEOUT,
+        ));
+        match self.recent.get(id, offset, read).await {
+            // Only a confirmed leader returns this: the record was deleted, or lost in an unclean
+            // election.
+            Err(error) if error.reason == R::OffsetOutOfRange => Ok(None),
+            found => found,
+        }
+    }
+
+    async fn write(&self, letter: &DeadLetter) -> Result<(), ApiError> {
+        let Ok(from) = self.topic(letter.partition) else { return Ok(()) };
+        let Some(to) = letter.to.topic(&from) else { return Ok(()) };
+        let Some(record) = self.one(letter.partition, letter.lease.offset).await? else {
+            return Ok(());
+        };
+        let deadline = Instant::now() + REQUEST_TIMEOUT;
+        // Options stored by an earlier release may name an internal topic.
+        check_topic_name(&to)?;
+        // A dead letter is larger than its job, and not compressed.
+        let template = || v1::CreateTopicRequest {
+            configs: [("max.message.bytes".to_owned(), MAX_BATCH_BYTES.to_string())].into(),
+            ..Default::default()
+        };
+        let metadata = &self.partitions.metadata;
+        let image = internal_topics::ensure_with(metadata, &to, template, deadline).await?;
+        let partitions = image.topic_by_name(&to).map_or(1, |topic| topic.partitions);
+        let index = letter.partition.index % partitions.max(1);
+        let records = v1::RecordSet { records: vec![dead_letter(record, letter, &from)] };
+        self.partitions.write(&image, &to, index, records, deadline).await
+    }
+}

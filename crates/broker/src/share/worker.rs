@@ -1,0 +1,342 @@
+//! A worker of a share group that gets decoded jobs of all partitions from one node.
+
+use super::leases::KnownLeases;
+use super::{
+    Acknowledgement, AcquiredRecord, Leased, Verdict, acknowledgement, partition_of, partitions_of,
+};
+use crate::auth::Permission;
+use crate::group::check_group;
+use crate::operation::{Call, Operation, Policy as _};
+use crate::quotas::Quota;
+use crate::{Broker, Catalog, RequestContext};
+use futures::stream::{FuturesOrdered, TryStreamExt as _};
+use ottla_access::Operation::Read;
+use ottla_coordinator::share::{
+    self, Acknowledge, Acquired, Delivery, Join, Leave, Member, ShareCoordinator, Take,
+};
+use ottla_coordinator::{Coordinator as _, Request};
+use ottla_proto::v1::{self, ErrorReason as R};
+use ottla_proto::{ApiError, PartitionId};
+use parking_lot::Mutex;
+use prost::Message as _;
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU32, Ordering::Relaxed};
+use std::time::Duration;
+use tokio::time::{Instant, sleep};
+
+const MAX_TOPICS: usize = 1_000;
+
+/// How long one request for jobs waits before it is repeated.
+const POLL_TIMEOUT: Duration = Duration::from_secs(20);
+
+/// Time for other requests: longer than a coordinator change.
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
+
+const RETRY_BACKOFF: Duration = Duration::from_millis(100);
+
+pub struct Worker {
+    broker: Arc<Broker>,
+    context: RequestContext,
+    start: v1::WorkStart,
+    group: Arc<str>,
+    id: Arc<str>,
+    /// As last sent to the coordinator.
+    partitions: Mutex<BTreeSet<PartitionId>>,
+    /// As last reported by the coordinator.
+    lease_ms: AtomicU32,
+    /// Leases of the take in progress, which the client has not received.
+    undelivered: Mutex<Vec<AcquiredRecord>>,
+    leases: Mutex<KnownLeases>,
+}
+
+/// New leases, whose records [`Worker::read_jobs`] reads.
+pub struct Leases(Vec<Delivery>);
+
+pub struct Settled {
+    pub outcomes: Vec<v1::Settled>,
+    /// The next jobs, if any were requested.
+    pub next: Option<Leases>,
+}
+
+impl Operation for v1::WorkStart {
+    type Response = Worker;
+
+    async fn execute(self, Call { broker, context, .. }: Call<'_>) -> Result<Worker, ApiError> {
+        check_group(&self.group)?;
+        if !(1..=MAX_TOPICS).contains(&self.topics.len()) {
+            let message = format!("{} topics, expected 1 to {MAX_TOPICS}", self.topics.len());
+            return Err(ApiError::new(R::InvalidRequest, message));
+        }
+        Ok(Worker {
+            broker: Arc::clone(broker),
+            context: context.clone(),
+            group: self.group.as_str().into(),
+            start: self,
+            id: share::member_id(),
+            partitions: Mutex::default(),
+            lease_ms: AtomicU32::new(0),
+            undelivered: Mutex::default(),
+            leases: Mutex::default(),
+        })
+    }
+}
+
+impl Worker {
+    /// Completes when the caller loses its login, or its permission for the group or a topic.
+    pub async fn revoked(&self) -> ApiError {
+        self.context.revoked(self.start.permission()).await
+    }
+
+    /// Fails if the caller has lost its login or a permission.
+    pub fn reauthorize(&self) -> Result<(), ApiError> {
+        if self.broker.authorizer.is_enforced() {
+            self.context.authorize(&self.start.permission())
+        } else {
+            Ok(())
+        }
+    }
+
+    /// The coordinator's address, for clients that want to save a hop.
+    pub fn coordinator(&self) -> Option<v1::Endpoint> {
+        let catalog = self.broker.catalog();
+        let node = catalog.leader(ShareCoordinator::partition_of(&catalog.0, &self.group)?)?;
+        Some(v1::Endpoint { host: node.host.clone(), port: node.port.into() })
+    }
+
+    /// The duration of a lease, once the worker has joined.
+    pub fn lease_ms(&self) -> u32 {
+        self.lease_ms.load(Relaxed)
+    }
+
+    /// Whether its topics were created, deleted or grown since it joined.
+    pub fn must_rejoin(&self, catalog: &Catalog) -> bool {
+        *self.partitions.lock() != partitions_of(&catalog.0, &self.start.topics)
+    }
+
+    /// Joins the group with the current partitions of its topics.
+    pub async fn join(&self) -> Result<(), ApiError> {
+        let partitions = partitions_of(&self.broker.metadata.image(), &self.start.topics);
+        self.partitions.lock().clone_from(&partitions);
+        let member = Member {
+            client_id: self.context.client_id().to_owned(),
+            host: self.context.host(),
+            partitions,
+        };
+        let lease_ms =
+            self.send(Join { member_id: Arc::clone(&self.id), member }, REQUEST_TIMEOUT).await?;
+        self.lease_ms.store(lease_ms, Relaxed);
+        Ok(())
+    }
+
+    /// Returns undelivered jobs and leaves. Delivered ones go to other workers unless it keeps
+    /// their leases for its next stream.
+    pub async fn leave(&self, keep_leases: bool) {
+        self.return_undelivered(0).await;
+        if let Err(error) =
+            self.send(Leave { member: Arc::clone(&self.id), keep_leases }, REQUEST_TIMEOUT).await
+        {
+            tracing::debug!(group = %self.group, %error, "cannot leave; the worker's leases will expire");
+        }
+    }
+
+    /// Waits for at least one job, and takes at most `most`.
+    pub async fn take(&self, most: usize) -> Result<Vec<v1::SharedJob>, ApiError> {
+        loop {
+            // Wait before leasing jobs, so that other workers can take them in the meantime.
+            self.context.quota.wait_to_read().await;
+            let member = Arc::clone(&self.id);
+            let request =
+                Take { member, most, only: None, has_none_of: BTreeSet::new(), metadata_offset: 0 };
+            match self.send(request, POLL_TIMEOUT).await {
+                Ok(acquired) => {
+                    self.track(&acquired);
+                    let jobs = self.read_jobs(Leases(acquired.deliveries)).await?;
+                    if !jobs.is_empty() {
+                        return Ok(jobs);
+                    }
+                }
+                // Another node coordinates the group now.
+                Err(error) if error.reason == R::UnknownMember => self.join().await?,
+                Err(error) if error.is_retriable() || error.is_indefinite() => {
+                    sleep(RETRY_BACKOFF).await
+                }
+                Err(error) => return Err(error),
+            }
+        }
+    }
+
+    /// Reads the records of as many jobs as the quota allows, and returns the other leases.
+    pub async fn read_jobs(
+        &self,
+        Leases(deliveries): Leases,
+    ) -> Result<Vec<v1::SharedJob>, ApiError> {
+        let image = &self.broker.metadata.image();
+        let reads = deliveries.into_iter().map(|(acquired, record)| async move {
+            let record = match record {
+                Some(record) => Some(record),
+                None => self.read(acquired).await?,
+            };
+            let topic = image.topics.get(&acquired.partition.topic);
+            Ok::<_, ApiError>(topic.zip(record).map(|(topic, record)| v1::SharedJob {
+                topic: topic.name.clone(),
+                partition: acquired.partition.index,
+                deliveries: acquired.lease.deliveries.into(),
+                record: Some(record),
+                lease_id: acquired.lease.id,
+            }))
+        });
+        let mut reads: FuturesOrdered<_> = reads.collect();
+        let limit = self.context.quota.limit_read(usize::MAX);
+        let (mut jobs, mut count, mut bytes) = (Vec::new(), 0, 0);
+        while bytes < limit
+            && let Some(job) = reads.try_next().await?
+        {
+            count += 1;
+            bytes += job.as_ref().map_or(0, v1::SharedJob::encoded_len);
+            jobs.extend(job);
+        }
+        drop(reads);
+        self.context.quota.charge(Quota::ConsumerBytes, bytes);
+        self.return_undelivered(count).await;
+        if jobs.is_empty() {
+            self.undelivered.lock().clear();
+        }
+        Ok(jobs)
+    }
+
+    /// Records that the jobs of the last take are being sent to the client.
+    pub fn mark_delivered(&self, jobs: &[v1::SharedJob]) {
+        self.undelivered.lock().clear();
+        let mut leases = self.leases.lock();
+        jobs.iter().for_each(|job| leases.add(job));
+    }
+
+    /// Applies a client's settlements, and leases up to `take` jobs that are ready.
+    pub async fn settle(&self, settlements: Vec<v1::Settlement>, take: usize) -> Settled {
+        let (mut ids, mut valid, mut outcomes) = (Vec::new(), Vec::new(), Vec::new());
+        let outcome = |correlation_id, error: Option<ApiError>| v1::Settled {
+            correlation_id,
+            error: error.map(Into::into),
+        };
+        for settlement in settlements {
+            let id = settlement.correlation_id;
+            match self.resolve(settlement) {
+                Ok(acknowledgement) => {
+                    ids.push(id);
+                    valid.push(acknowledgement);
+                }
+                Err(error) => outcomes.push(outcome(id, Some(error))),
+            }
+        }
+        let (errors, deliveries) = self.acknowledge(valid, take).await;
+        outcomes.extend(ids.into_iter().zip(errors).map(|(id, error)| outcome(id, error)));
+        Settled { outcomes, next: (take > 0).then_some(Leases(deliveries)) }
+    }
+
+    /// Ties a settlement to the lease that the client received.
+    fn resolve(&self, settlement: v1::Settlement) -> Result<Acknowledgement, ApiError> {
+        let v1::Settlement {
+            topic,
+            partition,
+            offset,
+            deliveries,
+            lease_id,
+            verdict,
+            pause_ms,
+            cause,
+            ..
+        } = settlement;
+        // The worker's own topics are authorized continuously, but a settlement can name any.
+        if !self.start.topics.contains(&topic) {
+            self.context.authorize(&Permission::topic(Read, &topic))?;
+        }
+        let partition = partition_of(&self.broker.metadata.image(), &topic, partition)?;
+        let lease = Leased {
+            offset,
+            deliveries: u16::try_from(deliveries).unwrap_or(u16::MAX),
+            id: lease_id,
+        };
+        let (record, verdict) =
+            (AcquiredRecord { partition, lease }, share::read_verdict(verdict, pause_ms)?);
+        Ok(self.leases.lock().resolve(topic, Acknowledgement { record, verdict, cause }))
+    }
+
+    /// Returns the error of each acknowledgement, and the new leases.
+    async fn acknowledge(
+        &self,
+        acknowledgements: Vec<Acknowledgement>,
+        take: usize,
+    ) -> (Vec<Option<ApiError>>, Vec<Delivery>) {
+        let (count, mut in_doubt) = (acknowledgements.len(), false);
+        let request = Acknowledge { member: Arc::clone(&self.id), acknowledgements, take };
+        let (router, deadline) = (&self.broker.shares.router, Instant::now() + REQUEST_TIMEOUT);
+        let acquired =
+            match router.send_tracked(&self.group, request, deadline, &mut in_doubt).await {
+                Ok(acquired) => acquired,
+                Err(error) => return (vec![Some(error); count], Vec::new()),
+            };
+        self.track(&acquired);
+        let lost = || match in_doubt {
+            false => ApiError::new(
+                R::JobNotLeased,
+                "its lease is over: the job took longer, or another worker has it",
+            ),
+            true => ApiError::new(
+                R::LeadershipLost,
+                "the coordinator was lost before it answered: the job may be done",
+            ),
+        };
+        (acquired.held.iter().map(|held| (!held).then(lost)).collect(), acquired.deliveries)
+    }
+
+    fn track(&self, acquired: &Acquired) {
+        // A take that timed out reports no lease duration.
+        if acquired.lease_ms > 0 {
+            self.lease_ms.store(acquired.lease_ms, Relaxed);
+        }
+        self.undelivered.lock().extend(acquired.deliveries.iter().map(|(record, _)| *record));
+    }
+
+    /// Returns the undelivered leases after the first `keep`, without counting a delivery.
+    async fn return_undelivered(&self, keep: usize) {
+        let returned = |record: &AcquiredRecord| acknowledgement(*record, Verdict::Return);
+        let surplus: Vec<_> = self.undelivered.lock().iter().skip(keep).map(returned).collect();
+        self.undelivered.lock().truncate(keep);
+        if !surplus.is_empty() {
+            // If this fails, the leases expire.
+            self.acknowledge(surplus, 0).await;
+        }
+    }
+
+    /// Reads the record of a job. A job whose record was deleted is accepted.
+    async fn read(&self, acquired: AcquiredRecord) -> Result<Option<v1::ConsumedRecord>, ApiError> {
+        let (partition, offset, deadline) =
+            (acquired.partition, acquired.lease.offset, Instant::now() + REQUEST_TIMEOUT);
+        loop {
+            match self.broker.shares.records.one(partition, offset).await {
+                Ok(None) => {
+                    tracing::warn!(group = %self.group, %partition, offset, "a job is deleted");
+                    let (mut errors, _) =
+                        self.acknowledge(vec![acknowledgement(acquired, Verdict::Accept)], 0).await;
+                    return errors.pop().flatten().map_or(Ok(None), Err);
+                }
+                Err(error)
+                    if (error.is_retriable() || error.is_indefinite())
+                        && Instant::now() < deadline =>
+                {
+                    sleep(RETRY_BACKOFF).await
+                }
+                result => return result,
+            }
+        }
+    }
+
+    async fn send<Q: Request<Coordinator = ShareCoordinator>>(
+        &self,
+        request: Q,
+        timeout: Duration,
+    ) -> Result<Q::Response, ApiError> {
+        self.broker.shares.router.send(&self.group, request, Instant::now() + timeout).await
+    }
+}

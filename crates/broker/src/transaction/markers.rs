@@ -1,0 +1,162 @@
+//! Delivers transaction markers to partitions.
+
+use crate::operation::{Call, Operation};
+use crate::{Peers, now_ms};
+use futures::FutureExt as _;
+use futures::future::{BoxFuture, join_all};
+use ottla_commitlog::format::{EndTxnMarker, Premise, TxnOutcome, ValidBatch, encode_marker};
+use ottla_coordinator::group::GroupCoordinator;
+use ottla_coordinator::transaction::{
+    Marker, MarkerWriter, Producer, decode_partitions, encode_partitions,
+};
+use ottla_metadata::Metadata;
+use ottla_metadata::image::Image;
+use ottla_proto::internal::v1 as internal;
+use ottla_proto::v1::ErrorReason as R;
+use ottla_proto::{ApiError, GROUPS_TOPIC, Leader, NodeId, PartitionId};
+use ottla_replication::{Acks, LocalPartition, ProduceOptions, Replicas, leader_in};
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::time::{Instant, timeout};
+
+/// Timeout for one leader. The coordinator then retries with the current leader.
+const TIMEOUT: Duration = Duration::from_secs(5);
+
+/// Writes markers to partitions, wherever their leaders are.
+#[derive(Clone)]
+pub(crate) struct Markers {
+    pub(crate) node_id: NodeId,
+    pub(crate) metadata: Metadata,
+    pub(crate) replicas: Replicas,
+    pub(crate) groups: GroupCoordinator,
+    pub(crate) peers: Arc<dyn Peers>,
+}
+
+impl MarkerWriter for Markers {
+    fn write(
+        &self,
+        marker: Marker,
+        partitions: BTreeSet<PartitionId>,
+    ) -> BoxFuture<'_, BTreeSet<PartitionId>> {
+        self.write_everywhere(marker, partitions).boxed()
+    }
+}
+
+impl Operation for internal::WriteMarkerRequest {
+    type Response = internal::WriteMarkerResponse;
+
+    async fn execute(self, call: Call<'_>) -> Result<Self::Response, ApiError> {
+        let (marker, partitions) = Marker::decode(self)?;
+        let left = call.broker.markers.write_here(marker, partitions).await;
+        Ok(internal::WriteMarkerResponse { left: encode_partitions(&left) })
+    }
+}
+
+impl Markers {
+    async fn write_everywhere(
+        &self,
+        marker: Marker,
+        mut partitions: BTreeSet<PartitionId>,
+    ) -> BTreeSet<PartitionId> {
+        let mut image = self.metadata.image();
+        let is_known = |image: &Image, id: &PartitionId| image.partitions.contains_key(id);
+        if !partitions.iter().all(|id| is_known(&image, id)) {
+            // Either deleted, or this node's metadata is stale.
+            let Ok(current) = self.metadata.current_image(Instant::now() + TIMEOUT).await else {
+                return partitions;
+            };
+            image = current;
+            partitions.retain(|id| is_known(&image, id));
+        }
+        let mut left = BTreeSet::new();
+        let mut by_leader: BTreeMap<NodeId, (Leader, BTreeSet<PartitionId>)> = BTreeMap::new();
+        for id in partitions {
+            match leader_in(&image, id) {
+                None => drop(left.insert(id)),
+                Some(leader) => {
+                    let entry =
+                        by_leader.entry(leader.node_id).or_insert((leader, BTreeSet::new()));
+                    entry.1.insert(id);
+                }
+            }
+        }
+        let written = by_leader.into_values().map(|(leader, partitions)| async move {
+            if leader.node_id == self.node_id {
+                return self.write_here(marker, partitions).await;
+            }
+            match self.write_at(&leader, marker, &partitions).await {
+                Ok(left) => left,
+                Err(error) => {
+                    tracing::debug!(node = %leader.node_id, %error, "markers are sent again");
+                    partitions
+                }
+            }
+        });
+        left.extend(join_all(written).await.into_iter().flatten());
+        left
+    }
+
+    async fn write_at(
+        &self,
+        leader: &Leader,
+        marker: Marker,
+        partitions: &BTreeSet<PartitionId>,
+    ) -> Result<BTreeSet<PartitionId>, ApiError> {
+        decode_partitions(
+            self.peers.write_marker(leader, marker.encode(partitions), TIMEOUT).await?.left,
+        )
+    }
+
+    /// Writes a marker to partitions that this node leads. Returns those that need a retry.
+    async fn write_here(
+        &self,
+        marker: Marker,
+        partitions: BTreeSet<PartitionId>,
+    ) -> BTreeSet<PartitionId> {
+        let written = partitions.into_iter().map(|id| async move {
+            let written = timeout(TIMEOUT, self.write_to(marker, id)).await;
+            let late = || ApiError::new(R::RequestTimedOut, "it takes long");
+            let error = written.unwrap_or_else(|_| Err(late())).err()?;
+            tracing::debug!(partition = %id, %error, "a marker is not written yet");
+            Some(id)
+        });
+        join_all(written).await.into_iter().flatten().collect()
+    }
+
+    async fn write_to(&self, marker: Marker, id: PartitionId) -> Result<(), ApiError> {
+        let image = self.metadata.image();
+        let unknown = || ApiError::new(R::UnknownPartition, "this node does not know it");
+        let topic = &image.topics.get(&id.topic).ok_or_else(unknown)?.name;
+        if topic == GROUPS_TOPIC {
+            return self.groups.end_transaction(id, marker).await;
+        }
+        let status = self.replicas.status(id);
+        let leading = status.as_ref().and_then(LocalPartition::leading);
+        let not_leader = || ApiError::new(R::NotLeader, "this node does not lead it");
+        let leader_epoch = Some(leading.ok_or_else(not_leader)?.leader_epoch);
+        let deadline = Instant::now() + TIMEOUT;
+        let options = ProduceOptions { leader_epoch, ..ProduceOptions::new(Acks::All, deadline) };
+        let batch = batch(marker)?;
+        let written = match self.replicas.produce(topic, id.index, batch, options).await {
+            Ok(ticket) => ticket.wait().await.map(drop),
+            Err(error) => Err(error),
+        };
+        match written {
+            // The marker is a duplicate, and the next transaction has started.
+            Err(error) if error.reason == R::InvalidProducerEpoch => Ok(()),
+            written => written,
+        }
+    }
+}
+
+fn batch(marker: Marker) -> Result<ValidBatch, ApiError> {
+    let Marker { producer: Producer { id, epoch }, commit, coordinator_epoch, .. } = marker;
+    let kind = if commit { TxnOutcome::Commit } else { TxnOutcome::Abort };
+    // Leader epochs fit in 31 bits.
+    let coordinator_epoch = i32::try_from(coordinator_epoch.0).unwrap_or(i32::MAX);
+    let content = EndTxnMarker { kind, coordinator_epoch };
+    let batch = ValidBatch::marker(encode_marker(&content, id, epoch, now_ms()));
+    let batch = batch.map_err(|error| ApiError::new(R::Internal, error.to_string()))?;
+    Ok(batch.only_if(Premise::Ends(marker.epoch)))
+}

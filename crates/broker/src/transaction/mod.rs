@@ -1,0 +1,17 @@
+//! Operations of idempotent and transactional producers, and of their operators.
+
+mod admin;
+mod admission;
+mod markers;
+mod producer;
+mod producer_ids;
+
+pub use admin::DescribeTransaction;
+pub use admission::TransactionRef;
+pub use ottla_coordinator::transaction::{End, Init, Producer};
+pub use producer::{AddPartitions, EndTransaction, InitTransactions};
+
+pub(crate) use admission::Transactions;
+pub(crate) use markers::Markers;
+pub(crate) use producer::add_partitions;
+pub(crate) use producer_ids::ProducerIds;

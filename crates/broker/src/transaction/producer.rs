@@ -1,0 +1,114 @@
+//! Requests of producers.
+
+use crate::Routing;
+use crate::auth::Permission;
+use crate::operation::{Call, Operation};
+use ottla_access::Operation::Write;
+use ottla_coordinator::Coordinator as _;
+use ottla_coordinator::transaction::{self, End, Init, Producer, TransactionalId};
+use ottla_proto::internal::v1 as internal;
+use ottla_proto::v1::{self, ErrorReason};
+use ottla_proto::{ApiError, PartitionId};
+use std::collections::BTreeSet;
+
+impl Operation for v1::InitProducerIdRequest {
+    type Response = v1::InitProducerIdResponse;
+
+    async fn execute(
+        self,
+        Call { broker, deadline, .. }: Call<'_>,
+    ) -> Result<Self::Response, ApiError> {
+        let producer_id = broker.transactions.ids.allocate(deadline).await?;
+        Ok(v1::InitProducerIdResponse { header: broker.header(), producer_id, producer_epoch: 0 })
+    }
+}
+
+/// Starts a producer, and fences the previous one with the same id.
+pub struct InitTransactions {
+    pub id: TransactionalId,
+    pub init: Init,
+    pub routing: Routing,
+}
+
+impl Operation for InitTransactions {
+    type Response = Producer;
+
+    async fn execute(self, Call { broker, deadline, .. }: Call<'_>) -> Result<Producer, ApiError> {
+        let (Self { id, init, routing }, transactions) = (self, &broker.transactions);
+        match routing {
+            Routing::Forward => transactions.fence(&id, init, deadline).await,
+            Routing::Local => transactions.router.route(routing, &id, init, deadline).await,
+        }
+    }
+}
+
+/// Commits or aborts. Returns the producer of the next transaction.
+pub struct EndTransaction {
+    pub id: TransactionalId,
+    pub end: End,
+    /// Must be `Local` if the producer keeps its epoch: a forwarded copy could arrive late and end
+    /// the next transaction.
+    pub routing: Routing,
+}
+
+impl Operation for EndTransaction {
+    type Response = Producer;
+
+    async fn execute(self, Call { broker, deadline, .. }: Call<'_>) -> Result<Producer, ApiError> {
+        broker.transactions.router.route(self.routing, &self.id, self.end, deadline).await
+    }
+}
+
+/// Adds all of the partitions to a transaction, or none.
+pub struct AddPartitions {
+    pub id: TransactionalId,
+    pub producer: Producer,
+    pub partitions: Vec<(String, u32)>,
+}
+
+impl Operation for AddPartitions {
+    /// The error of each partition. Nothing was added if there is any.
+    type Response = Vec<Option<ApiError>>;
+
+    async fn execute(self, call: Call<'_>) -> Result<Self::Response, ApiError> {
+        let (catalog, mut ids) = (call.broker.catalog(), BTreeSet::new());
+        let mut resolve = |(topic, index): &(String, u32)| {
+            call.context.authorize(&Permission::topic(Write, topic))?;
+            let unknown = || {
+                ApiError::new(
+                    ErrorReason::UnknownPartition,
+                    format!("there is no partition {topic}-{index}"),
+                )
+            };
+            Ok(ids.insert(catalog.partition_id(topic, *index).ok_or_else(unknown)?))
+        };
+        let errors: Vec<_> =
+            self.partitions.iter().map(|partition| resolve(partition).err()).collect();
+        if errors.iter().all(Option::is_none) {
+            add_partitions(call, &self.id, self.producer, ids).await?;
+        }
+        Ok(errors)
+    }
+}
+
+/// Never forwards: only producers that keep their epoch add partitions explicitly.
+pub(crate) async fn add_partitions(
+    Call { broker, deadline, .. }: Call<'_>,
+    id: &TransactionalId,
+    producer: Producer,
+    partitions: BTreeSet<PartitionId>,
+) -> Result<(), ApiError> {
+    let request = transaction::AddPartitions { producer, partitions, verify_only: false };
+    broker.transactions.router.route(Routing::Local, id, request, deadline).await.map(drop)
+}
+
+impl Operation for internal::CoordinateRequest {
+    type Response = internal::CoordinateResponse;
+
+    async fn execute(
+        self,
+        Call { broker, deadline, .. }: Call<'_>,
+    ) -> Result<Self::Response, ApiError> {
+        broker.transactions.router.coordinator.serve(self, deadline).await
+    }
+}

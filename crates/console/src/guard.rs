@@ -1,0 +1,128 @@
+//! Admits only browser calls from this node's own page and, without access control, only reads.
+
+use axum::http::uri::Authority;
+use axum::http::{HeaderMap, header};
+use ottla_proto::ApiError;
+use ottla_proto::v1::ErrorReason;
+use std::net::IpAddr;
+
+/// Method name prefixes of read-only calls.
+const READ_ONLY_PREFIXES: [&str; 9] =
+    ["Check", "Consume", "Describe", "Fetch", "Find", "Get", "List", "Search", "Watch"];
+
+pub(super) struct Guard {
+    is_read_only: bool,
+    /// The advertised host name. Set only without access control.
+    name: Option<String>,
+}
+
+impl Guard {
+    pub(super) fn new(has_logins: bool, allows_writes: bool, host: String) -> Self {
+        Self { is_read_only: !has_logins && !allows_writes, name: (!has_logins).then_some(host) }
+    }
+
+    pub(super) fn is_read_only(&self) -> bool {
+        self.is_read_only
+    }
+
+    pub(super) fn check(&self, headers: &HeaderMap, path: &str) -> Result<(), ApiError> {
+        self.check_origin(headers)?;
+        let public = path.strip_prefix("/ottla.v1.").and_then(|call| call.split_once('/'));
+        let Some((_, method)) = public else {
+            let message = "the console makes only calls of ottla.v1";
+            return Err(ApiError::new(ErrorReason::AccessDenied, message));
+        };
+        if self.is_read_only && !READ_ONLY_PREFIXES.iter().any(|verb| method.starts_with(verb)) {
+            let message = "the console changes nothing here: access control is off, and \
+                           `console_writes` is not set";
+            return Err(ApiError::new(ErrorReason::AccessDenied, message));
+        }
+        Ok(())
+    }
+
+    /// Rejects other origins. Their CORS preflight already fails, which leaves DNS rebinding:
+    /// without logins, only the `Host` header distinguishes such a page from ours.
+    fn check_origin(&self, headers: &HeaderMap) -> Result<(), ApiError> {
+        let reject = |message: String| Err(ApiError::new(ErrorReason::AccessDenied, message));
+        let text = |name| headers.get(name).and_then(|value| value.to_str().ok());
+        let host = text(header::HOST).unwrap_or_default();
+        if let Some(origin) = text(header::ORIGIN)
+            && origin.split_once("://").map(|(_, authority)| authority) != Some(host)
+        {
+            return reject(format!("a page from {origin} may not call this node"));
+        }
+        let Some(name) = &self.name else { return Ok(()) };
+        let host = host.parse::<Authority>();
+        let host = host.as_ref().map_or("", Authority::host);
+        let is_address = host.trim_matches(['[', ']']).parse::<IpAddr>().is_ok();
+        if is_address || host.eq_ignore_ascii_case("localhost") || host.eq_ignore_ascii_case(name) {
+            return Ok(());
+        }
+        reject(format!("without access control the console answers as `{name}`, not as `{host}`"))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use axum::http::HeaderName;
+    use ottla_proto::FILE_DESCRIPTOR_SET;
+    use prost::Message as _;
+
+    fn guard(is_read_only: bool, name: Option<&str>) -> Guard {
+        Guard { is_read_only, name: name.map(str::to_owned) }
+    }
+
+    fn headers(pairs: &[(HeaderName, &'static str)]) -> HeaderMap {
+        pairs.iter().map(|(name, value)| (name.clone(), value.parse().expect("text"))).collect()
+    }
+
+    /// A new call must either be listed here as a write, or have a read-only prefix.
+    #[test]
+    fn read_only_mode_rejects_writes() {
+        let all = prost_types::FileDescriptorSet::decode(FILE_DESCRIPTOR_SET).expect("ours");
+        let public = all.file.iter().filter(|file| file.package() == "ottla.v1");
+        let methods = public.flat_map(|file| &file.service).flat_map(|service| &service.method);
+        let from = headers(&[(header::HOST, "127.0.0.1:7501")]);
+        let (read_only, all) = (guard(true, Some("one")), guard(false, Some("one")));
+        let between_nodes = "/ottla.internal.v1.ReplicationService/FetchLog";
+        assert!(all.check(&from, between_nodes).is_err(), "it is for nodes only");
+        let mut rejected = Vec::new();
+        for method in methods {
+            let path = format!("/ottla.v1.Service/{}", method.name());
+            all.check(&from, &path).expect("everything is let in");
+            if read_only.check(&from, &path).is_err() {
+                rejected.push(method.name().to_owned());
+            }
+        }
+        rejected.sort();
+        let writes = "AbortTransaction AddVoter AlterAcls AlterConfig AlterShareGroup \
+            AlterTopicConfig AlterUser CancelJobs CancelReassignments CommitOffsets \
+            CreatePartitions CreateTopic DeleteGroup DeleteRecords DeleteShareGroup DeleteTopic \
+            DeleteUser DrainNode ElectLeader EndTransaction Heartbeat InitProducerId \
+            InitTransactions PauseCommits Produce ProduceStream ReassignPartitions RemoveNode \
+            ReplaceDisk UpgradeFeatures Work";
+        assert_eq!(rejected.join(" "), writes);
+    }
+
+    #[test]
+    fn rejects_other_origins() {
+        let open = guard(false, Some("ottla-1.example.org"));
+        let secured = guard(false, None);
+        let is_allowed = |guard: &Guard, host, origin: Option<&'static str>| {
+            let origin = origin.map(|origin| (header::ORIGIN, origin));
+            let all: Vec<_> = [(header::HOST, host)].into_iter().chain(origin).collect();
+            guard.check(&headers(&all), "/ottla.v1.TopicService/ListTopics").is_ok()
+        };
+        for guard in [&open, &secured] {
+            assert!(is_allowed(guard, "localhost:7501", Some("http://localhost:7501")));
+            assert!(is_allowed(guard, "[::1]:7501", None));
+            assert!(is_allowed(guard, "Ottla-1.example.org", Some("https://Ottla-1.example.org")));
+            assert!(!is_allowed(guard, "localhost:7501", Some("http://localhost:8000")));
+            assert!(!is_allowed(guard, "localhost:7501", Some("null")));
+        }
+        let rebound = ("evil.example.com:7501", Some("http://evil.example.com:7501"));
+        assert!(!is_allowed(&open, rebound.0, rebound.1));
+        assert!(is_allowed(&secured, rebound.0, rebound.1), "it has no login of ours");
+    }
+}

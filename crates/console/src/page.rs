@@ -1,0 +1,137 @@
+//! Serves the page's files. They are embedded in the binary and load nothing external.
+
+use axum::Router;
+use axum::http::{HeaderMap, HeaderValue, header};
+use axum::response::{IntoResponse as _, Redirect, Response};
+use axum::routing::get;
+use bytes::Bytes;
+use flate2::Compression;
+use flate2::write::GzEncoder;
+use std::io::Write as _;
+
+/// Allows only same-origin resources, and forbids framing.
+const CSP: &str = "default-src 'none'; script-src 'self'; style-src 'self'; connect-src 'self'; \
+                      img-src 'self'; base-uri 'none'; form-action 'none'; frame-ancestors 'none'";
+
+const HTML: &str = "text/html; charset=utf-8";
+const CSS: &str = "text/css; charset=utf-8";
+const SCRIPT: &str = "text/javascript; charset=utf-8";
+const SVG: &str = "image/svg+xml";
+const TEXT: &str = "text/plain; charset=utf-8";
+
+macro_rules! files {
+    ($($name:literal: $kind:ident),* $(,)?) => {
+        &[$((concat!("/console/", $name), $kind, include_str!(concat!("../web/", $name)))),*]
+    };
+}
+
+/// Path, content type and content.
+const FILES: &[(&str, &str, &str)] = files! {
+    "access.js": SCRIPT,
+    "app.js": SCRIPT,
+    "call.js": SCRIPT,
+    "cluster.js": SCRIPT,
+    "groups.js": SCRIPT,
+    "queues.js": SCRIPT,
+    "reader.js": SCRIPT,
+    "records.js": SCRIPT,
+    "redrive.js": SCRIPT,
+    "restart.js": SCRIPT,
+    "runbook.js": SCRIPT,
+    "schema.js": SCRIPT,
+    "text.js": SCRIPT,
+    "topics.js": SCRIPT,
+    "ui.js": SCRIPT,
+    "wire.js": SCRIPT,
+    "write.js": SCRIPT,
+    "icon.svg": SVG,
+    "style.css": CSS,
+};
+
+const INDEX: &str = include_str!("../web/index.html");
+const RUNBOOKS: &str = include_str!("../../../docs/runbooks.md");
+
+pub(super) fn router() -> Router {
+    let home = || std::future::ready(Redirect::to("/console/"));
+    let pages = [("/console/", HTML, INDEX), ("/console/runbooks.md", TEXT, RUNBOOKS)];
+    let files = FILES.iter().copied().chain(pages);
+    let router = Router::new().route("/", get(home)).route("/console", get(home));
+    files.fold(router, |router, (path, kind, text)| {
+        let compressed = gzip(text);
+        let handler = move |request_headers: HeaderMap| {
+            std::future::ready(file(
+                kind,
+                text,
+                compressed.clone().filter(|_| accepts_gzip(&request_headers)),
+            ))
+        };
+        router.route(path, get(handler))
+    })
+}
+
+/// Compresses a file. Writing to memory cannot fail, so this never returns `None`.
+fn gzip(text: &str) -> Option<Bytes> {
+    let mut compressed = GzEncoder::new(Vec::new(), Compression::best());
+    compressed.write_all(text.as_bytes()).ok()?;
+    compressed.finish().ok().map(Bytes::from)
+}
+
+fn accepts_gzip(request_headers: &HeaderMap) -> bool {
+    let accepted = request_headers.get(header::ACCEPT_ENCODING).and_then(|all| all.to_str().ok());
+    accepted.is_some_and(|all| all.split(',').any(|one| one.trim() == "gzip"))
+}
+
+fn file(kind: &'static str, text: &'static str, compressed: Option<Bytes>) -> Response {
+    let headers = [
+        (header::CONTENT_TYPE, kind),
+        (header::CONTENT_SECURITY_POLICY, CSP),
+        (header::X_CONTENT_TYPE_OPTIONS, "nosniff"),
+        (header::REFERRER_POLICY, "no-referrer"),
+        // A cached page would make outdated calls after an upgrade.
+        (header::CACHE_CONTROL, "no-cache"),
+        (header::VARY, "accept-encoding"),
+    ];
+    let headers = headers.map(|(name, value)| (name, HeaderValue::from_static(value)));
+    match compressed {
+        Some(compressed) => {
+            (headers, [(header::CONTENT_ENCODING, "gzip")], compressed).into_response()
+        }
+        None => (headers, text).into_response(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// The download budget before the first render, sized for a phone.
+    const MAX_PAGE_BYTES: usize = 50_000;
+
+    #[test]
+    fn page_is_small_and_imports_resolve() {
+        let texts = FILES.iter().map(|(_, _, text)| *text).chain([INDEX]);
+        let bytes: usize = texts.map(|text| gzip(text).expect("gzip").len()).sum();
+        assert!(bytes <= MAX_PAGE_BYTES, "{bytes} bytes");
+        for (path, _, text) in FILES {
+            let imports = text.lines().filter_map(|line| line.split_once(" from \"./"));
+            for (_, file) in imports {
+                let file = file.trim_end_matches("\";");
+                let is_served =
+                    FILES.iter().any(|(other, ..)| other.ends_with(&format!("/{file}")));
+                assert!(is_served, "{path} imports {file}, which is not served");
+            }
+        }
+    }
+
+    /// Every problem that the page reports links to an existing runbook.
+    #[test]
+    fn linked_runbooks_exist() {
+        let all = FILES.iter().flat_map(|(_, _, text)| text.split('"'));
+        let named: Vec<_> =
+            all.filter(|word| word.starts_with("Ottla") && word.len() > 5).collect();
+        assert!(named.len() > 5, "{named:?}");
+        for name in named {
+            assert!(RUNBOOKS.contains(&format!("\n## {name}\n")), "no runbook {name}");
+        }
+    }
+}

@@ -1,0 +1,63 @@
+//! Rules that only members on the Kafka port need.
+
+use super::world::{GROUP, World};
+use crate::group::consumer::{Committer, Departure, GroupOptions, Heartbeat};
+use ottla_proto::PartitionId;
+
+#[test]
+fn retention_counts_from_when_a_classic_group_became_empty() {
+    let options = GroupOptions::default();
+    let mut world = World::new(options);
+    let topic = world.topic("t", 1);
+    world.commit(&Committer::Anybody, PartitionId { topic, index: 0 }, 2).unwrap();
+    world.now.wall_ms += 2 * options.offsets_retention_ms;
+    assert_eq!(world.groups.forget_old_offsets(|_| true, world.now, 100), []);
+    world.write(vec![world.groups.classic_became_empty(&GROUP.into(), 3, world.now)]);
+    world.groups = world.taken_over_compacted();
+    world.now.wall_ms += options.offsets_retention_ms - 1;
+    assert_eq!(world.groups.forget_old_offsets(|_| false, world.now, 100), []);
+    world.now.wall_ms += 1;
+    world.write(world.groups.forget_old_offsets(|_| false, world.now, 100));
+    assert!(world.groups.get(GROUP).is_err());
+}
+
+#[test]
+fn an_older_epoch_is_valid_only_for_partitions_that_never_moved() {
+    let mut world = World::new(GroupOptions::default());
+    let topic = world.topic("t", 2);
+    world.join("a", &["t"]).unwrap();
+    let first = world.epoch();
+    world.join("b", &["t"]).unwrap();
+    world.calm_down();
+    let (kept, moved) = (world.owned("a")[0], world.owned("b")[0]);
+    let owned = |world: &World, epoch, index| {
+        let member = &world.groups.get(GROUP).unwrap().members["a"];
+        member.has_owned_since(epoch, [PartitionId { topic, index }].into_iter())
+    };
+    assert!(owned(&world, first, kept));
+    assert!(!owned(&world, first, moved));
+    assert!(!owned(&world, world.epoch() + 1, kept));
+    world.depart("b", Departure::Leave).unwrap();
+    world.calm_down();
+    assert!(!owned(&world, first, moved));
+    assert!(owned(&world, world.epoch(), moved));
+}
+
+#[test]
+fn a_members_own_session_timeout_survives_a_coordinator_change() {
+    let mut world = World::new(GroupOptions::default());
+    world.topic("t", 1);
+    let join = Heartbeat {
+        group: GROUP.into(),
+        member: "a".into(),
+        subscription: Some((["t".to_owned()].into(), None)),
+        session_timeout_ms: Some(45_000),
+        ..Heartbeat::default()
+    };
+    world.send(&join).unwrap();
+    let mut next = world.taken_over();
+    next.begin(world.now);
+    for groups in [&world.groups, &next] {
+        assert_eq!(groups.next_deadline(), Some(world.now.monotonic + 45_000));
+    }
+}

@@ -1,0 +1,289 @@
+//! The operations on the groups that this node coordinates.
+
+use super::classic::{self, ClassicError};
+use super::consumer::{
+    Commit, Committer, Group, GroupId, GroupOptions, Heartbeat, HeartbeatAnswer, InTransaction,
+};
+use super::error::CoordinatorError;
+use super::node_members::NodeMembers;
+use super::shard::{Context, GroupShard as Shard};
+use crate::runtime::{self, Reply, Runtime, WriteBatch};
+use crate::transaction::Marker;
+use ottla_metadata::image::Image;
+use ottla_proto::v1::ErrorReason as R;
+use ottla_proto::{ApiError, GROUPS_TOPIC, Offset, PartitionId};
+use ottla_replication::Replicas;
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use tokio::time::Instant;
+
+type Result<T, E = CoordinatorError> = std::result::Result<T, E>;
+
+/// Offsets that belong to a transaction.
+#[derive(Debug)]
+pub struct TransactionalCommit {
+    pub group: GroupId,
+    pub by: CommittedBy,
+    /// The transaction, which its coordinator has confirmed to be open.
+    pub transaction: InTransaction,
+    /// When that confirmation was requested.
+    pub asked_at: Instant,
+    pub commits: Vec<Commit>,
+}
+
+/// The consumer whose offsets a transaction commits.
+#[derive(Debug)]
+pub enum CommittedBy {
+    /// As identified in the gRPC API.
+    Consumer(Committer),
+    /// As identified in Kafka's protocol, in either kind of group.
+    Member(classic::Member),
+}
+
+/// The coordinator of the groups whose partitions this node leads.
+///
+/// Operations wait while the partition loads, so the caller sets a deadline. Besides the group's
+/// own errors, each can fail with `NOT_COORDINATOR` (which names the node that is),
+/// `COORDINATOR_NOT_AVAILABLE` or `OVERLOADED`. Lists omit the partitions that fail.
+#[derive(Clone)]
+pub struct GroupCoordinator {
+    runtime: Arc<Runtime<Shard>>,
+    options: GroupOptions,
+}
+
+impl GroupCoordinator {
+    /// Starts the coordinator. Must be called within a Tokio runtime.
+    #[must_use]
+    pub fn start(replicas: Replicas, options: GroupOptions) -> Self {
+        let context = Context { options, members: NodeMembers::default(), origin: Instant::now() };
+        Self { runtime: Runtime::start(replicas, context), options }
+    }
+
+    /// Returns the limits and timeouts of all groups on this node.
+    #[must_use]
+    pub fn options(&self) -> &GroupOptions {
+        &self.options
+    }
+
+    /// Stops all tasks. Pending requests fail.
+    pub async fn shutdown(&self) {
+        self.runtime.shutdown().await;
+    }
+
+    /// Returns the partition of a group, or `None` while the topic does not exist.
+    #[must_use]
+    pub fn partition_of(image: &Image, group: &str) -> Option<PartitionId> {
+        runtime::partition_of(image, GROUPS_TOPIC, group)
+    }
+
+    /// Checks that this node coordinates a group, before work that precedes an operation.
+    pub fn check(&self, group: &str) -> Result<(), ApiError> {
+        self.runtime.check_leader(self.runtime.partition(group)?)
+    }
+
+    /// Joins, stays in or leaves a group. Also returns the milliseconds until the next heartbeat.
+    pub async fn heartbeat(&self, beat: Heartbeat) -> Result<(HeartbeatAnswer, u32)> {
+        self.execute(&beat.group.clone(), move |shard, batch, _| {
+            shard.check_not_classic(&beat.group)?;
+            let (image, now) = (Arc::clone(&shard.images.borrow()), shard.now());
+            let (records, response) = shard.groups.heartbeat(&beat, &*image, now)?;
+            shard
+                .try_apply(batch, &records)
+                .inspect_err(|_| shard.groups.forget_unused_patterns())?;
+            shard.current.breaks_silence |= shard.groups.stands_as_silent(&beat);
+            shard.groups.heard(&beat, now);
+            shard.current.extends_leases = true;
+            Ok((
+                response,
+                shard.groups.next_heartbeat_ms(&beat.group, shard.members.of_node(), now),
+            ))
+        })
+        .await
+    }
+
+    /// Commits offsets.
+    pub async fn commit(&self, group: &str, by: Committer, commits: Vec<Commit>) -> Result<()> {
+        self.execute(group, move |shard, batch, id| {
+            shard.check_not_classic(id)?;
+            let records = shard.groups.commit(id, &by, commits, shard.now())?;
+            Ok(shard.try_apply(batch, &records)?)
+        })
+        .await
+    }
+
+    /// Stores offsets that take effect when their transaction commits.
+    pub async fn commit_transactional(&self, commit: TransactionalCommit) -> Result<()> {
+        let TransactionalCommit { group, by, transaction, asked_at, commits } = commit;
+        self.execute(&group, move |shard, batch, id| {
+            if !shard.ended.none_since(transaction.producer_id, asked_at) {
+                let message = "the transaction may have ended since it was checked; retry";
+                return Err(ApiError::new(R::CoordinatorNotAvailable, message).into());
+            }
+            let committer = match by {
+                CommittedBy::Consumer(Committer::Producer) => Committer::Producer,
+                CommittedBy::Consumer(committer) => {
+                    shard.check_not_classic(id)?;
+                    committer
+                }
+                CommittedBy::Member(member) => shard.committer(id, &member, &commits, true)?,
+            };
+            let records =
+                shard.groups.commit_in(transaction, id, &committer, commits, shard.now())?;
+            Ok(shard.try_apply(batch, &records)?)
+        })
+        .await
+    }
+
+    /// Applies or discards a transaction's offsets in a partition of `__consumer_offsets`.
+    pub async fn end_transaction(&self, id: PartitionId, marker: Marker) -> Result<(), ApiError> {
+        let handler = move |shard: &mut Shard, batch: &mut WriteBatch, reply| {
+            let ended = shard.end_transaction(batch, marker);
+            batch.respond(reply, ended);
+        };
+        self.runtime.call(id, handler).await
+    }
+
+    /// Returns a group with its members and offsets.
+    pub async fn get(&self, group: &str) -> Result<Group> {
+        self.execute(group, move |shard, _, id| {
+            shard.current.reveals_state = true;
+            Ok(shard.groups.get(id)?.clone())
+        })
+        .await
+    }
+
+    /// Deletes committed offsets.
+    pub async fn delete_offsets(&self, group: &str, of: BTreeSet<PartitionId>) -> Result<()> {
+        self.execute(group, move |shard, batch, id| {
+            let records = shard.groups.delete_offsets(id, &of);
+            Ok(shard.try_apply(batch, &records)?)
+        })
+        .await
+    }
+
+    /// Deletes a group that has no members.
+    pub async fn delete(&self, group: &str) -> Result<()> {
+        self.execute(group, move |shard, batch, id| {
+            shard.check_not_classic(id)?;
+            let records = shard.groups.delete(id)?;
+            Ok(shard.try_apply(batch, &records)?)
+        })
+        .await
+    }
+
+    /// Returns all groups.
+    pub async fn list(&self) -> Vec<(GroupId, Group)> {
+        self.collect(|shard| {
+            shard.current.reveals_state = true;
+            shard.groups.iter().map(|(id, group)| (id.clone(), group.clone())).collect()
+        })
+        .await
+    }
+
+    /// Returns the classic groups that have members.
+    pub async fn list_classic(&self) -> Vec<(GroupId, classic::Described)> {
+        self.collect(|shard| {
+            shard.current.reveals_state = true;
+            shard.classic.describe_all()
+        })
+        .await
+    }
+
+    /// Returns all committed offsets, without confirming leadership.
+    pub async fn offsets(&self) -> Vec<(GroupId, PartitionId, Offset)> {
+        self.collect(|shard| shard.groups.committed().collect()).await
+    }
+
+    /// Joins a classic group, and waits for its next generation.
+    pub async fn classic_join(&self, group: &str, join: classic::Join) -> Result<classic::Joined> {
+        self.call(group, |shard, batch, id, reply| shard.classic_join(batch, id, join, reply)).await
+    }
+
+    /// Waits for a classic member's assignment. The group's leader supplies all of them.
+    pub async fn classic_sync(&self, group: &str, sync: classic::Sync) -> Result<classic::Synced> {
+        self.call(group, |shard, batch, id, reply| shard.classic_sync(batch, id, sync, reply)).await
+    }
+
+    /// Renews a classic member's session.
+    pub async fn classic_heartbeat(&self, group: &str, member: classic::Member) -> Result<()> {
+        self.call(group, move |shard, batch, id, reply| {
+            shard.current.extends_leases = true;
+            let result = shard.classic.heartbeat(id, &member, shard.now().monotonic);
+            shard.respond(batch, reply, result.map_err(CoordinatorError::Classic));
+        })
+        .await
+    }
+
+    /// Removes classic members, and returns the result for each.
+    pub async fn classic_leave(
+        &self,
+        group: &str,
+        members: Vec<classic::Leave>,
+    ) -> Result<Vec<Result<(), ClassicError>>> {
+        self.call(group, move |shard, batch, id, reply| {
+            let (results, completed) = shard.classic.leave(id, &members, shard.now().monotonic);
+            shard.store_classic(batch, completed);
+            shard.respond_classic(batch, reply, Ok(results));
+        })
+        .await
+    }
+
+    /// Commits offsets for a Kafka client, in either kind of group.
+    pub async fn classic_commit(
+        &self,
+        group: &str,
+        member: classic::Member,
+        commits: Vec<Commit>,
+    ) -> Result<()> {
+        self.execute(group, move |shard, batch, id| {
+            shard.current.extends_leases = true;
+            let committer = shard.committer(id, &member, &commits, false)?;
+            let records = shard.groups.commit(id, &committer, commits, shard.now())?;
+            Ok(shard.try_apply(batch, &records)?)
+        })
+        .await
+    }
+
+    /// Describes a classic group. An unknown group has no members.
+    pub async fn classic_describe(&self, group: &str) -> Result<classic::Described> {
+        self.call(group, move |shard, batch, id, reply| {
+            shard.respond_classic(batch, reply, Ok(shard.classic.describe(id)));
+        })
+        .await
+    }
+
+    /// Runs a handler that may keep its reply for a later batch.
+    async fn call<T: Send + 'static>(
+        &self,
+        group: &str,
+        handler: impl FnOnce(&mut Shard, &mut WriteBatch, &GroupId, Reply<T, CoordinatorError>)
+        + Send
+        + 'static,
+    ) -> Result<T> {
+        let (partition, id) = (self.runtime.partition(group)?, GroupId::from(group));
+        self.runtime
+            .call(partition, move |shard, batch, reply| handler(shard, batch, &id, reply))
+            .await
+    }
+
+    /// Runs an operation whose result is sent with the current batch.
+    async fn execute<T: Send + 'static>(
+        &self,
+        group: &str,
+        operation: impl FnOnce(&mut Shard, &mut WriteBatch, &GroupId) -> Result<T> + Send + 'static,
+    ) -> Result<T> {
+        self.call(group, |shard, batch, id, reply| {
+            let result = batch.check_capacity().map_err(CoordinatorError::Api);
+            let result = result.and_then(|()| operation(shard, batch, id));
+            shard.respond(batch, reply, result);
+        })
+        .await
+    }
+
+    async fn collect<T: Send + 'static>(&self, read: fn(&mut Shard) -> Vec<T>) -> Vec<T> {
+        let all = self.runtime.call_all(move |shard, batch, reply| {
+            batch.respond(reply, batch.check_capacity().map(|()| read(shard)));
+        });
+        all.await.into_iter().flatten().collect()
+    }
+}

@@ -1,0 +1,302 @@
+//! The state machine for the groups of one partition.
+//!
+//! A response that relies on this node still being the coordinator needs proof that no other node
+//! has taken over:
+//!
+//! - a heartbeat that changes nothing uses the coordinator's lease
+//!   ([`Groups::coordinator_lease_expired`]);
+//! - a group's state, or a rejection, needs a confirmation of leadership each time.
+
+mod classic;
+
+use super::classic::ClassicGroups;
+use super::consumer::{GroupError, GroupId, GroupOptions, Groups, InTransaction, Now, Record};
+use super::ended::Ended;
+use super::error::CoordinatorError;
+use super::node_members::{NodeMembers, ShardMembers};
+use crate::records::{EncodedRecord, UnreadableRecord};
+use crate::runtime::{
+    Mailbox, PartitionWriter, Reload, Reply, Shard, WriteBatch, encoded_size, wall_ms,
+};
+use crate::transaction::Marker;
+use classic::Waiter;
+use futures::future::OptionFuture;
+use ottla_metadata::image::Image;
+use ottla_proto::{ApiError, GROUPS_TOPIC, MAX_BATCH_BYTES, Offset};
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::sync::watch;
+use tokio::time::{Instant, sleep_until};
+
+/// Records per batch that result from timeouts or topic changes: a few hundred kilobytes. The rest
+/// follow in the next batch.
+const BACKGROUND_RECORDS: usize = 4096;
+
+/// Most bytes of records for one request. They still fit into a log batch that is almost full.
+const REQUEST_BYTES: usize = MAX_BATCH_BYTES / 2;
+
+/// How often expired offsets are removed. Their retention is days, so this can be rare.
+const RETENTION_INTERVAL: Duration = Duration::from_secs(600);
+
+#[derive(Clone)]
+pub(super) struct Context {
+    pub(super) options: GroupOptions,
+    pub(super) members: NodeMembers,
+    /// The zero of [`Now::monotonic`].
+    pub(super) origin: Instant,
+}
+
+pub(super) struct GroupShard {
+    pub(super) groups: Groups,
+    pub(super) classic: ClassicGroups<Waiter>,
+    pub(super) ended: Ended,
+    pub(super) members: ShardMembers,
+    pub(super) images: watch::Receiver<Arc<Image>>,
+    origin: Instant,
+    next_retention: Instant,
+    pub(super) current: BatchState,
+}
+
+/// What the shard tracks about the batch that it is building, or that is in flight.
+#[derive(Default)]
+pub(super) struct BatchState {
+    /// A response lets a member keep its partitions.
+    pub(super) extends_leases: bool,
+    /// That member is recorded as silent in the log.
+    pub(super) breaks_silence: bool,
+    /// A response has a group's state or a rejection, which only the current coordinator knows.
+    pub(super) reveals_state: bool,
+    /// When the batch was finished. Its commit renews the coordinator's lease from then.
+    finished: Now,
+    has_records: bool,
+    silence: Option<Record>,
+}
+
+pub(super) enum Event {
+    RequestsOrTimeout,
+    TopicsChanged,
+    Retention,
+}
+
+impl Shard for GroupShard {
+    const TOPIC: &'static str = GROUPS_TOPIC;
+    const BATCH_REQUESTS: usize = 512;
+
+    type Context = Context;
+    type Loading = (Groups, ClassicGroups<Waiter>);
+    type Event = Event;
+
+    fn loading(context: &Context) -> Self::Loading {
+        (Groups::new(context.options), ClassicGroups::new(context.options.max_members))
+    }
+
+    fn replay(
+        (groups, classic): &mut Self::Loading,
+        key: &[u8],
+        value: Option<&[u8]>,
+    ) -> Result<(), UnreadableRecord> {
+        match Record::decode(key, value) {
+            Err(UnreadableRecord::Unknown) => classic.replay(key, value),
+            record => record.map(|record| groups.replay(&record)),
+        }
+    }
+
+    fn start(
+        context: &Context,
+        (mut groups, mut classic): Self::Loading,
+        partition: &PartitionWriter,
+        _: Offset,
+        _: &mut WriteBatch,
+    ) -> Self {
+        let now = now(context.origin);
+        groups.begin(now);
+        // The previous coordinator may accept heartbeats until its lease expires.
+        classic.resume(now.monotonic + u64::from(context.options.coordinator_lease_ms));
+        let mut images = partition.replicas.images();
+        images.mark_changed();
+        Self {
+            groups,
+            classic,
+            ended: Ended::since(Instant::now()),
+            members: context.members.register(),
+            images,
+            origin: context.origin,
+            next_retention: Instant::now() + RETENTION_INTERVAL,
+            current: BatchState::default(),
+        }
+    }
+
+    async fn wait(&mut self, mailbox: &mut Mailbox<Self>) -> Event {
+        self.members.set(self.groups.members());
+        let deadlines = [self.groups.next_deadline(), self.classic.next_deadline()];
+        let deadline = deadlines.into_iter().flatten().min();
+        let deadline = deadline.map(|at| self.origin + Duration::from_millis(at));
+        tokio::select! {
+            biased;
+            _ = self.images.changed() => Event::TopicsChanged,
+            () = mailbox.receive() => Event::RequestsOrTimeout,
+            Some(()) = OptionFuture::from(deadline.map(sleep_until)) => Event::RequestsOrTimeout,
+            () = sleep_until(self.next_retention) => Event::Retention,
+        }
+    }
+
+    fn process(
+        &mut self,
+        event: Event,
+        mailbox: &mut Mailbox<Self>,
+        batch: &mut WriteBatch,
+    ) -> Result<(), Reload> {
+        self.current = BatchState::default();
+        match event {
+            Event::RequestsOrTimeout => {}
+            Event::TopicsChanged => {
+                let image = Arc::clone(&self.images.borrow_and_update());
+                let records = self.groups.follow_topics(&*image, self.now(), BACKGROUND_RECORDS);
+                self.apply(batch, &records);
+                if !records.is_empty() {
+                    self.images.mark_changed();
+                }
+            }
+            Event::Retention => {
+                self.next_retention = Instant::now() + RETENTION_INTERVAL;
+                let is_active = |id: &GroupId| self.classic.members(id) > 0;
+                let records =
+                    self.groups.forget_old_offsets(is_active, self.now(), BACKGROUND_RECORDS);
+                self.apply(batch, &records);
+            }
+        }
+        let image = Arc::clone(&self.images.borrow());
+        let records = self.groups.expire(&*image, self.now(), BACKGROUND_RECORDS);
+        self.apply(batch, &records);
+        let completed = self.classic.expire(self.now().monotonic);
+        self.store_classic(batch, completed);
+        mailbox.execute(self, batch);
+
+        self.current.finished = self.now();
+        self.current.silence = self.silence(batch.has_records(), self.current.finished);
+        batch.append_advisory(self.encode(self.current.silence.as_slice()));
+        self.current.has_records = batch.has_records();
+        batch.confirm_leadership = self.current.reveals_state;
+        Ok(())
+    }
+
+    fn completed(&mut self, committed: bool) {
+        let BatchState { finished, has_records, silence, .. } = std::mem::take(&mut self.current);
+        if committed && has_records {
+            self.groups.confirmed(finished);
+        }
+        if let Some(silence) = silence {
+            self.groups.told_silence(silence, committed, finished);
+        }
+    }
+
+    fn leadership_probe(&mut self) -> Option<EncodedRecord> {
+        let silence = self.groups.silence(self.members.of_node(), self.current.finished);
+        self.current.has_records = true;
+        Some(self.current.silence.insert(silence).encode())
+    }
+}
+
+impl GroupShard {
+    pub(super) fn now(&self) -> Now {
+        now(self.origin)
+    }
+
+    /// Sends a result with the batch. A rejection needs a confirmation of leadership.
+    pub(super) fn respond<T: Send + 'static>(
+        &mut self,
+        batch: &mut WriteBatch,
+        reply: Reply<T, CoordinatorError>,
+        result: Result<T, CoordinatorError>,
+    ) {
+        use CoordinatorError::{Classic, Group};
+        self.current.reveals_state |= matches!(result, Err(Group(_) | Classic(_)));
+        batch.respond(reply, result);
+    }
+
+    /// Applies or discards the offsets of a transaction.
+    pub(super) fn end_transaction(
+        &mut self,
+        batch: &mut WriteBatch,
+        marker: Marker,
+    ) -> Result<(), ApiError> {
+        batch.check_capacity()?;
+        let Marker { producer, epoch, coordinator_epoch, commit } = marker;
+        self.ended.note(producer.id, Instant::now());
+        let transaction = InTransaction { producer_id: producer.id, epoch, coordinator_epoch };
+        for records in self.groups.end_transaction(transaction, commit, self.now()) {
+            batch.check_capacity()?;
+            self.apply(batch, &records);
+        }
+        // Success states that no offsets of the transaction are pending.
+        self.current.reveals_state = true;
+        Ok(())
+    }
+
+    /// A group uses one protocol while it has members.
+    pub(super) fn check_not_classic(&self, id: &GroupId) -> Result<(), GroupError> {
+        match self.classic.members(id) {
+            0 => Ok(()),
+            members => Err(GroupError::NotEmpty { members }),
+        }
+    }
+
+    /// Applies records, and adds them to the batch.
+    fn apply(&mut self, batch: &mut WriteBatch, records: &[Record]) {
+        self.apply_encoded(batch, records, self.encode(records));
+    }
+
+    /// Applies the records of a request, unless they are too large.
+    pub(super) fn try_apply(
+        &mut self,
+        batch: &mut WriteBatch,
+        records: &[Record],
+    ) -> Result<(), GroupError> {
+        let encoded = self.encode(records);
+        let (got, limit) = (encoded_size(&encoded), REQUEST_BYTES);
+        if got > limit {
+            return Err(GroupError::TooLarge { got, limit });
+        }
+        self.apply_encoded(batch, records, encoded);
+        Ok(())
+    }
+
+    fn apply_encoded(
+        &mut self,
+        batch: &mut WriteBatch,
+        records: &[Record],
+        encoded: Vec<EncodedRecord>,
+    ) {
+        records.iter().for_each(|record| self.groups.replay(record));
+        self.groups.settle(records, self.now());
+        batch.append(encoded);
+    }
+
+    fn encode(&self, records: &[Record]) -> Vec<EncodedRecord> {
+        let level = self.images.borrow().feature_level;
+        records.iter().map(|record| record.encode_at(level)).collect()
+    }
+
+    /// Returns the record of silent members, if one is due. It also renews the coordinator's lease
+    /// when nothing else is written.
+    fn silence(&self, writes: bool, now: Now) -> Option<Record> {
+        let renews =
+            !writes && self.current.extends_leases && self.groups.coordinator_lease_expired(now);
+        let must = self.current.breaks_silence || renews;
+        let may = writes && self.groups.is_silence_due(now);
+        if !(must || may) {
+            return None;
+        }
+        let silence = self.groups.silence(self.members.of_node(), now);
+        (must || !self.groups.is_no_news(&silence)).then_some(silence)
+    }
+}
+
+fn now(origin: Instant) -> Now {
+    let millis = |duration: Duration| u64::try_from(duration.as_millis()).unwrap_or(u64::MAX);
+    Now {
+        monotonic: millis(origin.elapsed()),
+        boottime: millis(ottla_host::boottime()),
+        wall_ms: wall_ms(),
+    }
+}

@@ -1,0 +1,116 @@
+//! Handles the requests of classic groups.
+
+use super::GroupShard;
+use crate::group::classic::{
+    Answer, Answered, Change, ClassicError, Join, Joined, Member, Sync, Synced,
+};
+use crate::group::consumer::{Commit, Committer, GroupId};
+use crate::group::error::CoordinatorError;
+use crate::runtime::WriteBatch;
+use ottla_metadata::records::FeatureLevel;
+
+type Reply<T> = crate::runtime::Reply<T, CoordinatorError>;
+
+/// A request that waits for other members.
+pub(crate) enum Waiter {
+    Join(Reply<Joined>),
+    Sync(Reply<Synced>),
+}
+
+impl GroupShard {
+    pub(crate) fn classic_join(
+        &mut self,
+        batch: &mut WriteBatch,
+        id: &GroupId,
+        join: Join,
+        reply: Reply<Joined>,
+    ) {
+        if let Err(full) = batch.check_capacity() {
+            return batch.respond(reply, Err(full.into()));
+        }
+        let (now, group) = (self.now().monotonic, self.groups.get(id).ok());
+        if group.is_some_and(|group| !group.members.is_empty()) {
+            return self.respond_classic(batch, reply, Err(ClassicError::InconsistentProtocol));
+        }
+        let generation = group.map_or(0, |group| group.record.classic_generation);
+        let completed = self.classic.join(id, generation, join, Waiter::Join(reply), now);
+        self.store_classic(batch, completed);
+    }
+
+    pub(crate) fn classic_sync(
+        &mut self,
+        batch: &mut WriteBatch,
+        id: &GroupId,
+        sync: Sync,
+        reply: Reply<Synced>,
+    ) {
+        if let Err(full) = batch.check_capacity() {
+            return batch.respond(reply, Err(full.into()));
+        }
+        let completed = self.classic.sync(id, sync, Waiter::Sync(reply), self.now().monotonic);
+        self.store_classic(batch, completed);
+    }
+
+    /// Adds the changes of classic groups to the batch, with the responses that depend on them.
+    pub(crate) fn store_classic(
+        &mut self,
+        batch: &mut WriteBatch,
+        completed: Vec<Answered<Waiter>>,
+    ) {
+        if self.images.borrow().feature_level >= FeatureLevel::CLASSIC_GROUPS {
+            self.classic.make_durable();
+        }
+        for Change { group, mut records, final_generation } in self.classic.take_changes() {
+            let empty = final_generation
+                .map(|last| self.groups.classic_became_empty(&group, last, self.now()));
+            records.extend(self.encode(empty.as_slice()));
+            self.apply_encoded(batch, empty.as_slice(), records);
+        }
+        for completed in completed {
+            match completed {
+                (Waiter::Join(reply), Ok(Answer::Joined(joined))) => {
+                    self.respond_classic(batch, reply, Ok(joined))
+                }
+                (Waiter::Sync(reply), Ok(Answer::Synced(synced))) => {
+                    self.respond_classic(batch, reply, Ok(synced))
+                }
+                (Waiter::Join(reply), Err(error)) => self.respond_classic(batch, reply, Err(error)),
+                (Waiter::Sync(reply), Err(error)) => self.respond_classic(batch, reply, Err(error)),
+                (_, Ok(_)) => unreachable!("a group keeps waiting joins and syncs apart"),
+            }
+        }
+    }
+
+    pub(crate) fn respond_classic<T: Send + 'static>(
+        &mut self,
+        batch: &mut WriteBatch,
+        reply: Reply<T>,
+        result: Result<T, ClassicError>,
+    ) {
+        self.current.extends_leases = true;
+        // A replaced coordinator must not evict a member that its successor knows.
+        self.current.reveals_state = true;
+        batch.respond(reply, result.map_err(CoordinatorError::Classic));
+    }
+
+    /// Identifies a Kafka client, which commits in the same way in both kinds of group.
+    pub(crate) fn committer(
+        &mut self,
+        id: &GroupId,
+        sender: &Member,
+        commits: &[Commit],
+        transactional: bool,
+    ) -> Result<Committer, CoordinatorError> {
+        let Some(member) =
+            self.groups.get(id).ok().and_then(|group| group.members.get(&*sender.id))
+        else {
+            self.classic.commits(id, sender, transactional, self.now().monotonic)?;
+            return Ok(Committer::Anybody);
+        };
+        // Their epoch advances in the background, between a poll and its commit.
+        let sent = u32::try_from(sender.generation).unwrap_or(0);
+        let is_valid = member.has_owned_since(sent, commits.iter().map(|commit| commit.partition));
+        let epoch = if is_valid { member.current.epoch } else { sent };
+        Ok(Committer::Member(sender.id.as_str().into(), epoch))
+    }
+}

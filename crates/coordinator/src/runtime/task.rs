@@ -1,0 +1,108 @@
+//! The task of one partition: waits for leadership, loads a shard, and drives it.
+
+use super::batch::WriteBatch;
+use super::mailbox::{Envelope, Mailbox};
+use super::not_coordinator;
+use super::pipeline::Pipeline;
+use super::shard::{Reload, Shard};
+use super::writer::PartitionWriter;
+use futures::FutureExt as _;
+use ottla_proto::{LeaderEpoch, PartitionId};
+use ottla_replication::{LocalPartition, Replicas};
+use std::time::Duration;
+use tokio::sync::{mpsc, watch};
+
+/// Backoff after a partition failed to load.
+const RETRY_BACKOFF: Duration = Duration::from_millis(100);
+
+/// Serves whenever this node leads the partition. Returns when the node no longer hosts it.
+pub(super) async fn run<S: Shard>(
+    replicas: Replicas,
+    id: PartitionId,
+    context: S::Context,
+    queue: mpsc::Receiver<Envelope<S>>,
+) {
+    let mut mailbox =
+        Mailbox { queue, received: Vec::new(), limit: S::BATCH_REQUESTS, is_closed: false };
+    while !mailbox.is_closed
+        && let Some(mut replica) = replicas.watch(id)
+    {
+        let Some(epoch) = until_leader(&replicas, id, &mut replica, &mut mailbox).await else {
+            return;
+        };
+        let writer = PartitionWriter { replicas: replicas.clone(), topic: S::TOPIC, id, epoch };
+        let mut state = S::loading(&context);
+        let loaded =
+            writer.read(&mut replica, |key, value| S::replay(&mut state, key, value)).await;
+        let status = writer.status(&replica);
+        if let Err(error) = loaded {
+            if status.is_some() {
+                tracing::warn!(topic = S::TOPIC, partition = %id, %error, "a coordinator failed to load");
+            }
+            tokio::time::sleep(RETRY_BACKOFF).await;
+            continue;
+        }
+        let Some(status) = status else { continue };
+        let mut batch = WriteBatch::new(S::SPLIT_BYTES);
+        let mut shard = S::start(&context, state, &writer, status.log_end, &mut batch);
+        let mut pipeline = Pipeline::new(writer, S::PIPELINE_DEPTH);
+        let _ = serve(&mut shard, batch, &mut pipeline, &mut mailbox, &mut replica, epoch).await;
+        mailbox.received.clear();
+        let deferred = shard.into_deferred();
+        // After a lost write their outcome is unknown, which dropping them reports.
+        if pipeline.drain().await {
+            deferred.into_iter().for_each(|request| request.reject(not_coordinator(&replicas, id)));
+        }
+    }
+}
+
+/// Waits until this node leads the partition, or returns `None` if it never will. Until then,
+/// requests are rejected with the coordinator's address.
+async fn until_leader<S>(
+    replicas: &Replicas,
+    id: PartitionId,
+    replica: &mut watch::Receiver<LocalPartition>,
+    mailbox: &mut Mailbox<S>,
+) -> Option<LeaderEpoch> {
+    loop {
+        tokio::select! {
+            biased;
+            now = replica.wait_for(|now| now.leading().is_some()) => {
+                return now.ok()?.leading().map(|status| status.leader_epoch);
+            }
+            request = mailbox.queue.recv() => request?.reject(not_coordinator(replicas, id)),
+        }
+    }
+}
+
+/// Drives a shard until the leader epoch ends, the mailbox closes, or the shard must be reloaded.
+async fn serve<S: Shard>(
+    shard: &mut S,
+    first: WriteBatch,
+    pipeline: &mut Pipeline,
+    mailbox: &mut Mailbox<S>,
+    replica: &mut watch::Receiver<LocalPartition>,
+    epoch: LeaderEpoch,
+) -> Result<(), Reload> {
+    let is_deposed =
+        |now: &LocalPartition| now.leading().is_none_or(|now| now.leader_epoch != epoch);
+    pipeline.submit(shard, first).await?;
+    loop {
+        // Without pipelining, a shard always sees the outcome of its batch.
+        let (may_stop, has_capacity) =
+            (S::PIPELINE_DEPTH > 1 || pipeline.is_empty(), !pipeline.is_full());
+        tokio::select! {
+            biased;
+            () = replica.wait_for(is_deposed).map(drop), if may_stop => return Ok(()),
+            outcome = pipeline.oldest() => pipeline.complete(shard, outcome).await?,
+            event = shard.wait(mailbox), if has_capacity => {
+                if mailbox.is_closed {
+                    return Ok(());
+                }
+                let mut batch = WriteBatch::new(S::SPLIT_BYTES);
+                shard.process(event, mailbox, &mut batch)?;
+                pipeline.submit(shard, batch).await?;
+            }
+        }
+    }
+}

@@ -1,0 +1,148 @@
+//! Reads and writes a partition of a coordinator's topic during one leader epoch.
+
+use crate::records::{EncodedRecord, UnreadableRecord};
+use bytes::Bytes;
+use ottla_commitlog::format::{self, BatchOptions, FormatError, NewRecord, ValidBatch};
+use ottla_proto::v1::ErrorReason as R;
+use ottla_proto::{ApiError, LeaderEpoch, MAX_BATCH_BYTES, Offset, PartitionId};
+use ottla_replication::{
+    Acks, FetchOptions, Isolation, LocalPartition, ProduceOptions, ProduceTicket, ReplicaStatus,
+    Replicas,
+};
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use tokio::sync::watch;
+use tokio::time::Instant;
+
+/// Bytes per read: tens of thousands of records.
+const READ_BYTES: usize = 1024 * 1024;
+
+/// How long a write may take to commit. Members wait longer (a session), and the next coordinator
+/// finds the outcome in the log.
+const COMMIT_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// A partition that this node leads.
+#[derive(Clone)]
+pub(crate) struct PartitionWriter {
+    pub(crate) replicas: Replicas,
+    pub(crate) topic: &'static str,
+    pub(crate) id: PartitionId,
+    pub(crate) epoch: LeaderEpoch,
+}
+
+impl PartitionWriter {
+    /// Replays the log up to its current end. Waits until all of it is committed: an uncommitted
+    /// record may still commit, and must not be missed.
+    ///
+    /// # Errors
+    /// The leadership is over, the log cannot be read, or a record is from a newer release.
+    pub(super) async fn read(
+        &self,
+        state: &mut watch::Receiver<LocalPartition>,
+        mut replay: impl FnMut(&[u8], Option<&[u8]>) -> Result<(), UnreadableRecord>,
+    ) -> Result<(), ApiError> {
+        let ended = || ApiError::new(R::NotLeader, "leadership was lost while loading");
+        let end = self.status(state).ok_or_else(ended)?.log_end;
+        let committed = |now: &LocalPartition| {
+            now.leading().is_none_or(|now| {
+                now.leader_epoch != self.epoch
+                    || (now.watermark_is_current && now.high_watermark >= end)
+            })
+        };
+        state.wait_for(committed).await.map_err(|_| ended())?;
+        let mut next = self.status(state).ok_or_else(ended)?.log_start;
+        while next < end {
+            let options = FetchOptions {
+                topic: self.topic,
+                partition: self.id.index,
+                offset: next,
+                max_bytes: READ_BYTES,
+                wait: Duration::ZERO,
+                allow_follower: false,
+                isolation: Isolation::ReadUncommitted,
+            };
+            let fetched = self.replicas.fetch(options, std::future::ready(Ok(()))).await?;
+            next = self.replay(&fetched.batches, next, &mut replay)?;
+        }
+        Ok(())
+    }
+
+    /// Returns the replica's status, if it still leads in this epoch.
+    pub(super) fn status(&self, state: &watch::Receiver<LocalPartition>) -> Option<ReplicaStatus> {
+        state.borrow().leading().filter(|status| status.leader_epoch == self.epoch).copied()
+    }
+
+    /// Returns the offset to continue from.
+    fn replay(
+        &self,
+        batches: &Bytes,
+        from: Offset,
+        replay: &mut impl FnMut(&[u8], Option<&[u8]>) -> Result<(), UnreadableRecord>,
+    ) -> Result<Offset, ApiError> {
+        let unreadable =
+            |what: String| ApiError::new(R::Internal, format!("{}: {what}", self.topic));
+        let mut next = from;
+        for found in format::batch_headers(batches) {
+            let (header, range) = found.map_err(|error| unreadable(error.to_string()))?;
+            next = next.max(header.next_offset());
+            if header.is_control() {
+                continue;
+            }
+            for record in format::decode_records(&batches.slice(range)) {
+                let record = record.map_err(|error| unreadable(error.to_string()))?;
+                if record.offset < from {
+                    continue;
+                }
+                replay(&record.key.unwrap_or_default(), record.value.as_deref())
+                    .map_err(|error| unreadable(format!("offset {}: {error}", record.offset)))?;
+            }
+        }
+        if next == from {
+            return Err(unreadable(format!("nothing at offset {from}, which is committed")));
+        }
+        Ok(next)
+    }
+
+    /// Writes records atomically, and waits until they are committed.
+    ///
+    /// # Errors
+    /// The write failed, or its outcome is unknown.
+    pub(super) async fn write(&self, records: Vec<EncodedRecord>) -> Result<(), ApiError> {
+        self.append(records).await?.wait().await.map(drop)
+    }
+
+    /// Appends records atomically, without waiting for the commit.
+    ///
+    /// # Errors
+    /// They are not in the log.
+    pub(super) async fn append(
+        &self,
+        records: Vec<EncodedRecord>,
+    ) -> Result<ProduceTicket, ApiError> {
+        let batch = encode(records).map_err(|error| {
+            let message = format!("{}: the records cannot be written: {error}", self.topic);
+            ApiError::new(R::Internal, message)
+        })?;
+        let options = ProduceOptions {
+            leader_epoch: Some(self.epoch),
+            ..ProduceOptions::new(Acks::All, Instant::now() + COMMIT_TIMEOUT)
+        };
+        self.replicas.produce(self.topic, self.id.index, batch, options).await
+    }
+}
+
+fn encode(records: Vec<EncodedRecord>) -> Result<ValidBatch, FormatError> {
+    let timestamp_ms = i64::try_from(wall_ms()).unwrap_or(i64::MAX);
+    let record = |(key, value): EncodedRecord| {
+        let (key, value) = (Some(Bytes::from(key)), value.map(Bytes::from));
+        NewRecord { key, value, headers: Vec::new(), timestamp_ms }
+    };
+    let records: Vec<NewRecord> = records.into_iter().map(record).collect();
+    let batch = format::encode_batch(&records, &BatchOptions::default())?;
+    ValidBatch::new(batch, MAX_BATCH_BYTES)
+}
+
+/// Milliseconds since the Unix epoch, by this node's clock.
+pub(crate) fn wall_ms() -> u64 {
+    let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
+    u64::try_from(since.as_millis()).unwrap_or(u64::MAX)
+}

@@ -1,0 +1,366 @@
+//! A share group: the queues of its partitions, and who works for it.
+
+use super::kept::Change;
+use super::options::GroupOptions;
+use super::queue::{Leased, NotLeased, Queue, Verdict};
+use super::{LeaseId, Millis, Worker};
+use crate::group::consumer::MemberId;
+use ottla_proto::PartitionId;
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Bound;
+
+/// How long a worker without jobs may say nothing before it is forgotten. One with a job has the
+/// time of its lease.
+const SILENCE_MS: Millis = 60_000;
+
+/// Who works for a group.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Member {
+    /// For people.
+    pub client_id: String,
+    /// Its IP address.
+    pub host: String,
+    /// What it takes jobs of.
+    pub partitions: BTreeSet<PartitionId>,
+}
+
+#[derive(Clone, Debug)]
+struct Known {
+    member: Member,
+    number: Worker,
+    heard: Millis,
+    /// For each partition, the newest metadata offset at which its leader has fetched for it.
+    fetched_at: BTreeMap<PartitionId, u64>,
+}
+
+/// A job that is leased to a worker.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct AcquiredRecord {
+    /// Where it is from.
+    pub partition: PartitionId,
+    /// Its lease.
+    pub lease: Leased,
+}
+
+/// Jobs by what becomes of them.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Depth {
+    /// They wait for a worker, or for another with their key.
+    pub ready: u64,
+    /// They are being worked on.
+    pub leased: u64,
+    /// They are to be delivered later.
+    pub later: u64,
+    /// Their dead letters are to be written.
+    pub dead: u64,
+}
+
+impl std::ops::Add for Depth {
+    type Output = Self;
+
+    fn add(self, other: Self) -> Self {
+        Self {
+            ready: self.ready + other.ready,
+            leased: self.leased + other.leased,
+            later: self.later + other.later,
+            dead: self.dead + other.dead,
+        }
+    }
+}
+
+impl Depth {
+    /// Of one queue.
+    #[must_use]
+    pub fn of(queue: &Queue) -> Self {
+        let [ready, leased, later, dead] = queue.counts().map(|count| count as u64);
+        Self { ready, leased, later, dead }
+    }
+}
+
+/// A share group.
+#[derive(Clone, Debug, Default)]
+pub struct Group {
+    options: GroupOptions,
+    queues: BTreeMap<PartitionId, Queue>,
+    workers: BTreeMap<MemberId, Known>,
+    last_number: Worker,
+    /// How many workers take jobs of each partition.
+    wanted: BTreeMap<PartitionId, usize>,
+    /// Queues in which something has happened.
+    touched: BTreeSet<PartitionId>,
+    /// Queues with ready jobs.
+    ready: BTreeSet<PartitionId>,
+    /// The queue that was served last: the next one is the next one's turn.
+    served: Option<PartitionId>,
+}
+
+impl Group {
+    /// How it treats its jobs.
+    #[must_use]
+    pub fn options(&self) -> &GroupOptions {
+        &self.options
+    }
+
+    /// Treats all jobs so, from now on.
+    pub fn set_options(&mut self, options: GroupOptions) {
+        self.queues.values_mut().for_each(|queue| queue.set_options(options.of_queues()));
+        self.options = options;
+    }
+
+    /// Its queues.
+    pub fn queues(&self) -> impl Iterator<Item = (PartitionId, &Queue)> {
+        self.queues.iter().map(|(id, queue)| (*id, queue))
+    }
+
+    /// Who works for it.
+    pub fn members(&self) -> impl Iterator<Item = (&MemberId, &Member)> {
+        self.workers.iter().map(|(id, known)| (id, &known.member))
+    }
+
+    /// Whether it has a queue of this partition.
+    #[must_use]
+    pub fn has(&self, id: PartitionId) -> bool {
+        self.queues.contains_key(&id)
+    }
+
+    /// Adds a queue.
+    pub fn add(&mut self, id: PartitionId, queue: Queue) {
+        self.queues.insert(id, queue);
+        self.touch(id);
+    }
+
+    /// A queue, to look at.
+    #[must_use]
+    pub fn look(&self, id: PartitionId) -> Option<&Queue> {
+        self.queues.get(&id)
+    }
+
+    /// Whether any worker takes jobs of a partition.
+    #[must_use]
+    pub fn is_wanted(&self, id: PartitionId) -> bool {
+        self.wanted.contains_key(&id)
+    }
+
+    /// See [`Queue::changes`].
+    pub fn changes(&mut self, id: PartitionId) -> Vec<Change> {
+        self.queues.get_mut(&id).map(Queue::changes).unwrap_or_default()
+    }
+
+    /// Forgets a queue.
+    pub fn remove(&mut self, id: PartitionId) -> Option<Queue> {
+        self.ready.remove(&id);
+        self.touched.remove(&id);
+        self.queues.remove(&id)
+    }
+
+    /// The queue, for anything that can happen to it.
+    pub fn queue(&mut self, id: PartitionId) -> Option<&mut Queue> {
+        self.touched.insert(id);
+        self.queues.get_mut(&id)
+    }
+
+    /// Something has happened to a partition.
+    pub fn touch(&mut self, id: PartitionId) {
+        self.touched.insert(id);
+    }
+
+    fn note_ready_in(&mut self, id: PartitionId) {
+        let has_ready = self.queues.get(&id).is_some_and(|queue| queue.ready() > 0);
+        if has_ready {
+            self.ready.insert(id)
+        } else {
+            self.ready.remove(&id)
+        };
+    }
+
+    /// Queues in which something has happened since this was last asked.
+    pub fn touched(&mut self) -> BTreeSet<PartitionId> {
+        std::mem::take(&mut self.touched)
+    }
+
+    /// Takes note of which queues have ready jobs now, before they are handed out.
+    pub fn note_ready(&mut self) {
+        for id in self.touched.clone() {
+            self.note_ready_in(id);
+        }
+    }
+
+    /// A worker begins, goes on, or takes jobs of other partitions than before.
+    pub fn join(&mut self, id: &MemberId, member: Member, now: Millis) {
+        self.touched.extend(&member.partitions);
+        for partition in &member.partitions {
+            *self.wanted.entry(*partition).or_default() += 1;
+        }
+        match self.workers.get_mut(id) {
+            Some(known) => {
+                known.heard = now;
+                let before = std::mem::replace(&mut known.member, member);
+                self.no_longer_wants(&before);
+            }
+            None => {
+                self.last_number += 1;
+                let known = Known {
+                    member,
+                    number: self.last_number,
+                    heard: now,
+                    fetched_at: BTreeMap::new(),
+                };
+                self.workers.insert(id.clone(), known);
+            }
+        }
+    }
+
+    fn no_longer_wants(&mut self, member: &Member) {
+        for partition in &member.partitions {
+            if let Some(count) = self.wanted.get_mut(partition) {
+                *count -= 1;
+                if *count == 0 {
+                    self.wanted.remove(partition);
+                }
+            }
+        }
+    }
+
+    /// A worker is there. False: it has not joined.
+    pub fn hear(&mut self, id: &MemberId, now: Millis) -> bool {
+        let known = self.workers.get_mut(id);
+        known.map(|known| known.heard = now).is_some()
+    }
+
+    /// A worker is gone: others get its jobs at once.
+    pub fn leave(&mut self, id: &MemberId, now: Millis) {
+        let all = self.queues.keys().copied().collect();
+        self.give_back(id, &all, now);
+        self.detach(id);
+    }
+
+    /// Removes a worker, but not its leases: they are settled, taken over or expire.
+    pub fn detach(&mut self, id: &MemberId) {
+        if let Some(known) = self.workers.remove(id) {
+            self.no_longer_wants(&known.member);
+        }
+    }
+
+    /// Removes the partitions that a member has since fetched through a later leader. The sender
+    /// led them at `metadata_offset`; 0: unknown.
+    pub fn fence_fetch(
+        &mut self,
+        id: &MemberId,
+        led: &mut BTreeSet<PartitionId>,
+        metadata_offset: u64,
+    ) {
+        let Some(known) = self.workers.get_mut(id).filter(|_| metadata_offset > 0) else { return };
+        led.retain(|partition| {
+            let newest = known.fetched_at.entry(*partition).or_default();
+            *newest = metadata_offset.max(*newest);
+            *newest == metadata_offset
+        });
+    }
+
+    /// Others get at once what a worker has of these partitions.
+    pub fn give_back(&mut self, id: &MemberId, of: &BTreeSet<PartitionId>, now: Millis) {
+        let Some(known) = self.workers.get(id) else { return };
+        for partition in of {
+            let queue = self.queues.get_mut(partition);
+            if queue.is_some_and(|queue| queue.gone(known.number, now)) {
+                self.touched.insert(*partition);
+            }
+        }
+    }
+
+    fn has_jobs(&self, worker: &Known) -> bool {
+        self.queues.values().any(|queue| queue.has_leased_to(worker.number))
+    }
+
+    /// Whether no job needs a worker just now: it has none, none is ready, and another one is among
+    /// those that are `waiting` for the next.
+    pub fn can_spare<'a>(
+        &self,
+        id: &MemberId,
+        waiting: impl IntoIterator<Item = &'a MemberId>,
+    ) -> bool {
+        self.ready.is_empty()
+            && waiting.into_iter().any(|other| other != id)
+            && self.workers.get(id).is_some_and(|known| !self.has_jobs(known))
+    }
+
+    /// Forgets workers that have said nothing for long. Returns them.
+    pub fn forget_silent(&mut self, now: Millis) -> Vec<MemberId> {
+        let is_silent = |known: &Known| known.heard + SILENCE_MS < now && !self.has_jobs(known);
+        let silent = self.workers.iter().filter(|(_, known)| is_silent(known));
+        let silent: Vec<MemberId> = silent.map(|(id, _)| id.clone()).collect();
+        silent.iter().for_each(|id| self.leave(id, now));
+        silent
+    }
+
+    /// Leases up to `most` jobs to a worker, of all its partitions in turn, or of some of them.
+    /// Priorities count across partitions.
+    pub fn hand_out(
+        &mut self,
+        id: &MemberId,
+        most: usize,
+        only: Option<&BTreeSet<PartitionId>>,
+        lease_id: LeaseId,
+        now: Millis,
+    ) -> Vec<AcquiredRecord> {
+        let Some(known) = self.workers.get(id) else { return Vec::new() };
+        let wanted = only.unwrap_or(&known.member.partitions);
+        let after = self.served.map_or(Bound::Unbounded, Bound::Excluded);
+        let in_turn = self.ready.range((after, Bound::Unbounded)).chain(&self.ready);
+        let queues = self.ready.len();
+        let in_turn: Vec<PartitionId> =
+            in_turn.take(queues).filter(|id| wanted.contains(id)).copied().collect();
+        let number = known.number;
+        let mut handed = Vec::new();
+        while handed.len() < most
+            && let Some(partition) = self.next_to_serve(&in_turn)
+            && let Some(queue) = self.queues.get_mut(&partition)
+        {
+            let count = if self.options.has_priorities { 1 } else { most - handed.len() };
+            let leased = queue.take(number, count, lease_id, now);
+            handed.extend(leased.into_iter().map(|lease| AcquiredRecord { partition, lease }));
+            self.served = Some(partition);
+            self.touched.insert(partition);
+            self.note_ready_in(partition);
+        }
+        handed
+    }
+
+    /// The first of these queues that can lease a job, or the one with the most urgent job.
+    fn next_to_serve(&self, in_turn: &[PartitionId]) -> Option<PartitionId> {
+        let ranked = |id: &PartitionId| Some((self.queues.get(id)?.first_rank()?, *id));
+        let mut able = in_turn.iter().filter_map(ranked);
+        let next = match self.options.has_priorities {
+            true => able.min_by_key(|(rank, _)| *rank),
+            false => able.next(),
+        };
+        next.map(|(_, id)| id)
+    }
+
+    /// How many jobs wait for a worker.
+    #[must_use]
+    pub fn ready(&self) -> usize {
+        self.ready.iter().filter_map(|id| self.queues.get(id)).map(Queue::ready).sum()
+    }
+
+    /// Hears of a job from the worker that has it.
+    ///
+    /// # Errors
+    /// `NotLeased`: somebody else decides about it.
+    pub fn settle(
+        &mut self,
+        id: &MemberId,
+        of: AcquiredRecord,
+        verdict: Verdict,
+        now: Millis,
+    ) -> Result<(), NotLeased> {
+        let number = self.workers.get_mut(id).map_or(0, |known| {
+            known.heard = now;
+            known.number
+        });
+        let queue = self.queues.get_mut(&of.partition).ok_or(NotLeased(of.lease))?;
+        queue.settle(number, of.lease, verdict, now)?;
+        self.touched.insert(of.partition);
+        Ok(())
+    }
+}

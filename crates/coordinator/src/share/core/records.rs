@@ -1,0 +1,171 @@
+//! The records of `__share_group_state`.
+
+use super::kept::{Change, Head, Kept, KeptState};
+use super::{KeyHash, Millis, Subscription};
+use crate::group::consumer::GroupId;
+use crate::records::{EncodedRecord, UnreadableRecord, topic_id};
+use ottla_proto::internal::v1 as wire;
+use ottla_proto::{Offset, PartitionId, v1};
+use prost::Message as _;
+use wire::OpenJobState as State;
+use wire::share_record_key::Fact as Of;
+
+/// A change to a share group.
+#[derive(Clone, Debug, PartialEq)]
+pub struct Record {
+    /// The group.
+    pub group: GroupId,
+    /// The change.
+    pub body: ShareRecord,
+}
+
+/// The kinds of state that are stored for a group.
+#[derive(Clone, Debug, PartialEq)]
+pub enum ShareRecord {
+    /// How it treats its jobs, as far as somebody has said so; `None`: it is deleted.
+    Options(Option<Box<v1::ShareGroupOptions>>),
+    /// Its subscription to the topic with this name; `None`: it has none any more.
+    Topic(String, Option<Subscription>),
+    /// How far it is in a partition.
+    Queue(PartitionId, Change),
+    /// It has nothing to do with the partition any more. Each of its blocks is taken back as well.
+    Forgotten(PartitionId),
+}
+
+fn partition_key(id: PartitionId) -> wire::SharePartitionKey {
+    wire::SharePartitionKey { topic_id: id.topic.to_wire().into(), partition: id.index }
+}
+
+pub(crate) fn read_partition(
+    key: Option<wire::SharePartitionKey>,
+) -> Result<PartitionId, UnreadableRecord> {
+    let key = key.ok_or(UnreadableRecord::Unknown)?;
+    Ok(PartitionId { topic: topic_id(&key.topic_id)?, index: key.partition })
+}
+
+/// Encodes a partition for a record or for another node.
+#[must_use]
+pub fn partition(id: PartitionId) -> Option<wire::SharePartitionKey> {
+    Some(partition_key(id))
+}
+
+fn job(kept: &Kept) -> wire::OpenJob {
+    let (state, due_ms) = match kept.state {
+        KeptState::Waiting => (State::Waiting, 0),
+        KeptState::Later(due) => (State::Later, due),
+        KeptState::Leased(_) => (State::Leased, 0),
+        KeptState::Dead => (State::Dead, 0),
+        KeptState::Cancelled => (State::Cancelled, 0),
+    };
+    wire::OpenJob {
+        offset: kept.offset,
+        deliveries: kept.deliveries.into(),
+        key: kept.key.map_or(0, KeyHash::get),
+        rank: kept.rank,
+        state: state.into(),
+        due_ms,
+        lease_id: if let KeptState::Leased(id) = kept.state { id } else { 0 },
+    }
+}
+
+fn read_job(job: wire::OpenJob) -> Result<Kept, UnreadableRecord> {
+    let state = match State::try_from(job.state).map_err(|_| UnreadableRecord::Unknown)? {
+        State::Waiting => KeptState::Waiting,
+        State::Later => KeptState::Later(job.due_ms),
+        State::Leased => KeptState::Leased(job.lease_id),
+        State::Dead => KeptState::Dead,
+        State::Cancelled => KeptState::Cancelled,
+    };
+    Ok(Kept {
+        offset: job.offset,
+        deliveries: u16::try_from(job.deliveries).unwrap_or(u16::MAX),
+        key: KeyHash::new(job.key),
+        rank: job.rank,
+        state,
+    })
+}
+
+fn read_id(id: wire::JobId) -> Result<(Offset, u128, Millis), UnreadableRecord> {
+    let hash = id.hash[..].try_into().map_err(|_| UnreadableRecord::Unknown)?;
+    Ok((id.offset, u128::from_be_bytes(hash), id.sent_ms))
+}
+
+fn read_subscription(value: &[u8]) -> Result<Subscription, UnreadableRecord> {
+    let value = wire::ShareTopicValue::decode(value)?;
+    Ok(Subscription { topic: topic_id(&value.topic_id)?, partitions: value.partitions })
+}
+
+impl Record {
+    /// Encodes the record's key and value.
+    #[must_use]
+    pub fn encode(&self) -> EncodedRecord {
+        let (kind, value) = match &self.body {
+            ShareRecord::Options(options) => {
+                let value = options.as_ref().map(|options| options.encode_to_vec());
+                (Of::OptionsOf(wire::ShareOptionsKey {}), value)
+            }
+            ShareRecord::Topic(name, subscription) => {
+                let value = subscription.map(|Subscription { topic, partitions }| {
+                    wire::ShareTopicValue { topic_id: topic.to_wire().into(), partitions }
+                });
+                (Of::TopicOf(name.clone()), value.map(|value| value.encode_to_vec()))
+            }
+            ShareRecord::Forgotten(id) => (Of::QueueOf(partition_key(*id)), None),
+            ShareRecord::Queue(id, Change::Head(Head { end, dead_letters })) => {
+                let value = wire::ShareQueueValue { end: *end, dead_letters: *dead_letters };
+                (Of::QueueOf(partition_key(*id)), Some(value.encode_to_vec()))
+            }
+            ShareRecord::Queue(id, Change::Block { number, jobs, ids }) => {
+                let key = wire::ShareBlockKey { partition: partition(*id), number: *number };
+                let id = |(offset, hash, sent_ms): &(Offset, u128, Millis)| wire::JobId {
+                    offset: *offset,
+                    hash: hash.to_be_bytes().to_vec().into(),
+                    sent_ms: *sent_ms,
+                };
+                let is_empty = jobs.is_empty() && ids.is_empty();
+                let value = wire::ShareBlockValue {
+                    jobs: jobs.iter().map(job).collect(),
+                    ids: ids.iter().map(id).collect(),
+                };
+                (Of::BlockOf(key), (!is_empty).then(|| value.encode_to_vec()))
+            }
+        };
+        let key = wire::ShareRecordKey { group: self.group.to_string(), fact: Some(kind) };
+        (key.encode_to_vec(), value)
+    }
+
+    /// Decodes a record from the log.
+    ///
+    /// # Errors
+    /// The record is damaged, or from a newer release.
+    pub fn decode(key: &[u8], value: Option<&[u8]>) -> Result<Self, UnreadableRecord> {
+        let key = wire::ShareRecordKey::decode(key)?;
+        let body = match key.fact.ok_or(UnreadableRecord::Unknown)? {
+            Of::OptionsOf(_) => {
+                let options = value.map(v1::ShareGroupOptions::decode).transpose()?;
+                ShareRecord::Options(options.map(Box::new))
+            }
+            Of::TopicOf(name) => {
+                ShareRecord::Topic(name, value.map(read_subscription).transpose()?)
+            }
+            Of::QueueOf(id) => {
+                let id = read_partition(Some(id))?;
+                match value {
+                    None => ShareRecord::Forgotten(id),
+                    Some(value) => {
+                        let value = wire::ShareQueueValue::decode(value)?;
+                        let wire::ShareQueueValue { end, dead_letters } = value;
+                        ShareRecord::Queue(id, Change::Head(Head { end, dead_letters }))
+                    }
+                }
+            }
+            Of::BlockOf(wire::ShareBlockKey { partition, number }) => {
+                let value = wire::ShareBlockValue::decode(value.unwrap_or_default())?;
+                let jobs = value.jobs.into_iter().map(read_job).collect::<Result<_, _>>()?;
+                let ids = value.ids.into_iter().map(read_id).collect::<Result<_, _>>()?;
+                ShareRecord::Queue(read_partition(partition)?, Change::Block { number, jobs, ids })
+            }
+        };
+        Ok(Self { group: key.group.into(), body })
+    }
+}

@@ -1,0 +1,516 @@
+//! Queues by example, and under random histories.
+
+use super::*;
+use ottla_proto::headers::{DELIVER_AT, JOB_ID, PRIORITY, REPLAYED_FOR};
+use ottla_proto::{Offset, PartitionId, v1};
+use proptest::prelude::*;
+use std::collections::{BTreeMap, BTreeSet};
+
+const OPTIONS: QueueOptions = QueueOptions {
+    lease_ms: 1_000,
+    max_deliveries: 3,
+    max_leased: 5,
+    max_waiting: 8,
+    max_open: 100,
+    first_pause_ms: 100,
+    longest_pause_ms: 300,
+    repeats_ms: 1_000,
+};
+
+fn empty() -> Queue {
+    Queue::begin(0, OPTIONS, 0)
+}
+
+fn key(number: u64) -> Option<KeyHash> {
+    KeyHash::new(number)
+}
+
+fn at(offset: Offset, deliveries: u16) -> Leased {
+    Leased { offset, deliveries, id: 0 }
+}
+
+/// The next coordinator's queue, as far as this one has written.
+fn next_of(queue: &mut Queue, remembered: &mut Remembered, now: Millis) -> Queue {
+    queue.changes().into_iter().for_each(|change| remembered.apply(change));
+    Queue::new(remembered.clone(), OPTIONS, now)
+}
+
+/// A queue that has read so many jobs.
+fn queue(jobs: Offset) -> Queue {
+    let mut queue = empty();
+    queue.read((0..jobs).map(|offset| Job { offset, ..Job::default() }), jobs, 0);
+    queue
+}
+
+fn offsets(leased: &[Leased]) -> Vec<Offset> {
+    leased.iter().map(|one| one.offset).collect()
+}
+
+#[test]
+fn each_job_goes_to_one_worker_and_its_end_is_told_once() {
+    let mut queue = queue(4);
+    assert_eq!(offsets(&queue.take(1, 2, 0, 0)), [0, 1]);
+    assert_eq!(offsets(&queue.take(2, 9, 0, 0)), [2, 3]);
+    queue.settle(2, at(2, 1), Verdict::Accept, 0).expect("it has it");
+    assert_eq!(queue.settle(2, at(2, 1), Verdict::Accept, 0), Err(NotLeased(at(2, 1))));
+    assert_eq!(queue.start(), 0, "0 is open");
+    queue.settle(1, at(0, 1), Verdict::Accept, 0).expect("it has it");
+    queue.settle(1, at(1, 1), Verdict::Accept, 0).expect("it has it");
+    assert_eq!(queue.start(), 3, "2 was done before");
+}
+
+/// Offset and number of deliveries name a lease, whoever else has the job since.
+#[test]
+fn a_lease_ends_with_its_time_and_can_be_longer() {
+    let mut queue = queue(2);
+    queue.take(1, 2, 0, 0);
+    queue.settle(1, at(1, 1), Verdict::Extend, 600).expect("in time");
+    assert_eq!(queue.next_time(), Some(1_000));
+    queue.tick(1_000);
+    assert_eq!(queue.settle(1, at(0, 1), Verdict::Accept, 1_000), Err(NotLeased(at(0, 1))));
+    assert_eq!(queue.take(2, 9, 0, 1_000), [at(0, 2)]);
+    assert_eq!(queue.settle(1, at(0, 1), Verdict::Accept, 1_000), Err(NotLeased(at(0, 1))));
+    queue.settle(1, at(1, 1), Verdict::Accept, 1_500).expect("it was extended");
+}
+
+#[test]
+fn a_returned_lease_is_not_its_successor_even_after_a_failover() {
+    let mut queue = queue(1);
+    let first = queue.take(1, 1, 7, 0)[0];
+    queue.settle(1, first, Verdict::Return, 0).expect("it has it");
+    let second = queue.take(2, 1, 8, 0)[0];
+    let mut queue = next_of(&mut queue, &mut Remembered::default(), 0);
+    assert_eq!(queue.settle(1, first, Verdict::Return, 0), Err(NotLeased(first)));
+    queue.settle(2, second, Verdict::Accept, 0).expect("it has it");
+}
+
+/// The pauses between the deliveries grow. Behind them others go on.
+#[test]
+fn what_fails_too_often_is_dead_until_it_is_dead_lettered() {
+    let mut queue = queue(2);
+    for (now, deliveries, next) in [(0, 1, 100), (100, 2, 300)] {
+        queue.tick(now);
+        assert_eq!(queue.take(1, 1, 0, now), [at(0, deliveries)]);
+        queue.settle(1, at(0, deliveries), Verdict::Release(None), now).expect("it has it");
+        assert_eq!(queue.next_time(), Some(next));
+    }
+    assert_eq!(offsets(&queue.take(2, 9, 0, 200)), [1], "it does not wait");
+    queue.settle(2, at(1, 1), Verdict::Reject, 200).expect("it has it");
+    queue.tick(300);
+    queue.take(1, 1, 0, 300);
+    queue.gone(1, 300);
+    assert_eq!(queue.dead().collect::<Vec<_>>(), [at(0, 3), at(1, 1)]);
+    assert_eq!(queue.start(), 0);
+    queue.dead_lettered(0);
+    queue.dead_lettered(1);
+    assert_eq!((queue.start(), queue.next_time()), (2, None));
+}
+
+#[test]
+fn jobs_of_one_key_are_out_one_at_a_time() {
+    let mut queue = empty();
+    let keys = [7, 7, 8, 7].into_iter().zip(0..);
+    queue.read(keys.map(|(of, offset)| Job { offset, key: key(of), ..Job::default() }), 4, 0);
+    assert_eq!(offsets(&queue.take(1, 9, 0, 0)), [0, 2]);
+    queue.settle(1, at(0, 1), Verdict::Release(None), 0).expect("it has it");
+    assert!(queue.take(1, 9, 0, 50).is_empty(), "the second waits for the first");
+    queue.tick(100);
+    assert_eq!(offsets(&queue.take(1, 9, 0, 100)), [0]);
+    queue.settle(1, at(0, 2), Verdict::Accept, 100).expect("it has it");
+    assert_eq!(offsets(&queue.take(1, 9, 0, 100)), [1]);
+}
+
+/// A job is due in an hour. Everything behind it is done meanwhile, and another coordinator need
+/// not read any of it again.
+#[test]
+fn a_job_that_is_due_later_holds_nothing_up() {
+    let mut queue = empty();
+    let due = |offset| (offset == 0).then_some(3_600_000);
+    queue.read((0..100).map(|offset| Job { offset, due: due(offset), ..Job::default() }), 100, 0);
+    while let [lease] = queue.take(1, 1, 0, 0)[..] {
+        queue.settle(1, lease, Verdict::Accept, 0).expect("it has it");
+    }
+    let mut queue = next_of(&mut queue, &mut Remembered::default(), 0);
+    assert_eq!((queue.start(), queue.next(), queue.counts()), (0, 100, [0, 0, 1, 0]));
+    assert!(queue.take(1, 9, 0, 0).is_empty());
+    queue.tick(3_600_000);
+    assert_eq!(queue.take(1, 9, 0, 3_600_000), [at(0, 1)]);
+}
+
+#[test]
+fn a_successor_resumes_after_any_part_of_a_large_write() {
+    const COUNT: Offset = 20_000;
+    let job =
+        |offset| Job { offset, due: Some(1_000), id: Some((offset.into(), 0)), ..Job::default() };
+    let (mut queue, mut remembered, mut parts) = (empty(), Remembered::default(), 0);
+    queue.read((0..COUNT).map(job), COUNT, 0);
+    while queue.changed_blocks() > 0 {
+        let mut successor = next_of(&mut queue, &mut remembered, 0);
+        successor.read((successor.next()..COUNT).map(job), COUNT, 0);
+        successor.tick(1_000);
+        assert_eq!(successor.counts(), [COUNT as usize, 0, 0, 0]);
+        parts += 1;
+    }
+    assert_eq!(parts, 3);
+    queue.tick(1_000);
+    assert!(queue.changes().is_empty(), "jobs fall due without a write");
+}
+
+/// A change of coordinator ends no lease. Only its time does.
+#[test]
+fn a_worker_keeps_its_job_when_the_coordinator_changes() {
+    let (mut queue, mut remembered) = (queue(3), Remembered::default());
+    assert_eq!(queue.take(1, 2, 0, 0), [at(0, 1), at(1, 1)]);
+    let mut queue = next_of(&mut queue, &mut remembered, 500);
+    assert_eq!(queue.take(7, 9, 0, 500), [at(2, 1)]);
+    queue.settle(7, at(2, 1), Verdict::Accept, 500).expect("it has it");
+    queue.settle(7, at(0, 1), Verdict::Accept, 600).expect("it has it still");
+    queue.tick(1_500);
+    assert_eq!(queue.take(7, 9, 0, 1_500), [at(1, 2)]);
+    // One that the worker never heard of was none.
+    queue.take_back(at(1, 2));
+    assert_eq!(queue.take(7, 9, 0, 1_500), [at(1, 2)]);
+}
+
+#[test]
+fn what_retention_has_taken_is_not_waited_for() {
+    let mut queue = queue(4);
+    queue.take(1, 2, 0, 0);
+    queue.truncated(3);
+    assert_eq!((queue.start(), queue.next_time()), (3, None));
+    assert_eq!(queue.settle(1, at(0, 1), Verdict::Accept, 0), Err(NotLeased(at(0, 1))));
+    queue.truncated(10);
+    assert_eq!((queue.start(), queue.next()), (10, 10));
+}
+
+/// Also one that is not read yet, by another coordinator. One that is worked on stays.
+#[test]
+fn a_job_can_be_cancelled() {
+    let mut queue = queue(3);
+    queue.take(1, 1, 0, 0);
+    assert!(!queue.cancel(0) && queue.cancel(1) && !queue.cancel(1) && queue.cancel(5));
+    let mut queue = next_of(&mut queue, &mut Remembered::default(), 0);
+    queue.read((3..7).map(|offset| Job { offset, ..Job::default() }), 7, 0);
+    assert_eq!(offsets(&queue.take(1, 9, 0, 0)), [2, 3, 4, 6]);
+    assert_eq!(queue.skip(10), 3, "none that is worked on, and three that were not read");
+    assert_eq!(queue.next(), 10);
+}
+
+/// Within a second of the first. Another coordinator knows the id as well.
+#[test]
+fn a_job_that_is_sent_again_is_done_once() {
+    let mut queue = empty();
+    let job = |offset, sent| Job { offset, id: Some((9, sent)), ..Job::default() };
+    queue.read([job(0, 5_000), job(1, 5_999)], 2, 6_000);
+    assert_eq!(offsets(&queue.take(1, 9, 0, 6_000)), [0]);
+    queue.settle(1, at(0, 1), Verdict::Accept, 6_000).expect("it has it");
+    let mut remembered = Remembered::default();
+    let mut queue = next_of(&mut queue, &mut remembered, 6_000);
+    queue.read([job(2, 5_999), job(3, 6_000)], 4, 6_000);
+    assert_eq!(offsets(&queue.take(1, 9, 0, 6_000)), [3]);
+    queue.read([], 4, 9_000);
+    queue.settle(1, at(3, 1), Verdict::Accept, 9_000).expect("it has it");
+    next_of(&mut queue, &mut remembered, 9_000);
+    assert_eq!(remembered.blocks().count(), 0, "old ids are forgotten");
+}
+
+/// No worker was there for an hour, and the two are not read together.
+#[test]
+fn a_repeat_is_known_however_late_it_is_read() {
+    let mut queue = empty();
+    let job = |offset, id, sent| Job { offset, id: Some((id, sent)), ..Job::default() };
+    queue.read([job(0, 9, 5_000)], 1, 3_600_000);
+    queue.read([Job { offset: 1, ..Job::default() }], 2, 3_600_000);
+    queue.read([job(2, 9, 5_999), job(3, 8, 7_000)], 4, 3_600_000);
+    assert_eq!(offsets(&queue.take(1, 9, 0, 3_600_000)), [0, 1, 3]);
+    let Some(Change::Block { ids, .. }) = queue.changes().pop() else { panic!("no block") };
+    assert_eq!(ids, [(3, 8, 7_000)], "the log is beyond the first one's window");
+}
+
+fn partition(index: u32) -> PartitionId {
+    PartitionId { topic: ottla_proto::TopicId::from_wire(&[1; 16]).expect("16 bytes"), index }
+}
+
+fn member(of: &[PartitionId]) -> Member {
+    Member { partitions: of.iter().copied().collect(), ..Member::default() }
+}
+
+fn places(handed: Vec<AcquiredRecord>) -> Vec<(u32, Offset)> {
+    handed.into_iter().map(|one| (one.partition.index, one.lease.offset)).collect()
+}
+
+#[test]
+fn a_silent_worker_has_its_job_as_long_as_its_lease_says() {
+    let (mut group, slow) = (Group::default(), "slow".into());
+    group.add(partition(0), queue(1));
+    let queue = QueueOptions { lease_ms: 600_000, ..OPTIONS };
+    group.set_options(GroupOptions { queue, ..GroupOptions::default() });
+    group.join(&slow, member(&[partition(0)]), 0);
+    group.note_ready();
+    assert_eq!(places(group.hand_out(&slow, 1, None, 0, 0)), [(0, 0)]);
+    assert!(group.forget_silent(599_999).is_empty());
+    group.queue(partition(0)).expect("it was added").tick(600_000);
+    assert_eq!(group.forget_silent(600_000), [slow]);
+}
+
+#[test]
+fn a_worker_can_be_spared_only_if_no_job_would_wait_for_it() {
+    let (mut group, one, other) = (Group::default(), "one".into(), "other".into());
+    group.add(partition(0), queue(2));
+    group.join(&one, member(&[partition(0)]), 0);
+    group.note_ready();
+    assert!(!group.can_spare(&one, [&other]), "jobs are ready");
+    for job in group.hand_out(&one, 2, None, 0, 0) {
+        assert!(!group.can_spare(&one, [&other]), "it has a job");
+        group.settle(&one, job, Verdict::Accept, 0).expect("it has it");
+    }
+    assert!(!group.can_spare(&one, [&one]), "nobody else takes the next job");
+    assert!(group.can_spare(&one, [&one, &other]));
+}
+
+/// A queue that has leased as many as it may is passed over.
+#[test]
+fn priorities_count_across_partitions() {
+    let (mut group, worker) = (Group::default(), "worker".into());
+    for (index, ranks) in [(0, [50, 15, 60]), (1, [10, 20, 30])] {
+        let mut queue = empty();
+        let job = |(rank, offset)| Job { offset, rank, ..Job::default() };
+        queue.read(ranks.into_iter().zip(0..).map(job), 3, 0);
+        group.add(partition(index), queue);
+    }
+    let queue = QueueOptions { max_leased: 2, ..OPTIONS };
+    group.set_options(GroupOptions { queue, has_priorities: true, ..GroupOptions::default() });
+    group.join(&worker, member(&[0, 1].map(partition)), 0);
+    group.note_ready();
+    assert_eq!(places(group.hand_out(&worker, 9, None, 0, 0)), [(1, 0), (0, 1), (1, 1), (0, 0)]);
+}
+
+/// Headers say what a record is as a job. A higher priority is worth a minute.
+#[test]
+fn headers_describe_a_job() {
+    let record = |headers: &[(&str, &str)]| v1::ConsumedRecord {
+        timestamp_ms: 1_000_000,
+        key: Some("bob".into()),
+        headers: headers
+            .iter()
+            .map(|(name, value)| v1::Header {
+                name: name.to_string().into(),
+                value: Some(value.to_string().into()),
+            })
+            .collect(),
+        ..v1::ConsumedRecord::default()
+    };
+    let options =
+        GroupOptions { is_ordered: true, has_priorities: true, ..GroupOptions::default() };
+    let read = |headers: &[(&str, &str)]| read_job(&record(headers), "mail", &options);
+    let plain = read(&[]).expect("a job");
+    assert!(plain.key.is_some() && plain.due.is_none() && plain.id.is_none());
+    let urgent = read(&[(PRIORITY, "2"), (DELIVER_AT, "77"), (JOB_ID, "a")]).expect("a job");
+    assert_eq!((plain.rank - urgent.rank, urgent.due), (120_000, Some(77)));
+    assert_eq!(urgent.id.map(|(_, sent)| sent), Some(1_000_000));
+    assert_eq!(read(&[(PRIORITY, "many"), (DELIVER_AT, "soon")]), Some(plain));
+    assert!(
+        read(&[(REPLAYED_FOR, "mail")]).is_some() && read(&[(REPLAYED_FOR, "bills")]).is_none()
+    );
+    let delayed = read(&[(DELIVER_AT, "1000500")]).expect("a job");
+    assert_eq!(delayed.rank - plain.rank, 500, "it waits from when it is due");
+    let unordered = read_job(&record(&[(PRIORITY, "2")]), "mail", &GroupOptions::default());
+    assert_eq!(unordered, Some(Job::default()));
+}
+
+/// A group's workers get the jobs of all its partitions in turn, and those of one that goes go to
+/// the others.
+#[test]
+fn a_group_shares_its_partitions_among_its_workers() {
+    let [one, two] = [1, 2].map(partition);
+    let mut group = Group::default();
+    let (all, few): (crate::group::consumer::MemberId, _) = ("all".into(), "few".into());
+    group.join(&all, member(&[one, two]), 0);
+    group.join(&few, member(&[two]), 0);
+    group.add(one, queue(3));
+    group.add(two, queue(3));
+    group.note_ready();
+    assert_eq!(group.ready(), 6);
+    assert_eq!(places(group.hand_out(&all, 1, None, 0, 0)), [(1, 0)]);
+    assert_eq!(places(group.hand_out(&all, 1, None, 0, 0)), [(2, 0)]);
+    assert_eq!(places(group.hand_out(&few, 9, None, 0, 0)), [(2, 1), (2, 2)]);
+    let only = BTreeSet::from([two]);
+    assert!(group.hand_out(&all, 9, Some(&only), 0, 0).is_empty());
+    group.give_back(&few, &BTreeSet::from([one]), 0);
+    group.note_ready();
+    assert!(
+        group.hand_out(&all, 9, Some(&only), 0, 0).is_empty(),
+        "they are of the other partition"
+    );
+    group.give_back(&few, &only, 0);
+    group.note_ready();
+    assert_eq!(places(group.hand_out(&few, 9, None, 0, 0)), [(2, 1), (2, 2)]);
+    group.leave(&few, 0);
+    group.note_ready();
+    assert_eq!(places(group.hand_out(&all, 9, Some(&only), 0, 0)), [(2, 1), (2, 2)]);
+    assert!(group.is_wanted(two) && !group.hear(&few, 0));
+    group.leave(&all, 0);
+    assert!(!group.is_wanted(one));
+}
+
+#[derive(Clone, Copy, Debug)]
+enum Step {
+    Take(Worker, usize),
+    /// The job that is the n-th of those that the worker believes to have.
+    Settle(Worker, usize, u8),
+    Gone(Worker),
+    Wait(Millis),
+    /// Another coordinator goes on from what was written.
+    Failover,
+}
+
+fn step() -> impl Strategy<Value = Step> {
+    prop_oneof![
+        5 => (0..3_u32, 1..4_usize).prop_map(|(worker, most)| Step::Take(worker, most)),
+        9 => (0..3_u32, 0..4_usize, 0..9_u8).prop_map(|(of, n, how)| Step::Settle(of, n, how)),
+        1 => (0..3_u32).prop_map(Step::Gone),
+        2 => (1..900_u64).prop_map(Step::Wait),
+        1 => Just(Step::Failover),
+    ]
+}
+
+const JOBS: Offset = 40;
+
+/// A queue, its workers, and what has become of each job.
+struct World {
+    queue: Queue,
+    written: Remembered,
+    now: Millis,
+    /// What each worker believes to have.
+    held: BTreeMap<Worker, Vec<Leased>>,
+    ended: BTreeSet<Offset>,
+    start: Offset,
+}
+
+impl World {
+    fn new() -> Self {
+        Self {
+            queue: empty(),
+            written: Remembered::default(),
+            now: 0,
+            held: BTreeMap::new(),
+            ended: BTreeSet::new(),
+            start: 0,
+        }
+    }
+
+    /// Every fifth job has no key, and every seventh is due later.
+    fn job(offset: Offset) -> Job {
+        let due = (offset % 7 == 3).then_some(offset * 100);
+        Job { offset, key: key(offset % 5), due, ..Job::default() }
+    }
+
+    /// Changes are written, and then told.
+    fn write(&mut self) {
+        self.queue.changes().into_iter().for_each(|change| self.written.apply(change));
+        assert!(self.queue.start() >= self.start, "it only moves on");
+        self.start = self.queue.start();
+    }
+
+    fn end(&mut self, offset: Offset) {
+        assert!(self.ended.insert(offset), "{offset} ends once");
+        let key = Self::job(offset).key;
+        let earlier = (0..offset).filter(|one| key.is_some() && Self::job(*one).key == key);
+        assert!(
+            earlier.into_iter().all(|one| self.ended.contains(&one)),
+            "in the order of its key"
+        );
+        self.write();
+    }
+
+    fn take(&mut self, worker: Worker, most: usize) {
+        for lease in self.queue.take(worker, most, 0, self.now) {
+            let Leased { offset, deliveries, .. } = lease;
+            assert!(!self.ended.contains(&offset), "{offset} has ended");
+            assert!(
+                World::job(offset).due.is_none_or(|due| due <= self.now),
+                "{offset} is not due"
+            );
+            assert!(deliveries <= OPTIONS.max_deliveries, "also after a change of coordinator");
+            self.held.entry(worker).or_default().push(lease);
+        }
+        self.write();
+    }
+
+    fn step(&mut self, step: Step) {
+        match step {
+            Step::Take(worker, most) => self.take(worker, most),
+            Step::Settle(worker, n, how) => {
+                let held = self.held.entry(worker).or_default();
+                if held.is_empty() {
+                    return;
+                }
+                let lease = held[n % held.len()];
+                let verdict = match how {
+                    0 => Verdict::Reject,
+                    1 => Verdict::Extend,
+                    2 => Verdict::Release(None),
+                    3 => Verdict::Release(Some(50)),
+                    _ => Verdict::Accept,
+                };
+                if verdict != Verdict::Extend {
+                    held.retain(|one| *one != lease);
+                }
+                let told = self.queue.settle(worker, lease, verdict, self.now);
+                if told.is_ok() && verdict == Verdict::Accept {
+                    self.end(lease.offset);
+                }
+                self.write();
+            }
+            Step::Gone(worker) => {
+                self.queue.gone(worker, self.now);
+                self.held.remove(&worker);
+                self.write();
+            }
+            Step::Wait(time) => {
+                self.now += time;
+                self.queue.tick(self.now);
+                self.write();
+            }
+            // Workers have what they had.
+            Step::Failover => {
+                self.queue = Queue::new(self.written.clone(), OPTIONS, self.now);
+            }
+        }
+        self.serve();
+    }
+
+    /// What the coordinator does by itself.
+    fn serve(&mut self) {
+        let next = self.queue.next();
+        if self.queue.wants_more() {
+            let end = (next + 5).min(JOBS);
+            self.queue.read((next..end).map(Self::job), end, self.now);
+        }
+        for Leased { offset, .. } in self.queue.dead().collect::<Vec<_>>() {
+            self.queue.dead_lettered(offset);
+            self.end(offset);
+        }
+    }
+}
+
+proptest! {
+    #![proptest_config(ProptestConfig::with_cases(500))]
+
+    /// Each job ends once, whatever happens, and in the end all have.
+    #[test]
+    fn every_job_ends_once(steps in proptest::collection::vec(step(), 0..200)) {
+        let mut world = World::new();
+        world.serve();
+        steps.into_iter().for_each(|step| world.step(step));
+        for _ in 0..10 * JOBS {
+            world.step(Step::Wait(1_000));
+            world.step(Step::Take(9, 9));
+            while world.held.get(&9).is_some_and(|held| !held.is_empty()) {
+                world.step(Step::Settle(9, 0, 8));
+            }
+        }
+        prop_assert_eq!(world.ended.len() as u64, JOBS);
+        prop_assert_eq!(world.queue.start(), JOBS);
+    }
+}

@@ -1,0 +1,113 @@
+//! The requests about a share group, and their responses.
+//!
+//! An administrative change with a `fencing_token` is checked by the group's
+//! [`Fence`](super::Fence).
+
+use super::core::{AcquiredRecord, Member, Verdict};
+use crate::group::consumer::MemberId;
+use ottla_proto::{Offset, PartitionId, RequestId, v1};
+use std::collections::BTreeSet;
+use std::ops::Range;
+
+/// Adds a worker, or changes its partitions. Returns the duration of a lease in milliseconds.
+#[derive(Clone, Debug)]
+pub struct Join {
+    pub member_id: MemberId,
+    pub member: Member,
+}
+
+/// Acquires jobs for a worker. Waits for the first one, and returns none at the deadline.
+#[derive(Clone, Debug)]
+pub struct Take {
+    pub member: MemberId,
+    /// Most jobs to acquire.
+    pub most: usize,
+    /// Restricts the jobs to these partitions. `None` means all that the worker has joined for.
+    pub only: Option<BTreeSet<PartitionId>>,
+    /// Partitions in which the worker holds no job, whatever was leased to it: it no longer
+    /// fetches from the node that would have delivered them.
+    pub has_none_of: BTreeSet<PartitionId>,
+    /// Version of the metadata in which the sender leads `only`, or 0 if unknown.
+    pub metadata_offset: u64,
+}
+
+/// Reports the outcome of jobs, and acquires more if any are ready.
+#[derive(Clone, Debug)]
+pub struct Acknowledge {
+    pub member: MemberId,
+    pub acknowledgements: Vec<Acknowledgement>,
+    /// Most jobs to acquire.
+    pub take: usize,
+}
+
+/// Removes a worker.
+#[derive(Clone, Debug)]
+pub struct Leave {
+    pub member: MemberId,
+    /// Whether its leases stay valid.
+    pub keep_leases: bool,
+}
+
+/// Sets options, and creates the group if necessary.
+#[derive(Clone, Debug)]
+pub struct Alter {
+    pub options: v1::ShareGroupOptions,
+    /// Resets all other options to their defaults.
+    pub replace: bool,
+    pub fencing_token: Option<u64>,
+}
+
+/// Creates queues for partitions before any worker asks for them.
+#[derive(Clone, Debug)]
+pub struct Subscribe {
+    /// Each with its current range of offsets.
+    pub partitions: Vec<(PartitionId, Range<Offset>)>,
+}
+
+/// Cancels jobs, and returns how many.
+#[derive(Clone, Copy, Debug)]
+pub struct Cancel {
+    pub partition: PartitionId,
+    pub offset: Offset,
+    /// Cancels all jobs before `offset`, instead of the one at it.
+    pub all_before: bool,
+    pub fencing_token: Option<u64>,
+}
+
+/// Returns the group's options, queues and workers.
+#[derive(Clone, Copy, Debug)]
+pub struct Describe;
+
+/// Deletes a group that has no workers.
+#[derive(Clone, Copy, Debug)]
+pub struct Delete {
+    pub fencing_token: Option<u64>,
+}
+
+/// The outcome of a job.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Acknowledgement {
+    pub record: AcquiredRecord,
+    pub verdict: Verdict,
+    /// The error message of a failed job.
+    pub cause: String,
+}
+
+/// A lease, with its record if that is in memory.
+pub type Delivery = (AcquiredRecord, Option<v1::ConsumedRecord>);
+
+/// The response to [`Take`] and [`Acknowledge`].
+#[derive(Clone, Debug, Default)]
+pub struct Acquired {
+    /// For each acknowledgement in the request, whether the worker held the lease.
+    pub held: Vec<bool>,
+    pub deliveries: Vec<Delivery>,
+    /// The duration of the new and the extended leases, in milliseconds.
+    pub lease_ms: u32,
+}
+
+/// Generates an id for a worker that has none.
+#[must_use]
+pub fn member_id() -> MemberId {
+    RequestId::random().0.to_string().into()
+}

@@ -1,0 +1,303 @@
+//! The state machine for the share groups of one partition.
+//!
+//! A worker receives a job only after its lease is committed, so a node that no longer coordinates
+//! delivers none.
+//!
+//! Records are read ahead while a group has workers. Reads and dead letters run as tasks: a future
+//! that is polled only between batches could hold a lock that a batch waits for.
+
+mod fetch;
+mod follow_up;
+mod handlers;
+mod linger;
+mod topics;
+
+use super::clock::Clock;
+use super::core::{AcquiredRecord, Fence, LeaseId, Millis, Queue, Record, ShareRecord, read_job};
+use super::jobs::{JobLog, Read, ReadFrom};
+use super::state::{Entry, State};
+use crate::group::consumer::GroupId;
+use crate::records::UnreadableRecord;
+use crate::runtime::{Mailbox, PartitionWriter, Reload, Shard, WriteBatch};
+use fetch::PendingFetch;
+use futures::future::OptionFuture;
+use linger::Linger;
+use ottla_metadata::image::Image;
+use ottla_proto::{ApiError, Offset, PartitionId, RequestId, SHARES_TOPIC};
+use std::collections::{BTreeMap, BTreeSet, HashSet};
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::sync::{mpsc, watch};
+use tokio::task::{JoinError, JoinSet};
+use tokio::time::{Interval, MissedTickBehavior, interval, sleep_until};
+
+/// Bytes of cached records at which read-ahead stops. Groups with priorities keep reading, and
+/// their records are read again on delivery.
+const HELD_BYTES: usize = 16 * 1024 * 1024;
+
+/// How often unresponsive workers are removed.
+const SESSION_INTERVAL: Duration = Duration::from_secs(5);
+
+type QueueId = (GroupId, PartitionId);
+
+/// A job whose worker stopped waiting just before it was delivered.
+type Undelivered = (GroupId, AcquiredRecord);
+
+struct DeadLetterAttempt {
+    queue_id: QueueId,
+    offset: Offset,
+    is_written: bool,
+}
+
+pub(super) struct ShareShard {
+    partition: PartitionId,
+    images: watch::Receiver<Arc<Image>>,
+    jobs: Arc<dyn JobLog>,
+    clock: Clock,
+    sessions: Interval,
+    groups: BTreeMap<GroupId, Entry<PendingFetch>>,
+    /// When leases expire and jobs are due, by time and by queue.
+    times: BTreeSet<(Millis, QueueId)>,
+    timed: BTreeMap<QueueId, Millis>,
+    /// Queues that differ from the log.
+    unwritten: BTreeSet<QueueId>,
+    held_bytes: usize,
+    reads: JoinSet<(QueueId, Result<Read, ApiError>)>,
+    reading: BTreeMap<QueueId, ReadFrom>,
+    letters: JoinSet<DeadLetterAttempt>,
+    writing: HashSet<(QueueId, Offset)>,
+    linger: Linger,
+    fence: Fence,
+    /// Starts at random, so that it differs from the ids of earlier coordinators.
+    lease_id: LeaseId,
+    /// Limited by the batches in flight: the next batch drains it.
+    undelivered: mpsc::UnboundedReceiver<Undelivered>,
+    report_undelivered: mpsc::UnboundedSender<Undelivered>,
+    /// Groups that the current batch has touched.
+    pub(super) active: BTreeSet<GroupId>,
+    /// Acknowledgements in the current batch that also acquire jobs.
+    refills: Vec<(GroupId, PendingFetch)>,
+    /// The current batch must write all changes, even if no response waits for them.
+    must_flush: bool,
+}
+
+#[derive(Default)]
+pub(super) struct Event {
+    undelivered: Vec<Undelivered>,
+    reads: Vec<(QueueId, Result<Read, ApiError>)>,
+    letters: Vec<DeadLetterAttempt>,
+    topics_changed: bool,
+    check_sessions: bool,
+}
+
+impl Shard for ShareShard {
+    const TOPIC: &'static str = SHARES_TOPIC;
+    const BATCH_REQUESTS: usize = 1024;
+    const SPLIT_BYTES: usize = 1024 * 1024;
+    const PIPELINE_DEPTH: usize = 2;
+
+    type Context = Arc<dyn JobLog>;
+    type Loading = State;
+    type Event = Event;
+
+    fn loading(_: &Self::Context) -> State {
+        State::default()
+    }
+
+    fn replay(state: &mut State, key: &[u8], value: Option<&[u8]>) -> Result<(), UnreadableRecord> {
+        Record::decode(key, value).map(|record| state.replay(record))
+    }
+
+    fn start(
+        jobs: &Self::Context,
+        state: State,
+        partition: &PartitionWriter,
+        _: Offset,
+        batch: &mut WriteBatch,
+    ) -> Self {
+        let clock = Clock::start();
+        let mut sessions = interval(SESSION_INTERVAL);
+        sessions.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        let mut images = partition.replicas.images();
+        images.mark_changed();
+        let (_, random) = RequestId::random().0.as_u64_pair();
+        let (report_undelivered, undelivered) = mpsc::unbounded_channel();
+        let groups = state.resume(clock.now());
+        let mut shard = Self {
+            partition: partition.id,
+            images,
+            jobs: Arc::clone(jobs),
+            clock,
+            sessions,
+            active: groups.keys().cloned().collect(),
+            groups,
+            times: BTreeSet::new(),
+            timed: BTreeMap::new(),
+            unwritten: BTreeSet::new(),
+            held_bytes: 0,
+            reads: JoinSet::new(),
+            reading: BTreeMap::new(),
+            letters: JoinSet::new(),
+            writing: HashSet::new(),
+            linger: Linger::default(),
+            fence: Fence::new(random),
+            lease_id: random as LeaseId,
+            undelivered,
+            report_undelivered,
+            refills: Vec::new(),
+            must_flush: false,
+        };
+        shard.deliver(batch);
+        shard.follow_up(batch);
+        shard
+    }
+
+    async fn wait(&mut self, mailbox: &mut Mailbox<Self>) -> Event {
+        let next = self.times.first().map(|(at, _)| self.clock.instant(*at));
+        let next = next.into_iter().chain(self.linger.until()).min();
+        let mut event = Event::default();
+        tokio::select! {
+            biased;
+            Some(job) = self.undelivered.recv() => event.undelivered.push(job),
+            Some(read) = self.reads.join_next() => event.reads.push(joined(read)),
+            Some(letter) = self.letters.join_next() => event.letters.push(joined(letter)),
+            Ok(()) = self.images.changed() => event.topics_changed = true,
+            () = mailbox.receive() => {}
+            Some(()) = OptionFuture::from(next.map(sleep_until)) => {}
+            _ = self.sessions.tick() => event.check_sessions = true,
+        }
+        event.undelivered.extend(std::iter::from_fn(|| self.undelivered.try_recv().ok()));
+        event.reads.extend(std::iter::from_fn(|| self.reads.try_join_next()).map(joined));
+        event.letters.extend(std::iter::from_fn(|| self.letters.try_join_next()).map(joined));
+        mailbox.fill();
+        event
+    }
+
+    fn process(
+        &mut self,
+        event: Event,
+        mailbox: &mut Mailbox<Self>,
+        batch: &mut WriteBatch,
+    ) -> Result<(), Reload> {
+        if self.clock.was_set() {
+            tracing::info!(partition = %self.partition, "the clock was set: leases restart");
+            return Err(Reload);
+        }
+        for (group, job) in event.undelivered {
+            self.update_queue(&(group, job.partition), |queue| queue.take_back(job.lease));
+        }
+        event.reads.into_iter().for_each(|(id, read)| self.on_read(batch, &id, read));
+        event.letters.into_iter().for_each(|attempt| self.on_dead_letter(attempt));
+        if event.topics_changed {
+            self.follow_topics(batch);
+        }
+        if event.check_sessions {
+            self.expire_sessions(batch);
+        }
+        self.tick();
+        mailbox.execute(self, batch);
+        self.deliver(batch);
+        self.follow_up(batch);
+        Ok(())
+    }
+}
+
+impl ShareShard {
+    /// Changes a queue, if it exists.
+    fn update_queue<T>(
+        &mut self,
+        (group, partition): &QueueId,
+        change: impl FnOnce(&mut Queue) -> T,
+    ) -> Option<T> {
+        let entry = self.groups.get_mut(group)?;
+        self.active.insert(group.clone());
+        entry.group.queue(*partition).map(change)
+    }
+
+    /// Expires leases, and makes due jobs ready.
+    fn tick(&mut self) {
+        let now = self.clock.now();
+        while let Some((_, id)) = self.times.first().filter(|(at, _)| *at <= now).cloned() {
+            if let Some(at) = self.timed.remove(&id) {
+                self.times.remove(&(at, id.clone()));
+            }
+            self.update_queue(&id, |queue| queue.tick(now));
+        }
+    }
+
+    fn expire_sessions(&mut self, batch: &mut WriteBatch) {
+        let now = self.clock.now();
+        for (id, entry) in &mut self.groups {
+            // A worker that waits for jobs is alive.
+            for fetch in entry.waiting.iter().filter(|fetch| !fetch.reply.is_closed()) {
+                entry.group.hear(&fetch.member, now);
+            }
+            if !entry.group.forget_silent(now).is_empty() {
+                self.active.insert(id.clone());
+            }
+        }
+        self.remove_empty_groups(batch);
+    }
+
+    fn on_read(
+        &mut self,
+        batch: &mut WriteBatch,
+        queue_id: &QueueId,
+        read: Result<Read, ApiError>,
+    ) {
+        let requested = self.reading.remove(queue_id);
+        let (id, partition) = queue_id;
+        let Some(entry) = self.groups.get_mut(id) else { return };
+        self.active.insert(id.clone());
+        let now = self.clock.now();
+        let Read { from, records, next, log_start } = match read {
+            Ok(read) => read,
+            Err(error) => {
+                tracing::debug!(group = %id, %partition, %error, "retrying a read of jobs");
+                return entry.group.touch(*partition);
+            }
+        };
+        let options = entry.group.options().clone();
+        match (requested, entry.group.look(*partition).map(Queue::next)) {
+            (Some(ReadFrom::At(offset)), Some(unread)) if offset <= unread => {}
+            (Some(ReadFrom::Start | ReadFrom::End), None) => {
+                let image = Arc::clone(&self.images.borrow());
+                let Some(topic) = image.topics.get(&partition.topic) else { return };
+                if entry.subscribe(&topic.name, topic.id, topic.partitions) {
+                    entry.sync_subscriptions(batch, id, &image, now);
+                }
+                entry.add_queue(&image, *partition, from, now);
+                self.must_flush = true;
+                return entry.group.touch(*partition);
+            }
+            // The queue was deleted or created during the read. Using the result would skip jobs.
+            _ => return entry.group.touch(*partition),
+        }
+        let jobs = records.iter().filter_map(|record| read_job(record, id, &options));
+        let jobs: Vec<_> = jobs.collect();
+        let Some(queue) = entry.group.queue(*partition) else { return };
+        let is_truncated = queue.next() < log_start;
+        if is_truncated {
+            queue.truncated(log_start);
+        }
+        queue.read(jobs, next, now);
+        if is_truncated {
+            self.held_bytes -= entry.evict(*partition);
+        }
+        for record in records {
+            if self.held_bytes < HELD_BYTES || !options.has_priorities {
+                self.held_bytes += entry.hold(*partition, record);
+            }
+        }
+    }
+}
+
+/// Adds records of a group that must be written atomically.
+fn append(batch: &mut WriteBatch, group: &GroupId, records: impl IntoIterator<Item = ShareRecord>) {
+    let encode = |body| Record { group: group.clone(), body }.encode();
+    batch.append(records.into_iter().map(encode).collect());
+}
+
+fn joined<T>(task: Result<T, JoinError>) -> T {
+    task.expect("reading and writing do not panic")
+}

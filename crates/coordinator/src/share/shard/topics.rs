@@ -1,0 +1,118 @@
+//! Keeps the queues of groups in sync with their topics, even while no worker runs.
+
+use super::{PendingFetch, ShareShard, append};
+use crate::group::consumer::GroupId;
+use crate::runtime::WriteBatch;
+use crate::share::core::{Millis, Queue, ShareRecord, Subscription};
+use crate::share::state::{Entry, Topic};
+use ottla_metadata::image::Image;
+use ottla_metadata::records::FeatureLevel;
+use ottla_proto::{Offset, PartitionId, TopicId};
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+impl ShareShard {
+    /// Removes the queues of deleted topics, and adds those of new partitions.
+    pub(super) fn follow_topics(&mut self, batch: &mut WriteBatch) {
+        let (image, now) = (Arc::clone(&self.images.borrow()), self.clock.now());
+        for id in self.groups.keys().cloned().collect::<Vec<_>>() {
+            self.remove_queues(batch, &id, |queue| !image.topics.contains_key(&queue.topic));
+            if let Some(entry) = self.groups.get_mut(&id)
+                && entry.sync_subscriptions(batch, &id, &image, now)
+            {
+                self.active.insert(id);
+                self.must_flush = true;
+            }
+        }
+        self.remove_empty_groups(batch);
+    }
+
+    pub(super) fn remove_empty_groups(&mut self, batch: &mut WriteBatch) {
+        let empty = self.groups.iter().filter(|(_, entry)| entry.is_empty());
+        for id in empty.map(|(id, _)| id.clone()).collect::<Vec<_>>() {
+            self.remove_group(batch, &id);
+        }
+    }
+
+    /// Removes a group with its queues and subscriptions.
+    pub(super) fn remove_group(&mut self, batch: &mut WriteBatch, id: &GroupId) {
+        self.remove_queues(batch, id, |_| true);
+        let topics = self.groups.remove(id).into_iter().flat_map(|entry| entry.topics);
+        for (name, _) in topics.filter(|(_, topic)| topic.is_stored) {
+            append(batch, id, [ShareRecord::Topic(name, None)]);
+        }
+    }
+
+    fn remove_queues(
+        &mut self,
+        batch: &mut WriteBatch,
+        id: &GroupId,
+        which: impl Fn(&PartitionId) -> bool,
+    ) {
+        let Some(entry) = self.groups.get_mut(id) else { return };
+        let queues: Vec<_> = entry.group.queues().map(|(queue, _)| queue).filter(which).collect();
+        for queue in queues {
+            for block in entry.group.remove(queue).map(Queue::forget).unwrap_or_default() {
+                append(batch, id, [ShareRecord::Queue(queue, block)]);
+            }
+            append(batch, id, [ShareRecord::Forgotten(queue)]);
+            self.unwritten.remove(&(id.clone(), queue));
+            self.held_bytes -= entry.evict(queue);
+        }
+    }
+}
+
+impl Entry<PendingFetch> {
+    /// Adds a partition's queue, unless it exists. It starts at `at`, or at 0 if the partition is
+    /// newer than the subscription to its topic.
+    pub(super) fn add_queue(&mut self, image: &Image, id: PartitionId, at: Offset, now: Millis) {
+        if self.group.has(id) {
+            return;
+        }
+        let topic = image.topics.get(&id.topic).and_then(|topic| self.topics.get(&topic.name));
+        let at = if topic.is_some_and(|topic| topic.subscription.predates(id)) { 0 } else { at };
+        self.group.add(id, Queue::begin(at, self.group.options().of_queues(), now));
+    }
+
+    /// Subscribes to a topic. Returns false, and changes nothing, if the name is subscribed to.
+    pub(super) fn subscribe(&mut self, name: &str, topic: TopicId, partitions: u32) -> bool {
+        let is_new = !self.topics.contains_key(name);
+        if is_new {
+            let subscription = Subscription { topic, partitions };
+            self.topics.insert(name.to_owned(), Topic { subscription, is_stored: false });
+        }
+        is_new
+    }
+
+    /// Stores new subscriptions, and adds queues for the partitions that are newer than them.
+    /// Returns whether it added any.
+    pub(super) fn sync_subscriptions(
+        &mut self,
+        batch: &mut WriteBatch,
+        id: &GroupId,
+        image: &Image,
+        now: Millis,
+    ) -> bool {
+        // Without a subscription, as below feature level 5, a topic's last queue gives its size.
+        let mut sizes = BTreeMap::new();
+        sizes.extend(self.group.queues().map(|(id, _)| (id.topic, id.index.saturating_add(1))));
+        for (topic, partitions) in sizes {
+            if let Some(found) = image.topics.get(&topic) {
+                self.subscribe(&found.name, topic, partitions);
+            }
+        }
+        let mut added = Vec::new();
+        for (name, Topic { subscription, is_stored }) in &mut self.topics {
+            if !*is_stored && image.feature_level >= FeatureLevel::QUEUE_TOPICS {
+                *is_stored = true;
+                append(batch, id, [ShareRecord::Topic(name.clone(), Some(*subscription))]);
+            }
+            let Some(topic) = image.topic_by_name(name) else { continue };
+            let partitions = image.partitions_of(topic.id).map(|(id, _)| id);
+            added
+                .extend(partitions.filter(|id| subscription.predates(*id) && !self.group.has(*id)));
+        }
+        added.iter().for_each(|partition| self.add_queue(image, *partition, 0, now));
+        !added.is_empty()
+    }
+}

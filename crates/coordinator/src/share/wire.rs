@@ -1,0 +1,397 @@
+//! Executes requests about share groups, and encodes them and their responses for other nodes.
+
+use super::coordinator::{ShareCoordinator, within};
+use super::core::records::{self, partition};
+use super::core::{AcquiredRecord, Leased, Member, Verdict};
+use super::requests::{
+    Acknowledge, Acknowledgement, Acquired, Alter, Cancel, Delete, Delivery, Describe, Join, Leave,
+    Subscribe, Take,
+};
+use super::shard::ShareShard as Shard;
+use crate::group::consumer::GroupId;
+use crate::records::{UnreadableRecord, lists, partitions};
+use crate::request::{Coordinator, Request, malformed, unexpected};
+use ottla_proto::internal::v1 as wire;
+use ottla_proto::v1::{self, ErrorReason};
+use ottla_proto::{ApiError, PartitionId, SHARES_TOPIC};
+use std::ops::Range;
+use std::time::Duration;
+use tokio::time::{Instant, timeout_at};
+use wire::share_request::Request as Kind;
+use wire::share_response::Answer;
+
+type Result<T> = std::result::Result<T, ApiError>;
+
+impl Coordinator for ShareCoordinator {
+    const TOPIC: &'static str = SHARES_TOPIC;
+    type WireRequest = wire::ShareRequest;
+    type WireResponse = wire::ShareResponse;
+
+    async fn serve(
+        &self,
+        request: wire::ShareRequest,
+        deadline: Instant,
+    ) -> Result<wire::ShareResponse> {
+        let (id, fencing_token) = (&request.group.into(), request.fencing_token);
+        let answer = match request.request.ok_or_else(|| malformed(UnreadableRecord::Unknown))? {
+            Kind::Join(wire::ShareJoin { member_id, client_id, host, partitions: lists }) => {
+                let partitions = partitions(lists).map_err(malformed)?;
+                let member = Member { client_id, host, partitions };
+                let join = Join { member_id: member_id.into(), member };
+                Some(Answer::LeaseMs(join.execute(self, id, deadline).await?))
+            }
+            Kind::Take(take) => {
+                let wait = Duration::from_millis(take.wait_ms.into());
+                let only = partitions(take.partitions).map_err(malformed)?;
+                let take = Take {
+                    member: take.member_id.into(),
+                    most: take.most as usize,
+                    only: (!only.is_empty()).then_some(only),
+                    has_none_of: partitions(take.has_none_of).map_err(malformed)?,
+                    metadata_offset: take.metadata_offset,
+                };
+                let Acquired { deliveries, lease_ms, .. } =
+                    take.execute(self, id, deadline.min(Instant::now() + wait)).await?;
+                Some(Answer::Taken(wire::ShareTaken { leases: leases(deliveries), lease_ms }))
+            }
+            Kind::Settle(wire::ShareSettle { member_id, settlements, take }) => {
+                let all = settlements.into_iter().map(read_acknowledgement);
+                let (member, acknowledgements) = (member_id.into(), all.collect::<Result<_>>()?);
+                let acknowledge = Acknowledge { member, acknowledgements, take: take as usize };
+                let Acquired { held, deliveries, lease_ms } =
+                    acknowledge.execute(self, id, deadline).await?;
+                Some(Answer::Settled(wire::ShareSettled {
+                    held,
+                    taken: leases(deliveries),
+                    lease_ms,
+                }))
+            }
+            Kind::Leave(member) => {
+                let leave = Leave { member: member.into(), keep_leases: request.keeps_leases };
+                leave.execute(self, id, deadline).await.map(|()| None)?
+            }
+            Kind::Alter(v1::AlterShareGroupRequest { options, replace, .. }) => {
+                let alter = Alter { options: options.unwrap_or_default(), replace, fencing_token };
+                alter.execute(self, id, deadline).await.map(|()| None)?
+            }
+            Kind::Subscribe(wire::ShareSubscribe { partitions }) => {
+                let read = |one: wire::ShareOffsets| {
+                    Ok((read_partition(one.partition)?, one.start..one.end))
+                };
+                let partitions = partitions.into_iter().map(read).collect::<Result<_>>()?;
+                Subscribe { partitions }.execute(self, id, deadline).await.map(|()| None)?
+            }
+            Kind::Cancel(wire::ShareCancel { partition, offset, all_before }) => {
+                let partition = read_partition(partition)?;
+                let cancel = Cancel { partition, offset, all_before, fencing_token };
+                Some(Answer::Cancelled(cancel.execute(self, id, deadline).await?))
+            }
+            Kind::Describe(_) => {
+                Some(Answer::Described(Describe.execute(self, id, deadline).await?))
+            }
+            Kind::Delete(_) => {
+                Delete { fencing_token }.execute(self, id, deadline).await.map(|()| None)?
+            }
+        };
+        Ok(wire::ShareResponse { answer })
+    }
+}
+
+fn request(group: &str, kind: Kind) -> wire::ShareRequest {
+    wire::ShareRequest { group: group.to_owned(), request: Some(kind), ..Default::default() }
+}
+
+impl Request for Join {
+    type Coordinator = ShareCoordinator;
+    type Response = u32;
+
+    async fn execute(self, on: &ShareCoordinator, id: &GroupId, by: Instant) -> Result<u32> {
+        on.execute(id, by, self, Shard::join).await
+    }
+
+    fn encode(self, id: &str, _: Instant) -> wire::ShareRequest {
+        let Member { client_id, host, partitions } = self.member;
+        let (member_id, partitions) = (self.member_id.to_string(), lists(&partitions));
+        request(id, Kind::Join(wire::ShareJoin { member_id, client_id, host, partitions }))
+    }
+
+    fn decode(response: wire::ShareResponse) -> Result<u32> {
+        match response.answer {
+            Some(Answer::LeaseMs(lease_ms)) => Ok(lease_ms),
+            other => Err(unexpected(&other)),
+        }
+    }
+}
+
+impl Request for Take {
+    type Coordinator = ShareCoordinator;
+    type Response = Acquired;
+
+    async fn execute(self, on: &ShareCoordinator, id: &GroupId, by: Instant) -> Result<Acquired> {
+        timeout_at(by, on.call(id, self, Shard::take)).await.unwrap_or(Ok(Acquired::default()))
+    }
+
+    fn encode(self, id: &str, deadline: Instant) -> wire::ShareRequest {
+        let wait = deadline.saturating_duration_since(Instant::now());
+        let take = wire::ShareTake {
+            member_id: self.member.to_string(),
+            most: u32::try_from(self.most).unwrap_or(u32::MAX),
+            wait_ms: u32::try_from(wait.as_millis()).unwrap_or(u32::MAX),
+            partitions: self.only.map(|only| lists(&only)).unwrap_or_default(),
+            has_none_of: lists(&self.has_none_of),
+            metadata_offset: self.metadata_offset,
+        };
+        request(id, Kind::Take(take))
+    }
+
+    fn decode(response: wire::ShareResponse) -> Result<Acquired> {
+        match response.answer {
+            Some(Answer::Taken(wire::ShareTaken { leases, lease_ms })) => {
+                Ok(Acquired { held: Vec::new(), deliveries: read_leases(leases)?, lease_ms })
+            }
+            other => Err(unexpected(&other)),
+        }
+    }
+}
+
+impl Request for Acknowledge {
+    type Coordinator = ShareCoordinator;
+    type Response = Acquired;
+
+    async fn execute(self, on: &ShareCoordinator, id: &GroupId, by: Instant) -> Result<Acquired> {
+        within(by, on.call(id, self, Shard::acknowledge)).await
+    }
+
+    fn encode(self, id: &str, _: Instant) -> wire::ShareRequest {
+        let settlements = self.acknowledgements.into_iter().map(acknowledgement).collect();
+        let (member_id, take) = (self.member.to_string(), self.take.try_into().unwrap_or(u32::MAX));
+        request(id, Kind::Settle(wire::ShareSettle { member_id, settlements, take }))
+    }
+
+    fn decode(response: wire::ShareResponse) -> Result<Acquired> {
+        match response.answer {
+            Some(Answer::Settled(wire::ShareSettled { held, taken, lease_ms })) => {
+                Ok(Acquired { held, deliveries: read_leases(taken)?, lease_ms })
+            }
+            other => Err(unexpected(&other)),
+        }
+    }
+}
+
+impl Request for Leave {
+    type Coordinator = ShareCoordinator;
+    type Response = ();
+
+    async fn execute(self, on: &ShareCoordinator, id: &GroupId, by: Instant) -> Result<()> {
+        on.execute(id, by, self, Shard::leave).await
+    }
+
+    fn encode(self, id: &str, _: Instant) -> wire::ShareRequest {
+        let leave = Kind::Leave(self.member.to_string());
+        wire::ShareRequest { keeps_leases: self.keep_leases, ..request(id, leave) }
+    }
+
+    fn decode(_: wire::ShareResponse) -> Result<()> {
+        Ok(())
+    }
+}
+
+impl Request for Alter {
+    type Coordinator = ShareCoordinator;
+    type Response = ();
+
+    async fn execute(self, on: &ShareCoordinator, id: &GroupId, by: Instant) -> Result<()> {
+        on.execute(id, by, self, Shard::alter).await
+    }
+
+    fn encode(self, id: &str, _: Instant) -> wire::ShareRequest {
+        let (group, options, replace) = (id.to_owned(), Some(self.options), self.replace);
+        let alter = v1::AlterShareGroupRequest { group, options, replace, ..Default::default() };
+        wire::ShareRequest { fencing_token: self.fencing_token, ..request(id, Kind::Alter(alter)) }
+    }
+
+    fn decode(_: wire::ShareResponse) -> Result<()> {
+        Ok(())
+    }
+}
+
+impl Request for Subscribe {
+    type Coordinator = ShareCoordinator;
+    type Response = ();
+
+    async fn execute(self, on: &ShareCoordinator, id: &GroupId, by: Instant) -> Result<()> {
+        on.execute(id, by, self, Shard::subscribe).await
+    }
+
+    fn encode(self, id: &str, _: Instant) -> wire::ShareRequest {
+        let offsets = |(id, Range { start, end })| wire::ShareOffsets {
+            partition: partition(id),
+            start,
+            end,
+        };
+        let partitions = self.partitions.into_iter().map(offsets).collect();
+        request(id, Kind::Subscribe(wire::ShareSubscribe { partitions }))
+    }
+
+    fn decode(_: wire::ShareResponse) -> Result<()> {
+        Ok(())
+    }
+}
+
+impl Request for Cancel {
+    type Coordinator = ShareCoordinator;
+    type Response = u64;
+
+    async fn execute(self, on: &ShareCoordinator, id: &GroupId, by: Instant) -> Result<u64> {
+        on.execute(id, by, self, Shard::cancel).await
+    }
+
+    fn encode(self, id: &str, _: Instant) -> wire::ShareRequest {
+        let Self { offset, all_before, fencing_token, .. } = self;
+        let cancel = wire::ShareCancel { partition: partition(self.partition), offset, all_before };
+        wire::ShareRequest { fencing_token, ..request(id, Kind::Cancel(cancel)) }
+    }
+
+    fn decode(response: wire::ShareResponse) -> Result<u64> {
+        match response.answer {
+            Some(Answer::Cancelled(count)) => Ok(count),
+            other => Err(unexpected(&other)),
+        }
+    }
+}
+
+impl Request for Describe {
+    type Coordinator = ShareCoordinator;
+    type Response = v1::DescribeShareGroupResponse;
+
+    async fn execute(
+        self,
+        on: &ShareCoordinator,
+        id: &GroupId,
+        by: Instant,
+    ) -> Result<Self::Response> {
+        on.execute(id, by, self, Shard::describe).await
+    }
+
+    fn encode(self, id: &str, _: Instant) -> wire::ShareRequest {
+        request(id, Kind::Describe(v1::DescribeShareGroupRequest { group: id.to_owned() }))
+    }
+
+    fn decode(response: wire::ShareResponse) -> Result<Self::Response> {
+        match response.answer {
+            Some(Answer::Described(group)) => Ok(group),
+            other => Err(unexpected(&other)),
+        }
+    }
+}
+
+impl Request for Delete {
+    type Coordinator = ShareCoordinator;
+    type Response = ();
+
+    async fn execute(self, on: &ShareCoordinator, id: &GroupId, by: Instant) -> Result<()> {
+        on.execute(id, by, self, Shard::delete).await
+    }
+
+    fn encode(self, id: &str, _: Instant) -> wire::ShareRequest {
+        let delete = v1::DeleteShareGroupRequest { group: id.to_owned(), fencing_token: None };
+        wire::ShareRequest {
+            fencing_token: self.fencing_token,
+            ..request(id, Kind::Delete(delete))
+        }
+    }
+
+    fn decode(_: wire::ShareResponse) -> Result<()> {
+        Ok(())
+    }
+}
+
+fn verdict(of: Verdict) -> (v1::Verdict, Option<u64>) {
+    match of {
+        Verdict::Accept => (v1::Verdict::Accept, None),
+        Verdict::Release(pause) => (v1::Verdict::Release, pause),
+        Verdict::Reject => (v1::Verdict::Reject, None),
+        Verdict::Extend | Verdict::Renew => (v1::Verdict::Extend, None),
+        Verdict::Return => (v1::Verdict::Return, None),
+    }
+}
+
+/// Decodes a worker's verdict on a job.
+///
+/// # Errors
+/// INVALID_REQUEST: there is no such verdict.
+pub fn read_verdict(verdict: i32, pause_ms: Option<u64>) -> Result<Verdict> {
+    match v1::Verdict::try_from(verdict) {
+        Ok(v1::Verdict::Unspecified | v1::Verdict::Accept) => Ok(Verdict::Accept),
+        Ok(v1::Verdict::Release) => Ok(Verdict::Release(pause_ms)),
+        Ok(v1::Verdict::Reject) => Ok(Verdict::Reject),
+        Ok(v1::Verdict::Extend) => Ok(Verdict::Extend),
+        Ok(v1::Verdict::Return) => Ok(Verdict::Return),
+        Err(_) => {
+            let what =
+                format!("verdict {verdict} is unknown: accept, release, reject, extend or return");
+            Err(ApiError::new(ErrorReason::InvalidRequest, what))
+        }
+    }
+}
+
+fn acknowledgement(one: Acknowledgement) -> wire::ShareSettlement {
+    let (verdict, pause_ms) = verdict(one.verdict);
+    wire::ShareSettlement {
+        partition: partition(one.record.partition),
+        offset: one.record.lease.offset,
+        deliveries: one.record.lease.deliveries.into(),
+        verdict: verdict.into(),
+        pause_ms,
+        cause: one.cause,
+        lease_id: one.record.lease.id,
+        keeps_owner: one.verdict == Verdict::Renew,
+    }
+}
+
+fn read_acknowledgement(one: wire::ShareSettlement) -> Result<Acknowledgement> {
+    let record = read_record(one.partition, one.offset, one.deliveries, one.lease_id)?;
+    let verdict = match read_verdict(one.verdict, one.pause_ms)? {
+        Verdict::Extend if one.keeps_owner => Verdict::Renew,
+        verdict => verdict,
+    };
+    Ok(Acknowledgement { record, verdict, cause: one.cause })
+}
+
+fn read_record(
+    of: Option<wire::SharePartitionKey>,
+    offset: u64,
+    deliveries: u32,
+    id: u32,
+) -> Result<AcquiredRecord> {
+    // No job has more.
+    let deliveries = u16::try_from(deliveries).unwrap_or(u16::MAX);
+    let partition = read_partition(of)?;
+    Ok(AcquiredRecord { partition, lease: Leased { offset, deliveries, id } })
+}
+
+fn leases(deliveries: Vec<Delivery>) -> Vec<wire::ShareLease> {
+    let lease = |(one, _): Delivery| wire::ShareLease {
+        partition: partition(one.partition),
+        offset: one.lease.offset,
+        deliveries: one.lease.deliveries.into(),
+        lease_id: one.lease.id,
+    };
+    deliveries.into_iter().map(lease).collect()
+}
+
+/// Leases travel without their records: the forwarding node reads those itself.
+fn read_leases(all: Vec<wire::ShareLease>) -> Result<Vec<Delivery>> {
+    let read = |one: wire::ShareLease| {
+        Ok((read_record(one.partition, one.offset, one.deliveries, one.lease_id)?, None))
+    };
+    all.into_iter().map(read).collect()
+}
+
+/// Decodes a partition from another node.
+///
+/// # Errors
+/// INVALID_REQUEST.
+pub fn read_partition(key: Option<wire::SharePartitionKey>) -> Result<PartitionId> {
+    records::read_partition(key).map_err(malformed)
+}

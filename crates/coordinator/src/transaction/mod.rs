@@ -1,0 +1,18 @@
+//! The transaction coordinator: producers and their transactions, stored in `__transaction_state`.
+//!
+//! [`Transactions`] is the pure core. [`Init`], [`AddPartitions`], [`End`], [`Abort`] and
+//! [`Describe`] are the [requests](crate::Request).
+
+mod coordinator;
+mod core;
+mod markers;
+mod open;
+mod requests;
+mod shard;
+mod wire;
+
+pub use self::core::*;
+pub use coordinator::{ProducerIdSource, TransactionCoordinator};
+pub use markers::{Marker, MarkerWriter};
+pub use requests::{Abort, AddPartitions, Added, Describe};
+pub use wire::{decode_partitions, encode_partitions};

@@ -1,0 +1,30 @@
+//! The requests about a transactional id, besides the core's `Init` and `End`.
+
+use super::core::Producer;
+use ottla_proto::{LeaderEpoch, PartitionId};
+use std::collections::BTreeSet;
+
+/// Adds partitions to the producer's transaction. The first ones start it.
+#[derive(Clone, Debug)]
+pub struct AddPartitions {
+    pub producer: Producer,
+    pub partitions: BTreeSet<PartitionId>,
+    /// Only checks that they were added before.
+    pub verify_only: bool,
+}
+
+/// The partitions belong to the open transaction.
+#[derive(Clone, Copy, Debug)]
+pub struct Added {
+    /// Whether the request had to wait for the previous transaction to complete.
+    pub waited: bool,
+    pub coordinator_epoch: LeaderEpoch,
+}
+
+/// Aborts the open transaction on behalf of an operator.
+#[derive(Clone, Copy, Debug)]
+pub struct Abort;
+
+/// Returns the current or last transaction.
+#[derive(Clone, Copy, Debug)]
+pub struct Describe;

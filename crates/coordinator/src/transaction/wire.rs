@@ -1,0 +1,218 @@
+//! Executes and encodes requests about transactions, and encodes markers for other nodes.
+
+use super::coordinator::TransactionCoordinator;
+use super::core::wire::{producer, read_epoch, read_producer, read_transaction, value};
+use super::core::{End, Init, Producer, Transaction};
+use super::markers::Marker;
+use super::requests::{Abort, AddPartitions, Added, Describe};
+use super::shard::TransactionShard as Shard;
+use crate::records::{UnreadableRecord, lists, partitions};
+use crate::request::{Coordinator, Request, malformed, unexpected};
+use ottla_proto::internal::v1 as wire;
+use ottla_proto::{ApiError, LeaderEpoch, PartitionId, TRANSACTIONS_TOPIC};
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use tokio::time::Instant;
+use wire::coordinate_request::Request as Kind;
+use wire::coordinate_response::Answer;
+
+type Result<T> = std::result::Result<T, ApiError>;
+
+impl Coordinator for TransactionCoordinator {
+    const TOPIC: &'static str = TRANSACTIONS_TOPIC;
+    type WireRequest = wire::CoordinateRequest;
+    type WireResponse = wire::CoordinateResponse;
+
+    async fn serve(
+        &self,
+        request: Self::WireRequest,
+        deadline: Instant,
+    ) -> Result<Self::WireResponse> {
+        let id = &request.transactional_id.into();
+        let kind = request.request.ok_or_else(|| malformed(UnreadableRecord::Unknown))?;
+        let verify_only = matches!(kind, Kind::Check(_));
+        let answer = match kind {
+            Kind::Init(wire::InitTransactions { timeout_ms, expected }) => {
+                let expected = expected.map(|expected| read_producer(Some(expected)));
+                let init = Init { timeout_ms, expected: expected.transpose().map_err(malformed)? };
+                Some(Answer::Producer(producer(init.execute(self, id, deadline).await?)))
+            }
+            Kind::Add(add) | Kind::Check(add) => {
+                let producer = read_producer(add.producer).map_err(malformed)?;
+                let partitions = decode_partitions(add.partitions)?;
+                let add = AddPartitions { producer, partitions, verify_only };
+                let Added { waited, coordinator_epoch: LeaderEpoch(coordinator_epoch) } =
+                    add.execute(self, id, deadline).await?;
+                Some(Answer::Added(wire::PartitionsAdded { waited, coordinator_epoch }))
+            }
+            Kind::End(wire::EndTransaction { producer: sender, commit, bumps }) => {
+                let end =
+                    End { producer: read_producer(sender).map_err(malformed)?, commit, bumps };
+                Some(Answer::Producer(producer(end.execute(self, id, deadline).await?)))
+            }
+            Kind::Abort(_) => Abort.execute(self, id, deadline).await.map(|()| None)?,
+            Kind::Describe(_) => {
+                Some(Answer::Transaction(value(&Describe.execute(self, id, deadline).await?)))
+            }
+        };
+        Ok(wire::CoordinateResponse { answer })
+    }
+}
+
+fn request(id: &str, kind: Kind) -> wire::CoordinateRequest {
+    wire::CoordinateRequest { transactional_id: id.to_owned(), request: Some(kind) }
+}
+
+fn decode_producer(response: wire::CoordinateResponse) -> Result<Producer> {
+    match response.answer {
+        Some(Answer::Producer(producer)) => read_producer(Some(producer)).map_err(malformed),
+        other => Err(unexpected(&other)),
+    }
+}
+
+impl Request for Init {
+    type Coordinator = TransactionCoordinator;
+    type Response = Producer;
+
+    async fn execute(self, on: &Self::Coordinator, id: &Arc<str>, by: Instant) -> Result<Producer> {
+        on.call(id, by, self, Shard::init).await
+    }
+
+    fn encode(self, id: &str, _: Instant) -> wire::CoordinateRequest {
+        let (timeout_ms, expected) = (self.timeout_ms, self.expected.map(producer));
+        request(id, Kind::Init(wire::InitTransactions { timeout_ms, expected }))
+    }
+
+    fn decode(response: wire::CoordinateResponse) -> Result<Producer> {
+        decode_producer(response)
+    }
+}
+
+impl Request for AddPartitions {
+    type Coordinator = TransactionCoordinator;
+    type Response = Added;
+
+    async fn execute(self, on: &Self::Coordinator, id: &Arc<str>, by: Instant) -> Result<Added> {
+        on.call(id, by, self, Shard::add_partitions).await
+    }
+
+    fn encode(self, id: &str, _: Instant) -> wire::CoordinateRequest {
+        let (producer, partitions) = (Some(producer(self.producer)), lists(&self.partitions));
+        let kind = if self.verify_only { Kind::Check } else { Kind::Add };
+        request(id, kind(wire::AddPartitions { producer, partitions }))
+    }
+
+    fn decode(response: wire::CoordinateResponse) -> Result<Added> {
+        match response.answer {
+            Some(Answer::Added(wire::PartitionsAdded { waited, coordinator_epoch })) => {
+                Ok(Added { waited, coordinator_epoch: LeaderEpoch(coordinator_epoch) })
+            }
+            other => Err(unexpected(&other)),
+        }
+    }
+}
+
+impl Request for End {
+    type Coordinator = TransactionCoordinator;
+    type Response = Producer;
+
+    async fn execute(self, on: &Self::Coordinator, id: &Arc<str>, by: Instant) -> Result<Producer> {
+        on.call(id, by, self, Shard::end).await
+    }
+
+    fn encode(self, id: &str, _: Instant) -> wire::CoordinateRequest {
+        let (producer, commit, bumps) = (Some(producer(self.producer)), self.commit, self.bumps);
+        request(id, Kind::End(wire::EndTransaction { producer, commit, bumps }))
+    }
+
+    fn decode(response: wire::CoordinateResponse) -> Result<Producer> {
+        decode_producer(response)
+    }
+}
+
+impl Request for Abort {
+    type Coordinator = TransactionCoordinator;
+    type Response = ();
+
+    async fn execute(self, on: &Self::Coordinator, id: &Arc<str>, by: Instant) -> Result<()> {
+        on.call(id, by, self, Shard::abort).await
+    }
+
+    fn encode(self, id: &str, _: Instant) -> wire::CoordinateRequest {
+        request(id, Kind::Abort(wire::AbortTransaction {}))
+    }
+
+    fn decode(_: wire::CoordinateResponse) -> Result<()> {
+        Ok(())
+    }
+}
+
+impl Request for Describe {
+    type Coordinator = TransactionCoordinator;
+    type Response = Transaction;
+
+    async fn execute(
+        self,
+        on: &Self::Coordinator,
+        id: &Arc<str>,
+        by: Instant,
+    ) -> Result<Transaction> {
+        on.call(id, by, self, Shard::describe).await
+    }
+
+    fn encode(self, id: &str, _: Instant) -> wire::CoordinateRequest {
+        request(id, Kind::Describe(wire::DescribeTransaction {}))
+    }
+
+    fn decode(response: wire::CoordinateResponse) -> Result<Transaction> {
+        match response.answer {
+            Some(Answer::Transaction(found)) => read_transaction(found).map_err(malformed),
+            other => Err(unexpected(&other)),
+        }
+    }
+}
+
+impl Marker {
+    /// Encodes the marker for the leader of these partitions.
+    #[must_use]
+    pub fn encode(self, to: &BTreeSet<PartitionId>) -> wire::WriteMarkerRequest {
+        wire::WriteMarkerRequest {
+            producer: Some(producer(self.producer)),
+            epoch: self.epoch.into(),
+            commit: self.commit,
+            coordinator_epoch: self.coordinator_epoch.0,
+            partitions: lists(to),
+        }
+    }
+
+    /// Decodes a marker and its partitions.
+    ///
+    /// # Errors
+    /// INVALID_REQUEST.
+    pub fn decode(request: wire::WriteMarkerRequest) -> Result<(Self, BTreeSet<PartitionId>)> {
+        let read = || {
+            let marker = Self {
+                producer: read_producer(request.producer)?,
+                epoch: read_epoch(request.epoch)?,
+                commit: request.commit,
+                coordinator_epoch: LeaderEpoch(request.coordinator_epoch),
+            };
+            Ok((marker, partitions(request.partitions)?))
+        };
+        read().map_err(malformed)
+    }
+}
+
+/// Encodes the partitions that a marker was not written to.
+#[must_use]
+pub fn encode_partitions(all: &BTreeSet<PartitionId>) -> Vec<wire::PartitionList> {
+    lists(all)
+}
+
+/// Decodes the result of [`encode_partitions`].
+///
+/// # Errors
+/// INVALID_REQUEST.
+pub fn decode_partitions(all: Vec<wire::PartitionList>) -> Result<BTreeSet<PartitionId>> {
+    partitions(all).map_err(malformed)
+}

@@ -1,0 +1,76 @@
+//! A layer that authenticates requests, and restricts the internal services to nodes.
+
+use futures::future::BoxFuture;
+use ottla_broker::auth::{Authorizer, Session};
+use std::sync::Arc;
+use std::task::{Context, Poll};
+use tonic::Status;
+use tonic::body::Body;
+use tower_layer::Layer;
+use tower_service::Service;
+
+/// The path prefix of the internal services.
+const INTERNAL_PREFIX: &str = "/ottla.internal.";
+
+/// Wraps a service in [`Identified`], for `tonic::transport::Server::layer`.
+#[derive(Clone)]
+pub struct IdentifyLayer(pub Arc<Authorizer>);
+
+impl<S> Layer<S> for IdentifyLayer {
+    type Service = Identified<S>;
+
+    fn layer(&self, inner: S) -> Identified<S> {
+        Identified { inner, authorizer: Arc::clone(&self.0) }
+    }
+}
+
+/// Adds the principal to each request's extensions.
+#[derive(Clone)]
+pub struct Identified<S> {
+    inner: S,
+    authorizer: Arc<Authorizer>,
+}
+
+impl<S> Service<http::Request<Body>> for Identified<S>
+where
+    S: Service<http::Request<Body>, Response = http::Response<Body>> + Clone + Send + 'static,
+    S::Future: Send + 'static,
+{
+    type Response = http::Response<Body>;
+    type Error = S::Error;
+    type Future = BoxFuture<'static, Result<Self::Response, S::Error>>;
+
+    fn poll_ready(&mut self, context: &mut Context<'_>) -> Poll<Result<(), S::Error>> {
+        self.inner.poll_ready(context)
+    }
+
+    fn call(&mut self, mut request: http::Request<Body>) -> Self::Future {
+        let session = request.extensions().get::<Arc<Session>>().cloned();
+        let Some(session) = session.filter(|_| !self.authorizer.is_disabled()) else {
+            return Box::pin(self.inner.call(request));
+        };
+        let authorizer = Arc::clone(&self.authorizer);
+        // Call the instance that was polled ready, not its clone.
+        let replacement = self.inner.clone();
+        let mut inner = std::mem::replace(&mut self.inner, replacement);
+        Box::pin(async move {
+            let header = request.headers().get(http::header::AUTHORIZATION);
+            let header = header.map(|header| header.as_bytes().to_vec());
+            let principal = authorizer.identify(&session, header.as_deref()).await;
+            let principal = principal.and_then(|principal| {
+                let path = request.uri().path();
+                if path.starts_with(INTERNAL_PREFIX) {
+                    authorizer.authorize_node(&principal, path)?;
+                }
+                Ok(principal)
+            });
+            match principal {
+                Ok(principal) => {
+                    request.extensions_mut().insert(principal);
+                    inner.call(request).await
+                }
+                Err(error) => Ok(Status::from(error).into_http()),
+            }
+        })
+    }
+}

@@ -1,0 +1,25 @@
+//! The gRPC port: translates calls into the broker's operations, and carries the broker's calls to
+//! other nodes.
+
+// The futures of the broker's operations are nested deeply.
+#![recursion_limit = "256"]
+
+mod admin;
+mod deadline;
+mod groups;
+mod identify;
+mod internal;
+mod limits;
+mod log;
+mod peers;
+mod server;
+mod service;
+mod shares;
+mod timed;
+mod transactions;
+mod work;
+
+pub use identify::IdentifyLayer;
+pub use peers::GrpcPeers;
+pub use server::{routes, serve};
+pub use timed::TimeLayer;

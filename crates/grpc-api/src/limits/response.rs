@@ -1,0 +1,105 @@
+//! Response bodies. Bytes stay reserved until the socket accepts them. Small chunks need no
+//! reservation, and are split so that the writes of several calls can be coalesced.
+
+use super::request::{Call, Waiting, wait};
+use bytes::Bytes;
+use futures::FutureExt as _;
+use http_body::{Frame, SizeHint};
+use ottla_broker::connection::{Connection, Reservation};
+use ottla_host::joinable;
+use std::pin::Pin;
+use std::sync::Arc;
+use std::task::{Context, Poll, ready};
+use tonic::Status;
+use tonic::body::Body;
+
+/// Smaller frames are not reserved: at most one per open request is in flight, and each costs a
+/// fraction of the stream's own overhead.
+const MIN_RESERVED_BYTES: usize = 4096;
+
+/// A response extension that keeps a reservation until the response is encoded.
+#[derive(Clone)]
+pub(crate) struct Encoded(#[expect(dead_code, reason = "returned when dropped")] Arc<Reservation>);
+
+impl Encoded {
+    pub(crate) fn new(reservation: Reservation) -> Self {
+        Self(Arc::new(reservation))
+    }
+}
+
+pub(super) struct Outgoing {
+    body: Body,
+    call: Arc<Call>,
+    unencoded: Option<Encoded>,
+    waiting: Option<Waiting>,
+    /// The remainder of a small chunk, sent in frames that can be coalesced.
+    rest: Bytes,
+}
+
+impl Outgoing {
+    pub(super) fn new(body: Body, call: Arc<Call>, unencoded: Option<Encoded>) -> Self {
+        Self { body, call, unencoded, waiting: None, rest: Bytes::new() }
+    }
+}
+
+fn admit(connection: &Connection, chunk: Bytes) -> Result<Bytes, Waiting> {
+    match connection.outgoing.try_reserve(chunk.len()) {
+        Some(reservation) => Ok(reservation.attach(chunk)),
+        None => {
+            let bytes = chunk.len();
+            Err(wait(chunk, &connection.outgoing, bytes))
+        }
+    }
+}
+
+impl http_body::Body for Outgoing {
+    type Data = Bytes;
+    type Error = Status;
+
+    fn poll_frame(
+        mut self: Pin<&mut Self>,
+        context: &mut Context<'_>,
+    ) -> Poll<Option<Result<Frame<Bytes>, Status>>> {
+        let this = &mut *self;
+        if !this.rest.is_empty() {
+            return Poll::Ready(Some(Ok(Frame::data(joinable(&mut this.rest)))));
+        }
+        loop {
+            if let Some((_, reserving)) = &mut this.waiting {
+                let reservation = ready!(reserving.poll_unpin(context));
+                let waited = this.waiting.take();
+                let chunk = waited.map(|(chunk, _)| Frame::data(reservation.attach(chunk)));
+                return Poll::Ready(chunk.map(Ok));
+            }
+            let frame = match ready!(Pin::new(&mut this.body).poll_frame(context)) {
+                Some(Ok(frame)) => frame,
+                other => return Poll::Ready(other),
+            };
+            // The data is encoded now, and must not wait for its own reservation.
+            this.unencoded = None;
+            match frame.into_data() {
+                Err(frame) => return Poll::Ready(Some(Ok(frame))),
+                Ok(mut chunk) if chunk.len() < MIN_RESERVED_BYTES => {
+                    let first = joinable(&mut chunk);
+                    this.rest = chunk;
+                    return Poll::Ready(Some(Ok(Frame::data(first))));
+                }
+                Ok(chunk) => match admit(&this.call.connection, chunk) {
+                    Ok(chunk) => return Poll::Ready(Some(Ok(Frame::data(chunk)))),
+                    Err(waiting) => this.waiting = Some(waiting),
+                },
+            }
+        }
+    }
+
+    fn is_end_stream(&self) -> bool {
+        self.waiting.is_none() && self.rest.is_empty() && self.body.is_end_stream()
+    }
+
+    fn size_hint(&self) -> SizeHint {
+        match self.waiting.is_none() && self.rest.is_empty() {
+            true => self.body.size_hint(),
+            false => SizeHint::default(),
+        }
+    }
+}

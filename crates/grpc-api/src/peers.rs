@@ -1,0 +1,82 @@
+//! The broker's calls to other nodes.
+
+use futures::FutureExt as _;
+use ottla_broker::{PeerResponse, Peers};
+use ottla_host::{ChannelOptions, Network};
+use ottla_proto::internal::v1 as internal;
+use ottla_proto::internal::v1::share_coordinator_service_client::ShareCoordinatorServiceClient;
+use ottla_proto::internal::v1::transaction_service_client::TransactionServiceClient;
+use ottla_proto::v1::group_service_client::GroupServiceClient;
+use ottla_proto::v1::log_service_client::LogServiceClient;
+use ottla_proto::{ApiError, Leader, NodeId, service_client, v1};
+use parking_lot::Mutex;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+use tonic::transport::Channel;
+
+/// A live host accepts a connection within a round trip.
+const CHANNEL: ChannelOptions = ChannelOptions::new(Duration::from_millis(500));
+
+/// Keeps one connection per node.
+pub struct GrpcPeers {
+    network: Arc<dyn Network>,
+    channels: Mutex<BTreeMap<NodeId, (String, u16, Channel)>>,
+}
+
+impl GrpcPeers {
+    pub fn new(network: Arc<dyn Network>) -> Self {
+        Self { network, channels: Mutex::default() }
+    }
+
+    /// The connection to a node. A new address replaces it.
+    pub fn channel(&self, node: NodeId, host: &str, port: u16) -> Result<Channel, ApiError> {
+        let mut channels = self.channels.lock();
+        if let Some((.., channel)) =
+            channels.get(&node).filter(|known| known.0 == host && known.1 == port)
+        {
+            return Ok(channel.clone());
+        }
+        let channel = CHANNEL.connect_lazy(&self.network, host, port).map_err(|error| {
+            ApiError::new(
+                v1::ErrorReason::LeaderNotAvailable,
+                format!("node {node} cannot be reached: {error}"),
+            )
+        })?;
+        channels.insert(node, (host.to_owned(), port, channel.clone()));
+        Ok(channel)
+    }
+}
+
+macro_rules! calls {
+    ($($client:ident::$method:ident($request:ty) -> $response:ty;)*) => {
+        impl Peers for GrpcPeers {
+            $(fn $method(
+                &self,
+                node: &Leader,
+                request: $request,
+                timeout: Duration,
+            ) -> PeerResponse<$response> {
+                let channel = self.channel(node.node_id, &node.host, node.port);
+                let mut request = tonic::Request::new(request);
+                request.set_timeout(timeout);
+                async move {
+                    let response = service_client!($client, channel?).$method(request).await;
+                    Ok(response.map_err(|status| ApiError::from_status(&status))?.into_inner())
+                }
+                .boxed()
+            })*
+        }
+    };
+}
+
+calls! {
+    LogServiceClient::produce(v1::ProduceRequest) -> v1::ProduceResponse;
+    LogServiceClient::fetch(v1::FetchRequest) -> v1::FetchResponse;
+    LogServiceClient::list_offsets(v1::ListOffsetsRequest) -> v1::ListOffsetsResponse;
+    GroupServiceClient::fetch_offsets(v1::FetchOffsetsRequest) -> v1::FetchOffsetsResponse;
+    TransactionServiceClient::coordinate(internal::CoordinateRequest) -> internal::CoordinateResponse;
+    TransactionServiceClient::write_marker(internal::WriteMarkerRequest) -> internal::WriteMarkerResponse;
+    ShareCoordinatorServiceClient::share(internal::ShareRequest) -> internal::ShareResponse;
+    ShareCoordinatorServiceClient::hold(internal::HoldRequest) -> internal::HoldResponse;
+}

@@ -1,0 +1,102 @@
+//! The gRPC server: its services, layers and HTTP/2 settings.
+
+use crate::identify::IdentifyLayer;
+use crate::limits::LimitLayer;
+use crate::service::Api;
+use crate::timed::TimeLayer;
+use futures::TryStreamExt as _;
+use ottla_broker::Broker;
+use ottla_broker::connection::LimitedListener;
+use ottla_grpc::ServerLayer;
+use ottla_host::{
+    CoalescingWriter, HTTP2_CONNECTION_WINDOW_BYTES, HTTP2_FRAME_BYTES, HTTP2_STREAM_WINDOW_BYTES,
+};
+use ottla_proto::internal::v1 as internal;
+use ottla_proto::{FILE_DESCRIPTOR_SET, MAX_GRPC_MESSAGE_BYTES, v1};
+use std::sync::Arc;
+use std::time::Duration;
+use tokio_util::sync::CancellationToken;
+use tonic::service::Routes;
+use tonic::transport::Server;
+
+/// How often an idle HTTP/2 connection is probed for a vanished peer.
+const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(10);
+
+/// How long to wait for the response to a probe.
+const KEEPALIVE_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// Requests need a few hundred bytes of headers. This pins hyper's default across upgrades.
+const MAX_HEADER_BYTES: u32 = 16 * 1024;
+
+/// Calls per connection that may be cancelled before this node accepts them, as happens after a
+/// stall. Beyond this, HTTP/2 closes the connection (h2's `too_many_resets`, by default at 20).
+const MAX_CANCELLED_CALLS: usize = 1024;
+
+/// The broker's services, and reflection. `stop` ends their streams.
+///
+/// # Errors
+/// The compiled descriptors are invalid.
+pub fn routes(
+    broker: Arc<Broker>,
+    stop: CancellationToken,
+) -> Result<Routes, tonic_reflection::server::Error> {
+    let api = Api { broker, stop };
+    let reflection = || {
+        tonic_reflection::server::Builder::configure()
+            .register_encoded_file_descriptor_set(FILE_DESCRIPTOR_SET)
+            .register_encoded_file_descriptor_set(tonic_health::pb::FILE_DESCRIPTOR_SET)
+    };
+    let log = v1::log_service_server::LogServiceServer::new(api.clone());
+    let metadata = v1::metadata_service_server::MetadataServiceServer::new(api.clone());
+    let shares = v1::share_group_service_server::ShareGroupServiceServer::new(api.clone());
+    let forwarded =
+        internal::share_coordinator_service_server::ShareCoordinatorServiceServer::new(api.clone());
+    Ok(Routes::new(
+        log.max_decoding_message_size(MAX_GRPC_MESSAGE_BYTES)
+            .max_encoding_message_size(MAX_GRPC_MESSAGE_BYTES),
+    )
+    .add_service(metadata.max_encoding_message_size(MAX_GRPC_MESSAGE_BYTES))
+    .add_service(shares.max_encoding_message_size(MAX_GRPC_MESSAGE_BYTES))
+    .add_service(forwarded.max_decoding_message_size(MAX_GRPC_MESSAGE_BYTES))
+    .add_service(internal::transaction_service_server::TransactionServiceServer::new(api.clone()))
+    .add_service(v1::producer_service_server::ProducerServiceServer::new(api.clone()))
+    .add_service(v1::transaction_service_server::TransactionServiceServer::new(api.clone()))
+    .add_service(v1::topic_service_server::TopicServiceServer::new(api.clone()))
+    .add_service(v1::access_service_server::AccessServiceServer::new(api.clone()))
+    .add_service(v1::cluster_service_server::ClusterServiceServer::new(api.clone()))
+    .add_service(v1::group_service_server::GroupServiceServer::new(api))
+    .add_service(reflection().build_v1()?)
+    // Most installed tools still use this version.
+    .add_service(reflection().build_v1alpha()?))
+}
+
+/// Serves `routes` until `stop`.
+///
+/// # Errors
+/// The transport failed.
+pub async fn serve(
+    broker: Arc<Broker>,
+    listener: LimitedListener,
+    routes: Routes,
+    stop: CancellationToken,
+) -> Result<(), tonic::transport::Error> {
+    let incoming = listener.map_ok(|stream| {
+        let connection = Arc::clone(stream.connection());
+        CoalescingWriter::new(stream, connection)
+    });
+    Server::builder()
+        .max_frame_size(HTTP2_FRAME_BYTES)
+        .initial_stream_window_size(HTTP2_STREAM_WINDOW_BYTES)
+        .initial_connection_window_size(HTTP2_CONNECTION_WINDOW_BYTES)
+        .http2_keepalive_interval(Some(KEEPALIVE_INTERVAL))
+        .http2_keepalive_timeout(Some(KEEPALIVE_TIMEOUT))
+        .http2_max_header_list_size(MAX_HEADER_BYTES)
+        .http2_max_pending_accept_reset_streams(Some(MAX_CANCELLED_CALLS))
+        .layer(TimeLayer(Arc::clone(broker.metrics())))
+        .layer(LimitLayer)
+        .layer(IdentifyLayer(Arc::clone(broker.authorizer())))
+        .layer(ServerLayer)
+        .add_routes(routes)
+        .serve_with_incoming_shutdown(incoming, stop.cancelled_owned())
+        .await
+}

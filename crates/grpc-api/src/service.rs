@@ -1,0 +1,110 @@
+//! What all services share.
+
+use crate::deadline;
+use ottla_broker::auth::{Principal, Session};
+use ottla_broker::{Broker, Operation, RequestContext};
+use ottla_proto::v1::ErrorReason;
+use ottla_proto::{ApiError, CLIENT_ID_HEADER};
+use std::sync::Arc;
+use tokio::sync::mpsc;
+use tokio::time::Instant;
+use tokio_stream::wrappers::ReceiverStream;
+use tokio_util::sync::CancellationToken;
+use tonic::{Request, Response, Status};
+
+pub(crate) type Reply<T> = Result<Response<T>, Status>;
+pub(crate) type ResponseStream<T> = ReceiverStream<Result<T, Status>>;
+pub(crate) type ResponseSender<T> = mpsc::Sender<Result<T, Status>>;
+
+/// Implements every gRPC service.
+#[derive(Clone)]
+pub(crate) struct Api {
+    pub(crate) broker: Arc<Broker>,
+    /// Ends all streams when the node stops.
+    pub(crate) stop: CancellationToken,
+}
+
+impl Api {
+    pub(crate) fn context<T>(&self, request: &Request<T>) -> RequestContext {
+        let extensions = request.extensions();
+        let principal = extensions.get::<Arc<Principal>>().cloned();
+        let client_id = request.metadata().get(CLIENT_ID_HEADER).and_then(|id| id.to_str().ok());
+        self.broker.context(
+            principal.unwrap_or_else(Principal::anonymous),
+            client_id.unwrap_or_default(),
+            extensions.get::<Arc<Session>>().map(|session| &**session),
+            extensions.get().cloned(),
+        )
+    }
+
+    /// Translates a request into an operation, and runs it.
+    pub(crate) async fn run<T, O, E>(
+        &self,
+        request: Request<T>,
+        translate: impl FnOnce(T) -> Result<O, ApiError>,
+    ) -> Result<O::Response, ApiError>
+    where
+        O: Operation<E>,
+        E: From<ApiError> + Into<ApiError> + Clone,
+    {
+        let deadline = deadline::of(request.metadata(), 0);
+        self.run_until(deadline, request, translate).await
+    }
+
+    pub(crate) async fn run_until<T, O, E>(
+        &self,
+        deadline: Instant,
+        request: Request<T>,
+        translate: impl FnOnce(T) -> Result<O, ApiError>,
+    ) -> Result<O::Response, ApiError>
+    where
+        O: Operation<E>,
+        E: From<ApiError> + Into<ApiError> + Clone,
+    {
+        let (context, operation) = (self.context(&request), translate(request.into_inner())?);
+        self.broker.call(&context, operation, deadline).await.map_err(Into::into)
+    }
+
+    /// Runs `task` until it ends, the client is gone or the node stops. An error ends the stream.
+    pub(crate) fn stream<
+        T: Send + 'static,
+        F: Future<Output = Result<(), Status>> + Send + 'static,
+    >(
+        &self,
+        capacity: usize,
+        task: impl FnOnce(ResponseSender<T>) -> F,
+    ) -> ResponseStream<T> {
+        let (sender, receiver) = mpsc::channel(capacity);
+        let (task, stop) = (task(sender.clone()), self.stop.clone());
+        tokio::spawn(async move {
+            let result = tokio::select! {
+                result = task => result,
+                () = stop.cancelled() => Err(shutting_down()),
+                () = sender.closed() => return,
+            };
+            if let Err(status) = result {
+                // Fails if the client is gone.
+                drop(sender.send(Err(status)).await);
+            }
+        });
+        ReceiverStream::new(receiver)
+    }
+}
+
+pub(crate) fn shutting_down() -> Status {
+    ApiError::new(ErrorReason::ShuttingDown, "the node is shutting down").into()
+}
+
+/// Implements a service. The calls in brackets are operations as they are, and need no code.
+macro_rules! service {
+    ($service:path; [$($method:ident($request:ty) -> $response:ty;)*] $($rest:tt)*) => {
+        #[tonic::async_trait]
+        impl $service for crate::service::Api {
+            $(async fn $method(&self, request: tonic::Request<$request>) -> crate::service::Reply<$response> {
+                Ok(tonic::Response::new(self.run(request, Ok).await?))
+            })*
+            $($rest)*
+        }
+    };
+}
+pub(crate) use service;

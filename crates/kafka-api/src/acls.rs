@@ -1,0 +1,156 @@
+//! The ACL admin APIs.
+
+use super::Handler;
+use super::errors::code_and_message;
+use ottla_access::{ANYBODY, Acl, Operation, Pattern, Permission, ResourceKind};
+use ottla_broker::admin::{DeleteAcls, ListAcls, acl_to_wire};
+use ottla_kafka::messages::*;
+use ottla_proto::ApiError;
+use ottla_proto::v1::{self, ErrorReason as R};
+use std::collections::BTreeMap;
+
+/// The only supported principal type.
+const USER: &str = "User:";
+
+/// Kafka's filter codes for any value, and for any pattern that matches a name.
+const ANY: i8 = 1;
+const MATCH: i8 = 2;
+
+impl Handler {
+    pub(super) async fn describe_acls(&self, request: DescribeAclsRequest) -> DescribeAclsResponse {
+        let filter = AclsFilter {
+            resource_type: request.resource_type,
+            resource_name: request.resource_name,
+            pattern_type: request.pattern_type,
+            principal: request.principal,
+            host: request.host,
+            operation: request.operation,
+            permission_type: request.permission_type,
+        };
+        let found = match self
+            .call(ListAcls { local: true })
+            .await
+            .and_then(|all| validate(&filter).map(|()| all))
+        {
+            Ok(all) => all.into_iter().filter(|acl| matches_filter(&filter, acl)),
+            Err(error) => {
+                let (error_code, error_message) = code_and_message(Some(error));
+                return DescribeAclsResponse { error_code, error_message, ..Default::default() };
+            }
+        };
+        let mut resources: BTreeMap<(i8, String, i8), Vec<AclDescription>> = BTreeMap::new();
+        for acl in found {
+            let resource = (acl.kind.code(), acl.name.clone(), acl.pattern.code());
+            resources.entry(resource).or_default().push(AclDescription {
+                principal: format!("{USER}{}", acl.user),
+                host: acl.host.clone(),
+                operation: acl.operation.code(),
+                permission_type: acl.permission.code(),
+            });
+        }
+        let resource = |((resource_type, resource_name, pattern_type), acls)| AclsOfResource {
+            resource_type,
+            resource_name,
+            pattern_type,
+            acls,
+        };
+        let resources = resources.into_iter().map(resource).collect();
+        DescribeAclsResponse { resources, ..Default::default() }
+    }
+
+    pub(super) async fn create_acls(&self, request: CreateAclsRequest) -> CreateAclsResponse {
+        let mut acls = Vec::new();
+        let mut results: Vec<Option<ApiError>> = Vec::new();
+        for creation in request.creations {
+            results.push(created(creation).map(|acl| acls.push(acl_to_wire(&acl))).err());
+        }
+        let add = v1::AlterAclsRequest { add: acls, ..Default::default() };
+        let done = self.call(add).await.err();
+        let result = |error: Option<ApiError>| {
+            let (error_code, error_message) = code_and_message(done.clone().or(error));
+            AclCreationResult { error_code, error_message }
+        };
+        CreateAclsResponse {
+            throttle_time_ms: 0,
+            results: results.into_iter().map(result).collect(),
+        }
+    }
+
+    pub(super) async fn delete_acls(&self, request: DeleteAclsRequest) -> DeleteAclsResponse {
+        let mut filter_results = Vec::new();
+        for filter in request.filters {
+            let deleted = match validate(&filter) {
+                Ok(()) => self.call(DeleteAcls(&|acl| matches_filter(&filter, acl))).await,
+                Err(error) => Err(error),
+            };
+            let matching_acls = deleted.iter().flatten().map(|acl| matching(acl)).collect();
+            let (error_code, error_message) = code_and_message(deleted.err());
+            filter_results.push(AclsFilterResult { error_code, error_message, matching_acls });
+        }
+        DeleteAclsResponse { throttle_time_ms: 0, filter_results }
+    }
+}
+
+fn validate(filter: &AclsFilter) -> Result<(), ApiError> {
+    let is_known = |code: i8, known: bool| code == ANY || known;
+    if !is_known(filter.resource_type, ResourceKind::of_code(filter.resource_type).is_some())
+        || !is_known(filter.operation, Operation::of_code(filter.operation).is_some())
+        || !is_known(filter.permission_type, Permission::of_code(filter.permission_type).is_some())
+        || !matches!(filter.pattern_type, ANY..=4)
+    {
+        let message = "the filter has a number that is not known here";
+        return Err(ApiError::new(R::InvalidRequest, message));
+    }
+    Ok(())
+}
+
+fn matches_filter(filter: &AclsFilter, acl: &Acl) -> bool {
+    let is = |expected: i8, code: i8| expected == ANY || expected == code;
+    let is_named = |expected: &Option<String>, name: &str| {
+        expected.as_ref().is_none_or(|expected| expected == name)
+    };
+    let matches_resource = match (filter.pattern_type, &filter.resource_name) {
+        (MATCH, Some(name)) => match acl.pattern {
+            Pattern::Literal => acl.name == ANYBODY || acl.name == *name,
+            Pattern::Prefixed => name.starts_with(&acl.name),
+        },
+        (MATCH, None) => true,
+        (pattern, name) => is(pattern, acl.pattern.code()) && is_named(name, &acl.name),
+    };
+    matches_resource
+        && is(filter.resource_type, acl.kind.code())
+        && is(filter.operation, acl.operation.code())
+        && is(filter.permission_type, acl.permission.code())
+        && is_named(&filter.principal, &format!("{USER}{}", acl.user))
+        && is_named(&filter.host, &acl.host)
+}
+
+fn created(creation: AclCreation) -> Result<Acl, ApiError> {
+    let unknown =
+        |what: &str| ApiError::new(R::InvalidRequest, format!("{what} is not known here"));
+    let user = creation.principal.strip_prefix(USER);
+    Ok(Acl {
+        kind: ResourceKind::of_code(creation.resource_type).ok_or_else(|| unknown("the type"))?,
+        name: creation.resource_name,
+        pattern: Pattern::of_code(creation.pattern_type).ok_or_else(|| unknown("the pattern"))?,
+        user: user.ok_or_else(|| unknown("a principal other than `User:…`"))?.to_owned(),
+        host: creation.host,
+        operation: Operation::of_code(creation.operation)
+            .ok_or_else(|| unknown("the operation"))?,
+        permission: Permission::of_code(creation.permission_type)
+            .ok_or_else(|| unknown("the permission"))?,
+    })
+}
+
+fn matching(acl: &Acl) -> MatchingAcl {
+    MatchingAcl {
+        resource_type: acl.kind.code(),
+        resource_name: acl.name.clone(),
+        pattern_type: acl.pattern.code(),
+        principal: format!("{USER}{}", acl.user),
+        host: acl.host.clone(),
+        operation: acl.operation.code(),
+        permission_type: acl.permission.code(),
+        ..MatchingAcl::default()
+    }
+}

@@ -1,0 +1,190 @@
+//! ApiVersions, Metadata and DescribeCluster.
+
+use super::errors::code;
+use super::{
+    Handler, Operations, endpoint, epoch_number, int32, node_number, offset_number, unique,
+};
+use ottla_access::Resource;
+use ottla_broker::admin::{FindTopic, ListVisibleTopics, TopicRef, check_topic_name};
+use ottla_broker::{Catalog, Partition, Topic};
+use ottla_kafka::messages::*;
+use ottla_kafka::{APIS, ErrorCode, Request};
+use ottla_proto::{TopicId, is_internal_topic};
+
+/// A Kafka feature and its level. At level 2 each transaction has its own producer epoch, and
+/// clients do not add partitions explicitly (KIP-890).
+const TRANSACTION_VERSION: (&str, i16) = ("transaction.version", 2);
+
+/// The first version whose clients accept a minimum feature level of 0 (KAFKA-17011).
+const MIN_FEATURES_VERSION: i16 = 4;
+
+/// Responds to a supported version of ApiVersions.
+pub(super) fn api_versions_for(version: i16, catalog: &Catalog) -> ApiVersionsResponse {
+    let mut response = api_versions(true);
+    if version >= MIN_FEATURES_VERSION && catalog.supports_transactions() {
+        let (name, level) = TRANSACTION_VERSION;
+        let name = name.to_owned();
+        response.supported_features =
+            vec![SupportedFeature { name: name.clone(), min_version: 0, max_version: level }];
+        response.finalized_features =
+            vec![FinalizedFeature { name, max_version_level: level, min_version_level: level }];
+        response.finalized_features_epoch = offset_number(catalog.version());
+    }
+    response
+}
+
+/// Lists all APIs, or only ApiVersions with an error if the request's version is unsupported.
+pub(super) fn api_versions(is_supported: bool) -> ApiVersionsResponse {
+    let is_api_versions = |key: i16| key == ApiVersionsRequest::API.key;
+    let api_keys =
+        APIS.iter().filter(|api| is_supported || is_api_versions(api.key)).map(|api| ApiVersion {
+            api_key: api.key,
+            min_version: *api.versions.start(),
+            max_version: *api.versions.end(),
+        });
+    let error_code = if is_supported { ErrorCode::None } else { ErrorCode::UnsupportedVersion };
+    ApiVersionsResponse { error_code, api_keys: api_keys.collect(), ..Default::default() }
+}
+
+impl Handler {
+    pub(super) async fn metadata(&self, request: MetadataRequest) -> MetadataResponse {
+        let all = match &request.topics {
+            None => true,
+            Some(topics) => self.version == 0 && topics.is_empty(),
+        };
+        let creates = request.allow_auto_topic_creation;
+        let mut topics = Vec::new();
+        if all && let Ok((catalog, visible)) = self.call(ListVisibleTopics).await {
+            topics.extend(visible.iter().map(|topic| described(&catalog, topic)));
+        }
+        let (of_topics, of_cluster) = (
+            request.include_topic_authorized_operations,
+            request.include_cluster_authorized_operations,
+        );
+        let requested = request.topics.into_iter().flatten();
+        let requested = unique(requested.map(|topic| (topic.name, topic.topic_id)).collect());
+        for (name, topic_id) in requested {
+            topics.push(self.topic(MetadataTopicName { name, topic_id }, creates).await);
+        }
+        for topic in &mut topics {
+            let resource = Resource::topic(topic.name.as_deref().unwrap_or_default());
+            topic.authorized_operations =
+                self.authorized_operations(Operations::Topic, of_topics, resource);
+        }
+        let catalog = self.broker.catalog();
+        let brokers = catalog.nodes().filter(|broker| !broker.fenced);
+        let brokers = brokers.filter_map(|broker| {
+            let (node_id, host, port) = endpoint(broker)?;
+            Some(MetadataBroker { node_id, host, port, rack: broker.rack.clone() })
+        });
+        MetadataResponse {
+            brokers: brokers.collect(),
+            cluster_id: Some(self.broker.cluster_id().to_owned()),
+            controller_id: self.controller(&catalog),
+            topics,
+            cluster_authorized_operations: self.authorized_operations(
+                Operations::Cluster,
+                of_cluster,
+                Resource::CLUSTER,
+            ),
+            ..MetadataResponse::default()
+        }
+    }
+
+    /// Picks the controller to advertise. Any node with a Kafka listener will do, because all
+    /// forward admin requests.
+    fn controller(&self, catalog: &Catalog) -> i32 {
+        let reachable = |id| catalog.node(id).filter(|broker| broker.kafka.is_some());
+        let leader = self.broker.controller_id().and_then(reachable);
+        let found = leader.or_else(|| reachable(self.broker.node_id()));
+        found.map_or(-1, |broker| node_number(broker.node_id))
+    }
+
+    async fn topic(
+        &self,
+        MetadataTopicName { topic_id, name }: MetadataTopicName,
+        create: bool,
+    ) -> MetadataTopic {
+        let by_id = || TopicId::from_wire(&topic_id).map(TopicRef::Id);
+        let found = match name.clone().map(TopicRef::Name).or_else(by_id) {
+            Some(topic) => self.call(FindTopic { topic, create }).await,
+            None => Ok(None),
+        };
+        let error_code = match found {
+            Ok(Some((catalog, topic))) => return described(&catalog, &topic),
+            Ok(None) => name.as_deref().map_or(ErrorCode::UnknownTopicId, unknown),
+            Err(error) => code(&error),
+        };
+        MetadataTopic { error_code, name, topic_id, ..MetadataTopic::default() }
+    }
+
+    pub(super) async fn describe_cluster(
+        &self,
+        request: DescribeClusterRequest,
+    ) -> DescribeClusterResponse {
+        let [brokers, controllers] = [1, 2];
+        let error_code = match request.endpoint_type {
+            kind if kind == brokers => ErrorCode::None,
+            kind if kind == controllers => ErrorCode::MismatchedEndpointType,
+            _ => ErrorCode::UnsupportedEndpointType,
+        };
+        if error_code != ErrorCode::None {
+            return DescribeClusterResponse { error_code, ..DescribeClusterResponse::default() };
+        }
+        let catalog = self.broker.catalog();
+        let brokers = catalog.nodes().filter_map(|broker| {
+            let (broker_id, host, port) = endpoint(broker)?;
+            Some(ClusterBroker { broker_id, host, port, rack: broker.rack.clone() })
+        });
+        DescribeClusterResponse {
+            cluster_id: self.broker.cluster_id().to_owned(),
+            controller_id: self.controller(&catalog),
+            brokers: brokers.collect(),
+            cluster_authorized_operations: self.authorized_operations(
+                Operations::Cluster,
+                request.include_cluster_authorized_operations,
+                Resource::CLUSTER,
+            ),
+            ..DescribeClusterResponse::default()
+        }
+    }
+}
+
+/// The error for a missing topic. Clients retry if the name is valid.
+fn unknown(topic: &str) -> ErrorCode {
+    match check_topic_name(topic) {
+        Err(_) if !is_internal_topic(topic) => ErrorCode::InvalidTopic,
+        _ => ErrorCode::UnknownTopicOrPartition,
+    }
+}
+
+fn described(catalog: &Catalog, topic: &Topic) -> MetadataTopic {
+    let partitions = catalog.partitions_of(topic.id);
+    let partitions =
+        partitions.map(|(id, partition)| described_partition(catalog, id.index, partition));
+    MetadataTopic {
+        name: Some(topic.name.clone()),
+        topic_id: topic.id.0.into_bytes(),
+        is_internal: is_internal_topic(&topic.name),
+        partitions: partitions.collect(),
+        ..MetadataTopic::default()
+    }
+}
+
+fn described_partition(catalog: &Catalog, index: u32, partition: &Partition) -> MetadataPartition {
+    // A leader without a Kafka listener is reported as unavailable.
+    let reachable = |id| catalog.node(id).filter(|broker| broker.kafka.is_some());
+    let leader = partition.leader.and_then(reachable);
+    let numbers = |ids: &[ottla_proto::NodeId]| ids.iter().map(|id| node_number(*id)).collect();
+    let offline = partition.replicas.iter().copied();
+    let offline = offline.filter(|id| catalog.node(*id).is_none_or(|broker| broker.fenced));
+    MetadataPartition {
+        error_code: if leader.is_some() { ErrorCode::None } else { ErrorCode::LeaderNotAvailable },
+        index: int32(index),
+        leader_id: leader.map_or(-1, |broker| node_number(broker.node_id)),
+        leader_epoch: epoch_number(partition.leader_epoch.0),
+        replica_nodes: numbers(&partition.replicas),
+        isr_nodes: numbers(&partition.isr),
+        offline_replicas: offline.map(node_number).collect(),
+    }
+}

@@ -1,0 +1,264 @@
+//! The config admin APIs for topics and nodes.
+
+use super::errors::code_and_message;
+use super::options::{
+    FIXED_OPTIONS, broker_name, from_broker_name, is_fixed, is_ignored, kind, type_of,
+};
+use super::{Handler, repeated, split_duplicates, unique};
+use ottla_broker::Topic;
+use ottla_broker::admin::{
+    AlterConfigs, ConfigEdit, ConfigTarget, DEFAULT_REPLICATION_FACTOR, DescribeNodeConfig,
+    DescribeTopicConfig, TopicSource,
+};
+use ottla_kafka::messages::*;
+use ottla_proto::v1::{self, ErrorReason as R};
+use ottla_proto::{ApiError, NodeId};
+use std::collections::BTreeMap;
+
+/// Kafka's resource type codes.
+const TOPIC: i8 = 2;
+const BROKER: i8 = 4;
+
+/// Kafka's config source codes.
+mod source {
+    pub(super) const TOPIC: i8 = 1;
+    pub(super) const NODE: i8 = 2;
+    pub(super) const CLUSTER: i8 = 3;
+    pub(super) const FILE: i8 = 4;
+    pub(super) const DEFAULT: i8 = 5;
+}
+
+/// Kafka's operation codes for IncrementalAlterConfigs.
+const SET: i8 = 0;
+const DELETE: i8 = 1;
+const APPEND: i8 = 2;
+const SUBTRACT: i8 = 3;
+
+impl Handler {
+    pub(super) async fn describe_configs(
+        &self,
+        request: DescribeConfigsRequest,
+    ) -> DescribeConfigsResponse {
+        let parts =
+            |one: DescribedResource| (one.resource_type, one.resource_name, one.configuration_keys);
+        let mut results = Vec::new();
+        for (resource_type, resource_name, keys) in
+            unique(request.resources.into_iter().map(parts).collect())
+        {
+            let (mut configs, error) = match self
+                .configs_of(resource_type, &resource_name, request.include_synonyms)
+                .await
+            {
+                Ok(configs) => (configs, None),
+                Err(error) => (Vec::new(), Some(error)),
+            };
+            // As in Kafka, no keys means all.
+            if let Some(keys) = keys.filter(|keys| !keys.is_empty()) {
+                configs.retain(|config| keys.contains(&config.name));
+            }
+            let (error_code, error_message) = code_and_message(error);
+            results.push(ResourceConfigs {
+                error_code,
+                error_message,
+                resource_type,
+                resource_name,
+                configs,
+            });
+        }
+        DescribeConfigsResponse { throttle_time_ms: 0, results }
+    }
+
+    async fn configs_of(
+        &self,
+        kind: i8,
+        name: &str,
+        with_synonyms: bool,
+    ) -> Result<Vec<Config>, ApiError> {
+        let (mut configs, defaults) = match target(kind, name)? {
+            ConfigTarget::Topic(name) => {
+                let (topic, defaults) =
+                    self.call(DescribeTopicConfig { name, with_defaults: with_synonyms }).await?;
+                (topic_configs(&topic), defaults)
+            }
+            ConfigTarget::Node(node) => (self.broker_configs(node).await?, Vec::new()),
+        };
+        if with_synonyms {
+            configs.iter_mut().for_each(|config| set_synonyms(config, &defaults));
+        }
+        Ok(configs)
+    }
+
+    /// The options of a node with the defaults of all topics, or those set for the whole cluster.
+    async fn broker_configs(&self, node: Option<NodeId>) -> Result<Vec<Config>, ApiError> {
+        let mut cluster = self.call(DescribeNodeConfig { node: None, local: true }).await?;
+        if node.is_none() {
+            cluster.retain(|option| option.source() == v1::ConfigSource::Cluster);
+            return Ok(cluster.into_iter().map(broker_config).collect());
+        }
+        let own = self.call(DescribeNodeConfig { node, local: true }).await?;
+        cluster.retain(|default| own.iter().all(|option| option.name != default.name));
+        let mut configs: Vec<_> = own.into_iter().chain(cluster).map(broker_config).collect();
+        configs.push(Config {
+            name: "default.replication.factor".to_owned(),
+            value: Some(DEFAULT_REPLICATION_FACTOR.to_string()),
+            read_only: true,
+            config_source: source::DEFAULT,
+            config_type: kind::INT,
+            ..Config::default()
+        });
+        Ok(configs)
+    }
+
+    pub(super) async fn alter_configs(
+        &self,
+        request: IncrementalAlterConfigsRequest,
+    ) -> IncrementalAlterConfigsResponse {
+        let responses = self.alter_all(request.resources, false, request.validate_only).await;
+        IncrementalAlterConfigsResponse { throttle_time_ms: 0, responses }
+    }
+
+    /// The older API: options that are not named return to their defaults.
+    pub(super) async fn replace_configs(
+        &self,
+        request: AlterConfigsRequest,
+    ) -> AlterConfigsResponse {
+        let resources = request.resources.into_iter().map(
+            |AlteredResource { resource_type, resource_name, configs }| {
+                let configs = configs.into_iter().map(|one| IncrementalConfig {
+                    name: one.name,
+                    config_operation: SET,
+                    value: one.value,
+                });
+                IncrementalResource { resource_type, resource_name, configs: configs.collect() }
+            },
+        );
+        let responses = self.alter_all(resources.collect(), true, request.validate_only).await;
+        AlterConfigsResponse { throttle_time_ms: 0, responses }
+    }
+
+    async fn alter_all(
+        &self,
+        resources: Vec<IncrementalResource>,
+        replace: bool,
+        validate_only: bool,
+    ) -> Vec<AlteredConfigs> {
+        let result = |(resource_type, resource_name), error| {
+            let (error_code, error_message) = code_and_message(error);
+            AlteredConfigs { error_code, error_message, resource_type, resource_name }
+        };
+        let (singles, duplicates) =
+            split_duplicates(resources, |one| (one.resource_type, one.resource_name.clone()));
+        let mut responses: Vec<_> =
+            duplicates.into_iter().map(|key| result(key, Some(repeated()))).collect();
+        for IncrementalResource { resource_type, resource_name, configs } in singles {
+            let altered = async {
+                let target = target(resource_type, &resource_name)?;
+                self.call(AlterConfigs {
+                    edits: edits(&target, configs)?,
+                    target,
+                    replace,
+                    validate_only,
+                })
+                .await
+            };
+            let error = altered.await.err();
+            responses.push(result((resource_type, resource_name), error));
+        }
+        responses
+    }
+}
+
+pub(super) fn topic_configs(topic: &Topic) -> Vec<Config> {
+    let config = |(name, value, source): (&str, String, TopicSource)| Config {
+        config_type: type_of(name, Some(&value)),
+        name: name.to_owned(),
+        value: Some(value),
+        config_source: match source {
+            TopicSource::Topic => source::TOPIC,
+            TopicSource::Cluster => source::CLUSTER,
+            TopicSource::Default => source::DEFAULT,
+        },
+        ..Config::default()
+    };
+    let fixed = FIXED_OPTIONS.map(|(name, value)| (name, value.to_owned(), TopicSource::Default));
+    topic.config.entries().chain(fixed).map(config).collect()
+}
+
+fn target(kind: i8, name: &str) -> Result<ConfigTarget, ApiError> {
+    match kind {
+        TOPIC => Ok(ConfigTarget::Topic(name.to_owned())),
+        BROKER => node(name).map(ConfigTarget::Node),
+        _ => Err(ApiError::new(R::InvalidRequest, "only topics and brokers have options")),
+    }
+}
+
+/// `None` for the whole cluster.
+fn node(name: &str) -> Result<Option<NodeId>, ApiError> {
+    let wrong = || ApiError::new(R::InvalidRequest, format!("a broker has a number, not `{name}`"));
+    let number = (!name.is_empty()).then(|| name.parse().map_err(|_| wrong()));
+    Ok(number.transpose()?.map(NodeId))
+}
+
+fn broker_config(option: v1::ConfigOption) -> Config {
+    use v1::ConfigSource as S;
+    Config {
+        config_source: match option.source() {
+            S::Node => source::NODE,
+            S::Cluster => source::CLUSTER,
+            S::Default | S::Unspecified => source::DEFAULT,
+            _ => source::FILE,
+        },
+        config_type: type_of(&option.name, option.value.as_deref()),
+        read_only: !option.dynamic,
+        name: broker_name(&option.name).to_owned(),
+        value: option.value,
+        ..Config::default()
+    }
+}
+
+/// Sets the synonyms: the effective value and, for a topic override, the cluster's default.
+fn set_synonyms(config: &mut Config, defaults: &[v1::ConfigOption]) {
+    let synonym =
+        |Config { name, value, config_source: source, .. }| ConfigSynonym { name, value, source };
+    let is_own = config.config_source == source::TOPIC;
+    let default = defaults.iter().find(|option| is_own && option.name == config.name);
+    let default = default.map(|option| broker_config(option.clone()));
+    let name = if is_own { &config.name } else { broker_name(&config.name) };
+    let effective = Config { name: name.to_owned(), ..config.clone() };
+    config.synonyms = [effective].into_iter().chain(default).map(synonym).collect();
+}
+
+/// Translates changes to Ottla's option names, and drops those that have no effect.
+fn edits(
+    target: &ConfigTarget,
+    configs: Vec<IncrementalConfig>,
+) -> Result<BTreeMap<String, ConfigEdit>, ApiError> {
+    let (configs, duplicates) = split_duplicates(configs, |config| config.name.clone());
+    if !duplicates.is_empty() {
+        return Err(repeated());
+    }
+    let mut edits = BTreeMap::new();
+    for IncrementalConfig { name, config_operation, value } in
+        configs.into_iter().filter(|config| !is_ignored(&config.name))
+    {
+        let edit = match (config_operation, value) {
+            (SET, Some(value)) => ConfigEdit::Set(value),
+            (DELETE, _) => ConfigEdit::Delete,
+            (APPEND, Some(item)) => ConfigEdit::Append(item),
+            (SUBTRACT, Some(item)) => ConfigEdit::Subtract(item),
+            (operation, _) => {
+                let message = format!("operation {operation} on {name} without a value");
+                return Err(ApiError::new(R::InvalidRequest, message));
+            }
+        };
+        match (target, &edit) {
+            (ConfigTarget::Node(_), _) => {
+                _ = edits.insert(from_broker_name(&name).to_owned(), edit)
+            }
+            (_, ConfigEdit::Set(value)) if is_fixed(&name, value)? => {}
+            (_, ConfigEdit::Delete) if FIXED_OPTIONS.iter().any(|(fixed, _)| *fixed == name) => {}
+            _ => _ = edits.insert(name, edit),
+        }
+    }
+    Ok(edits)
+}

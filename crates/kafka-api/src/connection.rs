@@ -1,0 +1,350 @@
+//! Reads requests from a connection, dispatches them and writes the responses.
+
+use super::Handler;
+use super::abandoned::OnClose;
+use super::cluster::{api_versions, api_versions_for};
+use super::errors::{code, for_response};
+use super::produce::RejectedBatches;
+use super::sasl::{Sasl, mechanisms};
+use super::shares::SharedSessions;
+use super::socket::Socket;
+use bytes::Bytes;
+use futures::{FutureExt as _, StreamExt as _};
+use ottla_broker::Broker;
+use ottla_broker::auth::{Principal, Session};
+use ottla_broker::connection::{ClientStream, Connection, LimitedListener};
+use ottla_broker::metrics::RequestKind;
+use ottla_broker::quotas::Throttle;
+use ottla_kafka::messages::*;
+use ottla_kafka::{
+    AnyRequest, ErrorCode, Malformed, Request, RequestHeader, Wire as _, encode_response, header,
+};
+use ottla_proto::{ApiError, MAX_GRPC_MESSAGE_BYTES};
+use std::io;
+use std::sync::Arc;
+use thiserror::Error;
+use tokio::time::Instant;
+use tokio_util::sync::CancellationToken;
+
+/// The same limit as on the gRPC port.
+const MAX_REQUEST_BYTES: usize = MAX_GRPC_MESSAGE_BYTES;
+
+/// The limit for requests other than Produce, JoinGroup and SyncGroup. A response can be many times
+/// larger than its request.
+const MAX_CONTROL_REQUEST_BYTES: usize = 1024 * 1024;
+
+/// The limit before authentication, as in Kafka.
+const MAX_ANONYMOUS_REQUEST_BYTES: usize = 512 * 1024;
+
+/// Why the node closes a connection.
+#[derive(Debug, Error)]
+enum CloseReason {
+    #[error("{0}")]
+    Io(#[from] io::Error),
+    #[error("not Kafka's protocol: {0}")]
+    Malformed(#[from] Malformed),
+    #[error("a request of {0} bytes, which is too large")]
+    TooLarge(i32),
+    #[error("a write that waits for no answer was refused")]
+    ProduceRejected,
+    #[error("an answer that is too long")]
+    ResponseTooLarge,
+    #[error("a login that failed, or is over")]
+    Unauthenticated,
+}
+
+/// Serves until `stop`.
+pub async fn serve(broker: Arc<Broker>, mut incoming: LimitedListener, stop: CancellationToken) {
+    loop {
+        let accepted = tokio::select! {
+            accepted = incoming.next() => accepted,
+            () = stop.cancelled() => return,
+        };
+        let Some(Ok(stream)) = accepted else { return };
+        let (connection, stop) = (Arc::clone(stream.connection()), stop.clone());
+        let mut client = Client {
+            principal: connection.session().principal(broker.authorizer()),
+            broker: Arc::clone(&broker),
+            connection,
+            shares: SharedSessions::default(),
+            rejected: RejectedBatches::default(),
+            throttle: Throttle::default(),
+            sasl: Sasl::default(),
+            login_failed: false,
+        };
+        tokio::spawn(async move {
+            tokio::select! {
+                ended = client.run(stream) => if let Err(error) = ended {
+                    tracing::debug!(%error, "a Kafka client's connection ends");
+                },
+                () = stop.cancelled() => {}
+            }
+            client.handler(0, "").end_share_sessions().await;
+        });
+    }
+}
+
+/// The state of one connection.
+struct Client {
+    broker: Arc<Broker>,
+    connection: Arc<Connection>,
+    shares: SharedSessions,
+    rejected: RejectedBatches,
+    /// Announced in the last Produce response. The next Produce request waits for it (KIP-219).
+    throttle: Throttle,
+    sasl: Sasl,
+    principal: Arc<Principal>,
+    /// Whether authentication failed. The connection closes after that response.
+    login_failed: bool,
+}
+
+impl Client {
+    async fn run(&mut self, stream: ClientStream) -> Result<(), CloseReason> {
+        let authorizer = Arc::clone(self.broker.authorizer());
+        let mut socket = Socket::new(stream);
+        while let Some(announced) = socket.next_length().await? {
+            let is_anonymous = authorizer.is_enforced() && self.principal.is_anonymous();
+            let limit = if is_anonymous { MAX_ANONYMOUS_REQUEST_BYTES } else { MAX_REQUEST_BYTES };
+            let length = usize::try_from(announced).ok().filter(|length| *length <= limit);
+            let length = length.ok_or(CloseReason::TooLarge(announced))?;
+            let _reservation = self.connection.incoming.reserve(length).await;
+            let frame = socket.frame(length).await?;
+            if self.sasl.is_raw() {
+                let token = self.log_in(&frame).await.map_err(|_| CloseReason::Unauthenticated)?;
+                let length = (token.len() as u32).to_be_bytes();
+                socket.send(vec![[&length[..], &token].concat().into()]).await?;
+                continue;
+            }
+            let (header, body) = header(frame)?;
+            let is_login =
+                [SaslHandshakeRequest::API, SaslAuthenticateRequest::API].map(|api| api.key);
+            if authorizer.has_expired(&self.principal) && !is_login.contains(&header.api_key) {
+                return Err(CloseReason::Unauthenticated);
+            }
+            let is_large = [ProduceRequest::API, JoinGroupRequest::API, SyncGroupRequest::API]
+                .iter()
+                .any(|api| api.key == header.api_key);
+            if length > MAX_CONTROL_REQUEST_BYTES && !is_large {
+                return Err(CloseReason::TooLarge(announced));
+            }
+            let handler =
+                self.handler(header.version, header.client_id.as_deref().unwrap_or_default());
+            let request = AnyRequest::decode(&header, body);
+            let on_close = request.as_ref().map_or(OnClose::Execute, OnClose::of);
+            if on_close == OnClose::Skip && socket.closed().now_or_never().is_some() {
+                continue;
+            }
+            let response = tokio::select! {
+                biased;
+                () = socket.closed(), if on_close == OnClose::Cancel => continue,
+                response = self.respond(&header, request, handler) => response?,
+            };
+            if let Some(pieces) = response {
+                socket.send(pieces).await?;
+            }
+            if self.login_failed {
+                return Err(CloseReason::Unauthenticated);
+            }
+        }
+        Ok(())
+    }
+
+    fn handler(&self, version: i16, client_id: &str) -> Handler {
+        let (principal, connection) = (Arc::clone(&self.principal), Arc::clone(&self.connection));
+        let context =
+            self.broker.context(principal, client_id, Some(self.session()), Some(connection));
+        Handler {
+            broker: Arc::clone(&self.broker),
+            context,
+            version,
+            shares: Arc::clone(&self.shares),
+        }
+    }
+
+    fn session(&self) -> &Session {
+        self.connection.session()
+    }
+
+    /// Processes one SASL message. The last one changes the principal.
+    async fn log_in(&mut self, message: &[u8]) -> Result<Vec<u8>, ApiError> {
+        let authorizer = self.broker.authorizer();
+        let step = self.sasl.next(authorizer, self.connection.session(), message).await;
+        let (response, principal) =
+            step.inspect_err(|_| authorizer.record_failed_login(&self.principal))?;
+        if let Some(principal) = principal {
+            self.principal = principal;
+        }
+        Ok(response)
+    }
+
+    async fn authenticate(
+        &mut self,
+        request: SaslAuthenticateRequest,
+    ) -> Result<SaslAuthenticateResponse, CloseReason> {
+        Ok(match self.log_in(&request.auth_bytes).await {
+            Ok(token) => SaslAuthenticateResponse {
+                auth_bytes: token.into(),
+                // Clients reauthenticate before this expires.
+                session_lifetime_ms: self
+                    .principal
+                    .expires_in()
+                    .map_or(0, |time| time.as_millis() as i64),
+                ..Default::default()
+            },
+            // Clients treat any error code as wrong credentials, but retry after a disconnect.
+            Err(error) if error.is_retriable() => return Err(CloseReason::Unauthenticated),
+            Err(error) => {
+                self.login_failed = true;
+                SaslAuthenticateResponse {
+                    error_code: match code(&error) {
+                        ErrorCode::InvalidRequest => ErrorCode::IllegalSaslState,
+                        other => other,
+                    },
+                    error_message: Some(error.message),
+                    ..Default::default()
+                }
+            }
+        })
+    }
+
+    fn choose_mechanism(
+        &mut self,
+        version: i16,
+        request: &SaslHandshakeRequest,
+    ) -> SaslHandshakeResponse {
+        let offered = mechanisms(self.broker.authorizer(), self.session());
+        let is_known = self.sasl.choose(&request.mechanism, version, &offered);
+        let error_code =
+            if is_known { ErrorCode::None } else { ErrorCode::UnsupportedSaslMechanism };
+        SaslHandshakeResponse { error_code, mechanisms: offered }
+    }
+
+    async fn respond(
+        &mut self,
+        header: &RequestHeader,
+        request: Result<AnyRequest, Malformed>,
+        handler: Handler,
+    ) -> Result<Option<Vec<Bytes>>, CloseReason> {
+        let (version, id) = (header.version, header.correlation_id);
+        let request = match request {
+            // Report the supported versions in a version 0 response.
+            Err(Malformed::Unknown { api_key, .. }) if api_key == ApiVersionsRequest::API.key => {
+                return Ok(encode_response::<ApiVersionsRequest>(id, 0, &api_versions(false)));
+            }
+            request => request?,
+        };
+        // The metric of each request. Those that wait for records or for other members are not
+        // timed.
+        const GROUP: Option<RequestKind> = Some(RequestKind::Group);
+        const METADATA: Option<RequestKind> = Some(RequestKind::Metadata);
+        const ADMIN: Option<RequestKind> = Some(RequestKind::Admin);
+        macro_rules! dispatch {
+            ($($request:ident => $method:ident, $kind:expr;)*) => {
+                match request {
+                    AnyRequest::ProduceRequest(request) => return self.write(id, version, request, &handler).await,
+                    AnyRequest::SaslHandshakeRequest(request) => {
+                        let response = self.choose_mechanism(version, &request);
+                        encode_response::<SaslHandshakeRequest>(id, version, &response)
+                    }
+                    AnyRequest::SaslAuthenticateRequest(request) => {
+                        let response = self.authenticate(request).await?;
+                        encode_response::<SaslAuthenticateRequest>(id, version, &response)
+                    }
+                    AnyRequest::ApiVersionsRequest(_) => {
+                        let response = api_versions_for(version, &self.broker.catalog());
+                        encode_response::<ApiVersionsRequest>(id, version, &response)
+                    }
+                    $(AnyRequest::$request(request) => {
+                        let started = Instant::now();
+                        let response = handler.$method(request).boxed().await;
+                        if let Some(kind) = $kind {
+                            self.broker.metrics().succeeded(kind, started.elapsed());
+                        }
+                        encode::<$request>(id, version, response)
+                    })*
+                }
+            };
+        }
+        let encoded = dispatch! {
+            FetchRequest => fetch, None;
+            ListOffsetsRequest => list_offsets, METADATA;
+            MetadataRequest => metadata, METADATA;
+            OffsetCommitRequest => commit_offsets, GROUP;
+            OffsetFetchRequest => fetch_offsets, GROUP;
+            FindCoordinatorRequest => find_coordinator, METADATA;
+            JoinGroupRequest => join_group, None;
+            HeartbeatRequest => heartbeat, GROUP;
+            ConsumerGroupHeartbeatRequest => member_heartbeat, GROUP;
+            ConsumerGroupDescribeRequest => describe_consumer_groups, GROUP;
+            LeaveGroupRequest => leave_group, GROUP;
+            SyncGroupRequest => sync_group, None;
+            DescribeGroupsRequest => describe_groups, GROUP;
+            ListGroupsRequest => list_groups, GROUP;
+            CreateTopicsRequest => create_topics, ADMIN;
+            DeleteTopicsRequest => delete_topics, ADMIN;
+            DeleteRecordsRequest => delete_records, ADMIN;
+            InitProducerIdRequest => init_producer_id, METADATA;
+            AddPartitionsToTxnRequest => add_partitions, GROUP;
+            AddOffsetsToTxnRequest => add_offsets, GROUP;
+            EndTxnRequest => end_transaction, GROUP;
+            TxnOffsetCommitRequest => commit_in_transaction, GROUP;
+            DescribeTransactionsRequest => describe_transactions, GROUP;
+            ListTransactionsRequest => list_transactions, GROUP;
+            OffsetForLeaderEpochRequest => end_of_epochs, METADATA;
+            OffsetDeleteRequest => delete_offsets, GROUP;
+            DescribeConfigsRequest => describe_configs, ADMIN;
+            CreatePartitionsRequest => create_partitions, ADMIN;
+            DeleteGroupsRequest => delete_groups, GROUP;
+            AlterConfigsRequest => replace_configs, ADMIN;
+            IncrementalAlterConfigsRequest => alter_configs, ADMIN;
+            DescribeClusterRequest => describe_cluster, METADATA;
+            DescribeLogDirsRequest => describe_log_dirs, ADMIN;
+            ElectLeadersRequest => elect_leaders, ADMIN;
+            AlterPartitionReassignmentsRequest => reassign_partitions, ADMIN;
+            ListPartitionReassignmentsRequest => list_reassignments, ADMIN;
+            DescribeClientQuotasRequest => describe_quotas, ADMIN;
+            AlterClientQuotasRequest => alter_quotas, ADMIN;
+            DescribeAclsRequest => describe_acls, ADMIN;
+            CreateAclsRequest => create_acls, ADMIN;
+            DeleteAclsRequest => delete_acls, ADMIN;
+            DescribeUserScramCredentialsRequest => describe_users, ADMIN;
+            AlterUserScramCredentialsRequest => alter_users, ADMIN;
+            ShareGroupHeartbeatRequest => share_heartbeat, GROUP;
+            ShareGroupDescribeRequest => describe_share_groups, GROUP;
+            ShareFetchRequest => share_fetch, None;
+            ShareAcknowledgeRequest => share_acknowledge, GROUP;
+            DescribeShareGroupOffsetsRequest => describe_share_offsets, GROUP;
+        };
+        encoded.map(Some).ok_or(CloseReason::ResponseTooLarge)
+    }
+
+    async fn write(
+        &mut self,
+        id: i32,
+        version: i16,
+        request: ProduceRequest,
+        handler: &Handler,
+    ) -> Result<Option<Vec<Bytes>>, CloseReason> {
+        let awaited = request.acks != 0;
+        let response =
+            handler.produce(request, &mut self.rejected, &mut self.throttle).boxed().await;
+        let fails = |topic: &ProducedTopic| {
+            topic.partitions.iter().any(|one| one.error_code != ErrorCode::None)
+        };
+        match awaited {
+            // With acks=0, closing the connection is the only way to report an error.
+            false if response.topics.iter().any(fails) => Err(CloseReason::ProduceRejected),
+            false => Ok(None),
+            true => {
+                let encoded = encode::<ProduceRequest>(id, version, response);
+                encoded.map(Some).ok_or(CloseReason::ResponseTooLarge)
+            }
+        }
+    }
+}
+
+/// Encodes a response, with error codes that clients of this API and version handle.
+fn encode<R: Request>(id: i32, version: i16, mut response: R::Response) -> Option<Vec<Bytes>> {
+    response.map_errors(&|code| for_response(R::API.key, version, code));
+    encode_response::<R>(id, version, &response)
+}

@@ -1,0 +1,165 @@
+//! ListOffsets, OffsetForLeaderEpoch and DeleteRecords.
+
+use super::errors::code;
+use super::{
+    DEFAULT_TIMEOUT, Handler, deadline, epoch_number, expected_epoch, isolation, offset_number,
+    partition_index,
+};
+use ottla_broker::log::{self, EndOfEpoch, Isolation, ListOffset, OffsetPosition};
+use ottla_kafka::ErrorCode;
+use ottla_kafka::messages::*;
+use ottla_proto::v1::ErrorReason as R;
+use ottla_proto::{ApiError, LeaderEpoch, v1};
+use tokio::time::Instant;
+
+/// Kafka's special timestamps.
+const LATEST: i64 = -1;
+const EARLIEST: i64 = -2;
+const MAX_TIMESTAMP: i64 = -3;
+
+/// In DeleteRecords, the end of the log.
+const ALL_RECORDS: i64 = -1;
+
+/// The default for a request without a timeout.
+const DELETE_TIMEOUT_MS: i32 = 30_000;
+
+impl Handler {
+    pub(super) async fn list_offsets(&self, request: ListOffsetsRequest) -> ListOffsetsResponse {
+        let deadline = Instant::now() + DEFAULT_TIMEOUT;
+        let mut topics = Vec::new();
+        for topic in request.topics {
+            let mut partitions = Vec::new();
+            for requested in topic.partitions {
+                let isolation = isolation(request.isolation_level);
+                let listed = self.list_offset(&topic.name, &requested, isolation, deadline).await;
+                partitions.push(listed.unwrap_or_else(|error| ListedOffset {
+                    index: requested.index,
+                    error_code: code(&error),
+                    ..ListedOffset::default()
+                }));
+            }
+            topics.push(ListedOffsetsTopic { name: topic.name, partitions });
+        }
+        ListOffsetsResponse { throttle_time_ms: 0, topics }
+    }
+
+    async fn list_offset(
+        &self,
+        topic: &str,
+        requested: &ListOffsetsPartition,
+        isolation: Isolation,
+        deadline: Instant,
+    ) -> Result<ListedOffset, ApiError> {
+        let position = match requested.timestamp {
+            LATEST => OffsetPosition::Latest,
+            EARLIEST => OffsetPosition::Earliest,
+            MAX_TIMESTAMP => OffsetPosition::MaxTimestamp,
+            0.. => OffsetPosition::Timestamp(requested.timestamp),
+            other => {
+                let message = format!("offsets are not found by {other}");
+                return Err(ApiError::new(R::FeatureLevelTooLow, message));
+            }
+        };
+        let (partition, leader_epoch) =
+            (partition_index(requested.index), expected_epoch(requested.current_leader_epoch));
+        let list =
+            ListOffset { topic: topic.to_owned(), partition, position, isolation, leader_epoch };
+        let log::ListedOffset { offset, timestamp_ms, leader_epoch, .. } =
+            self.call_until(list, deadline).await?;
+        let listed = ListedOffset { index: requested.index, ..ListedOffset::default() };
+        let leader_epoch = epoch_number(leader_epoch.0);
+        Ok(match (position, timestamp_ms) {
+            (OffsetPosition::Latest | OffsetPosition::Earliest, _) => {
+                ListedOffset { offset: offset_number(offset), leader_epoch, ..listed }
+            }
+            // No record has this timestamp or a later one.
+            (_, None) => listed,
+            (_, Some(timestamp)) => {
+                ListedOffset { offset: offset_number(offset), timestamp, leader_epoch, ..listed }
+            }
+        })
+    }
+
+    /// Lets a consumer detect log truncation.
+    pub(super) async fn end_of_epochs(
+        &self,
+        request: OffsetForLeaderEpochRequest,
+    ) -> OffsetForLeaderEpochResponse {
+        let deadline = Instant::now() + DEFAULT_TIMEOUT;
+        let mut topics = Vec::new();
+        for topic in request.topics {
+            let mut partitions = Vec::new();
+            for requested in topic.partitions {
+                let end = self.end_of_epoch(&topic.name, &requested, deadline).await;
+                partitions.push(end.unwrap_or_else(|error| EpochEnd {
+                    error_code: code(&error),
+                    index: requested.index,
+                    ..EpochEnd::default()
+                }));
+            }
+            topics.push(EpochEndTopic { name: topic.name, partitions });
+        }
+        OffsetForLeaderEpochResponse { throttle_time_ms: 0, topics }
+    }
+
+    async fn end_of_epoch(
+        &self,
+        topic: &str,
+        requested: &EpochPartition,
+        deadline: Instant,
+    ) -> Result<EpochEnd, ApiError> {
+        let none = EpochEnd { index: requested.index, ..EpochEnd::default() };
+        let request = EndOfEpoch {
+            topic: topic.to_owned(),
+            partition: partition_index(requested.index),
+            epoch: LeaderEpoch(u32::try_from(requested.leader_epoch).unwrap_or(u32::MAX)),
+            leader_epoch: expected_epoch(requested.current_leader_epoch),
+        };
+        Ok(match self.call_until(request, deadline).await? {
+            Some((epoch, end)) => EpochEnd {
+                leader_epoch: epoch_number(epoch.0),
+                end_offset: offset_number(end),
+                ..none
+            },
+            None => none,
+        })
+    }
+
+    pub(super) async fn delete_records(
+        &self,
+        request: DeleteRecordsRequest,
+    ) -> DeleteRecordsResponse {
+        let timeout_ms =
+            if request.timeout_ms > 0 { request.timeout_ms } else { DELETE_TIMEOUT_MS };
+        let mut topics = Vec::new();
+        for topic in request.topics {
+            let mut partitions = Vec::new();
+            for DeleteRecordsPartition { index, offset } in topic.partitions {
+                if offset < ALL_RECORDS {
+                    let error_code = ErrorCode::OffsetOutOfRange;
+                    partitions.push(DeletedRecords { index, error_code, ..Default::default() });
+                    continue;
+                }
+                let delete = v1::DeleteRecordsRequest {
+                    topic: topic.name.clone(),
+                    partition: partition_index(index),
+                    // `None` deletes all records.
+                    before_offset: u64::try_from(offset).ok(),
+                    ..Default::default()
+                };
+                partitions.push(match self.call_until(delete, deadline(timeout_ms)).await {
+                    Ok(deleted) => DeletedRecords {
+                        index,
+                        low_watermark: offset_number(deleted.low_watermark),
+                        error_code: ErrorCode::None,
+                    },
+                    Err(error) => {
+                        DeletedRecords { index, error_code: code(&error), ..Default::default() }
+                    }
+                });
+            }
+            topics.push(DeletedRecordsTopic { name: topic.name, partitions });
+        }
+        DeleteRecordsResponse { throttle_time_ms: 0, topics }
+    }
+}

@@ -1,0 +1,158 @@
+//! Length-prefixed frames on a client's connection.
+
+use bytes::{Buf, BufMut as _, Bytes, BytesMut};
+use std::collections::VecDeque;
+use std::io::{self, IoSlice};
+use std::time::Duration;
+use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
+use tokio::time::timeout;
+
+/// Initial buffer size for a request. The buffer grows as bytes arrive, so a length alone
+/// allocates little.
+const INITIAL_BUFFER_BYTES: usize = 16 * 1024;
+
+/// How far [`Socket::closed`] reads ahead through pipelined requests.
+const READ_AHEAD_BYTES: usize = 64 * 1024;
+
+/// Idle connections are closed after this time. Clients close theirs after nine minutes.
+const IDLE_TIMEOUT: Duration = Duration::from_secs(600);
+
+/// How long a client may take to send the rest of a request, or to read a response.
+const IO_TIMEOUT: Duration = Duration::from_secs(60);
+
+pub(super) struct Socket<S> {
+    stream: S,
+    read_ahead: BytesMut,
+}
+
+impl<S: AsyncRead + AsyncWrite + Unpin> Socket<S> {
+    pub(super) fn new(stream: S) -> Self {
+        Self { stream, read_ahead: BytesMut::new() }
+    }
+
+    /// The length of the next request; `None` if the connection is closed or idle.
+    pub(super) async fn next_length(&mut self) -> io::Result<Option<i32>> {
+        match timeout(IDLE_TIMEOUT, self.read(size_of::<i32>())).await {
+            Err(_) => Ok(None),
+            Ok(Err(error)) if error.kind() == io::ErrorKind::UnexpectedEof => Ok(None),
+            Ok(length) => Ok(Some(length?.get_i32())),
+        }
+    }
+
+    pub(super) async fn frame(&mut self, length: usize) -> io::Result<Bytes> {
+        timeout(IO_TIMEOUT, self.read(length)).await?
+    }
+
+    async fn read(&mut self, length: usize) -> io::Result<Bytes> {
+        let mut frame = BytesMut::with_capacity(length.min(INITIAL_BUFFER_BYTES));
+        frame.put(Buf::take(&mut self.read_ahead, length));
+        while frame.len() < length {
+            let missing = length - frame.len();
+            if frame.len() == frame.capacity() {
+                frame.reserve(frame.len().min(missing));
+            }
+            if self.stream.read_buf(&mut (&mut frame).limit(missing)).await? == 0 {
+                return Err(io::ErrorKind::UnexpectedEof.into());
+            }
+        }
+        Ok(frame.freeze())
+    }
+
+    pub(super) async fn send(&mut self, pieces: Vec<Bytes>) -> io::Result<()> {
+        let sent = async {
+            self.stream.write_all_buf(&mut Pieces(pieces.into())).await?;
+            // TLS keeps what did not fit into the socket until it is flushed.
+            self.stream.flush().await
+        };
+        timeout(IO_TIMEOUT, sent).await?
+    }
+
+    /// Resolves when the client has closed the connection; on the first poll if it already has.
+    /// Cancel safe.
+    pub(super) async fn closed(&mut self) {
+        while self.read_ahead.len() < READ_AHEAD_BYTES {
+            let free = READ_AHEAD_BYTES - self.read_ahead.len();
+            let mut buffer = (&mut self.read_ahead).limit(free);
+            // A cooperative yield would look like an open connection.
+            let read = tokio::task::unconstrained(self.stream.read_buf(&mut buffer));
+            if !matches!(read.await, Ok(1..)) {
+                return;
+            }
+        }
+        std::future::pending().await
+    }
+}
+
+/// A response in pieces, for vectored writes.
+struct Pieces(VecDeque<Bytes>);
+
+impl Buf for Pieces {
+    fn remaining(&self) -> usize {
+        self.0.iter().map(Bytes::len).sum()
+    }
+
+    fn chunk(&self) -> &[u8] {
+        self.0.front().map_or(&[], |piece| piece)
+    }
+
+    fn chunks_vectored<'a>(&'a self, into: &mut [IoSlice<'a>]) -> usize {
+        let pieces = self.0.iter().filter(|piece| !piece.is_empty());
+        into.iter_mut().zip(pieces).map(|(slot, piece)| *slot = IoSlice::new(piece)).count()
+    }
+
+    fn advance(&mut self, mut count: usize) {
+        while let Some(first) = self.0.front_mut() {
+            let taken = count.min(first.len());
+            first.advance(taken);
+            count -= taken;
+            if !first.is_empty() {
+                break;
+            }
+            self.0.pop_front();
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use futures::FutureExt as _;
+    use tokio::io::{BufWriter, duplex};
+
+    #[tokio::test]
+    async fn a_response_does_not_stay_in_a_buffering_stream() {
+        let (mut client, server) = duplex(64);
+        let mut socket = Socket::new(BufWriter::new(server));
+        socket.send(vec!["ab".into(), "cd".into()]).await.unwrap();
+        let mut response = [0; 4];
+        client.read_exact(&mut response).now_or_never().expect("flushed").unwrap();
+        assert_eq!(&response, b"abcd");
+    }
+
+    #[tokio::test]
+    async fn a_close_is_seen_behind_pipelined_requests_which_stay_readable() {
+        let (mut client, server) = duplex(64);
+        let mut socket = Socket::new(server);
+        client.write_all(b"\0\0\0\x02ab\0\0").await.unwrap();
+        assert_eq!(socket.closed().now_or_never(), None);
+        client.write_all(b"\0\x02cd").await.unwrap();
+        drop(client);
+        assert_eq!(socket.closed().now_or_never(), Some(()));
+        for expected in ["ab", "cd"] {
+            assert_eq!(socket.next_length().await.unwrap(), Some(2));
+            assert_eq!(socket.frame(2).await.unwrap(), expected);
+        }
+        assert_eq!(socket.next_length().await.unwrap(), None);
+    }
+
+    #[tokio::test]
+    async fn read_ahead_is_bounded() {
+        let request = vec![7; 2 * READ_AHEAD_BYTES];
+        let (mut client, server) = duplex(request.len());
+        let mut socket = Socket::new(server);
+        client.write_all(&request).await.unwrap();
+        assert_eq!(socket.closed().now_or_never(), None);
+        assert_eq!(socket.read_ahead.len(), READ_AHEAD_BYTES);
+        assert_eq!(socket.frame(request.len()).await.unwrap(), request);
+    }
+}
