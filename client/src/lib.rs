@@ -72,6 +72,7 @@ mod producer;
 mod queue;
 mod raw_fetch;
 mod reassign;
+mod restart;
 mod settings;
 mod shares;
 #[cfg(test)]

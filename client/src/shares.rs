@@ -1,9 +1,12 @@
 //! Administration of share groups. Any node may be asked.
 
+use crate::backoff::Backoff;
 use crate::channel::Connection;
 use crate::client::{Asked, with_timeout};
+use crate::error::timed_out;
 use crate::groups::{Answer, Reached, reached, whole};
-use crate::{Admin, ClientError};
+use crate::{Admin, ClientError, HostPort};
+use ottla_proto::redrive::progress_group;
 use ottla_proto::{ApiError, v1};
 use std::time::Duration;
 use tonic::{Request, Response, Status};
@@ -159,6 +162,42 @@ impl Admin {
         };
         let answer = self.ask("cancelling jobs", Asked::ToChange, request, call).await?;
         Ok(answer.cancelled)
+    }
+
+    /// Makes one call of a redrive. It goes straight to the coordinator and may use the whole request
+    /// timeout: abandoning a slow attempt would write its current letter twice.
+    pub(crate) async fn redrive_dead_letters(
+        &self,
+        request: &v1::RedriveDeadLettersRequest,
+    ) -> Result<v1::RedriveDeadLettersResponse, ClientError> {
+        const WHAT: &str = "redriving dead letters";
+        let lookup = v1::FindCoordinatorRequest { group: progress_group(&request.group) };
+        let find = |connection: Connection, request| async move {
+            connection.groups().find_coordinator(request).await
+        };
+        let (deadline, mut backoff) = (self.client().deadline(), Backoff::default());
+        let mut in_doubt = false;
+        loop {
+            let found = self.ask(WHAT, Asked::ToTell, lookup.clone(), find).await?;
+            let endpoint =
+                found.endpoint.as_ref().and_then(HostPort::from_wire).ok_or_else(|| {
+                    ClientError::UnexpectedAnswer("the coordinator has no address".to_owned())
+                })?;
+            let timeout = deadline.remaining();
+            let call = |connection: Connection| async move {
+                let request = with_timeout(request.clone(), timeout);
+                connection.shares().redrive_dead_letters(request).await.map(Response::into_inner)
+            };
+            let error = match self.client().attempt(&endpoint, timeout, call).await {
+                Err(error) if error.is_retriable() && !error.is_unknown() => error,
+                response => return response,
+            };
+            in_doubt |= error.is_indefinite();
+            deadline.sleep(backoff.next().max(error.retry_after().unwrap_or_default())).await;
+            if deadline.is_over() {
+                return Err(timed_out(WHAT, deadline, in_doubt, Some(error)));
+            }
+        }
     }
 
     /// Deletes a share group that has no workers, and forgets what it has done.

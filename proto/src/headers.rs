@@ -13,6 +13,12 @@ pub const JOB_ID: &str = "ottla-job-id";
 /// the record again.
 pub const REPLAYED_FOR: &str = "ottla-replayed-for";
 
+/// Whether a header describes an earlier failure or replay. A copy of the record drops it.
+#[must_use]
+pub fn is_failure_history(name: &[u8]) -> bool {
+    name.starts_with(failure::PREFIX.as_bytes()) || name == REPLAYED_FOR.as_bytes()
+}
+
 /// Headers of a record that could not be processed, with what happened.
 pub mod failure {
     /// Prefix of all of them.

@@ -1,19 +1,26 @@
 //! Ottla's protocol: the generated messages and services of `ottla.v1` (for clients) and
 //! `ottla.internal.v1` (between nodes), the id types that all crates share, and the wire form
-//! of errors.
+//! of errors. It also has the pure functions on which clients and nodes must agree: key
+//! partitioning, redrives and restart checks.
 //!
-//! Not its job: any decision. What a message means is documented where it is handled.
+//! Not its job: any other decision. What a message means is documented where it is handled.
 
 pub mod headers;
 pub mod ids;
+mod partitioning;
 mod topics;
 
 #[cfg(feature = "grpc")]
 mod error;
+#[cfg(feature = "grpc")]
+pub mod redrive;
+#[cfg(feature = "grpc")]
+pub mod restart;
 
 #[cfg(feature = "grpc")]
 pub use error::{ApiError, ERROR_DOMAIN, Leader, reason_name};
 pub use ids::*;
+pub use partitioning::partition_for_key;
 pub use topics::{AUDIT_TOPIC, GROUPS_TOPIC, SHARES_TOPIC, TRANSACTIONS_TOPIC, is_internal_topic};
 
 /// The public protocol, for clients.

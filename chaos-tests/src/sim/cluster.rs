@@ -6,7 +6,7 @@ mod mortal;
 pub(super) mod pause;
 
 use super::churn::Members;
-use super::network::{self, Links, Resolver, SimNetwork};
+use super::network::{self, KAFKA_PORT, Links, Resolver, SimNetwork};
 use super::{os, trace};
 use crate::certificates;
 use crate::sim::cluster::pause::Paused;
@@ -35,7 +35,6 @@ use turmoil::Sim;
 /// Ports of every node, each of which has a host of its own.
 const GRPC_PORT: u16 = 7401;
 const HTTP_PORT: u16 = 7501;
-pub(super) const KAFKA_PORT: u16 = 9092;
 
 /// The directory of the TLS files: the working directory, by a path that is the same in each run.
 pub(super) const TLS_DIR: &str = "/proc/self/cwd";

@@ -1,7 +1,6 @@
 //! The simulated network, as nodes and clients see it. Everything sent over it is in the
 //! trace.
 
-use super::cluster::KAFKA_PORT;
 use super::send_buffer::SendBuffer;
 use super::trace::{self, Event};
 use futures::FutureExt;
@@ -19,6 +18,8 @@ use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::sync::mpsc;
 use turmoil::net::{TcpListener, TcpStream};
+
+pub(super) const KAFKA_PORT: u16 = 9092;
 
 /// Connections that are accepted and not yet taken, like the backlog of a real listener.
 const BACKLOG: usize = 128;

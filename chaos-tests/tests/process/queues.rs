@@ -4,6 +4,7 @@
 mod delayed;
 mod limits;
 mod quotas;
+pub(crate) mod redrive;
 mod topics;
 pub(crate) mod workers;
 

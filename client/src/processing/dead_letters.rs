@@ -6,19 +6,19 @@
 //! timestamp.
 
 use super::ProcessingError;
-use super::replayed::Replayed;
 use crate::processing::now_ms;
 use crate::{
     Client, ClientError, ConsumedRecord, ConsumerError, PartitionReader, Producer, ProducerRecord,
     ReaderOptions, Record, RecordHeader, StartPosition, TopicPartition, TopicProducer,
 };
 use bytes::Bytes;
-use ottla_proto::headers::REPLAYED_FOR;
 use ottla_proto::headers::failure::{
-    CAUSE, GROUP, NOT_BEFORE, OFFSET, PARTITION, PREFIX, ROUNDS, TIMESTAMP, TOPIC,
+    CAUSE, GROUP, NOT_BEFORE, OFFSET, PARTITION, ROUNDS, TIMESTAMP, TOPIC,
 };
+use ottla_proto::headers::{REPLAYED_FOR, is_failure_history};
+use ottla_proto::redrive::{Progress, check_filter, destination, progress_group, replay_timestamp};
 use ottla_proto::v1::{self, ErrorReason};
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::str::FromStr;
 use std::time::Duration;
 
@@ -188,13 +188,11 @@ pub(super) fn is_for_others(record: &Record, group: Option<&str>) -> bool {
 
 /// The record without our headers, with no timestamp.
 fn without_failure(record: &Record) -> ProducerRecord {
-    let is_ours = |header: &&RecordHeader| {
-        !header.name.starts_with(PREFIX.as_bytes()) && header.name != REPLAYED_FOR
-    };
+    let is_kept = |header: &&RecordHeader| !is_failure_history(&header.name);
     ProducerRecord {
         key: record.key.clone(),
         value: record.value.clone(),
-        headers: record.headers.iter().filter(is_ours).cloned().collect(),
+        headers: record.headers.iter().filter(is_kept).cloned().collect(),
         timestamp_ms: None,
         partition: None,
     }
@@ -220,12 +218,9 @@ impl Origin {
         Ok(Self { topic, kept_ms })
     }
 
-    /// The record as it was. It keeps its first timestamp if it has at least half of the
-    /// retention time left.
+    /// The record as it was before it failed.
     fn replayed(&self, record: &Record, failure: &Failure) -> ProducerRecord {
-        let age = now_ms().saturating_sub(failure.timestamp_ms.unsigned_abs());
-        let is_young = self.kept_ms.is_none_or(|kept| age < kept / 2);
-        let timestamp_ms = is_young.then_some(failure.timestamp_ms);
+        let timestamp_ms = replay_timestamp(failure.timestamp_ms, self.kept_ms, now_ms());
         let mut replayed = ProducerRecord { timestamp_ms, ..without_failure(record) };
         let group = text(record, GROUP).map(|group| header(REPLAYED_FOR, group));
         replayed.headers.extend(group);
@@ -287,6 +282,9 @@ pub async fn replay_dead_letters_to(
 /// Letters go only to the queue's own topics. One whose origin is not among them is skipped with
 /// a warning.
 ///
+/// A node does the work (`RedriveDeadLetters`), with the permissions of `client`. `producer` is used
+/// only if that node's release predates the call.
+///
 /// # Errors
 /// Those of [`replay_dead_letters`] and of describing the queue, and a text of several lines.
 pub async fn redrive(
@@ -296,25 +294,35 @@ pub async fn redrive(
     topic: &str,
     cause: &str,
 ) -> Result<u64, ProcessingError> {
-    if cause.contains('\n') {
-        let why = "the text of a cause has several lines, expected one";
-        return Err(ClientError::InvalidArgument(why.to_owned()).into());
+    check_filter(cause).map_err(|why| ClientError::InvalidArgument(why.to_owned()))?;
+    let mut request = v1::RedriveDeadLettersRequest {
+        group: queue.to_owned(),
+        topic: topic.to_owned(),
+        cause: cause.to_owned(),
+        cursor: None,
+    };
+    let mut sent = 0;
+    loop {
+        let response = match client.admin().redrive_dead_letters(&request).await {
+            Err(error) if error.is(ErrorReason::FeatureLevelTooLow) => break,
+            response => response?,
+        };
+        sent += response.sent;
+        request.cursor = response.cursor;
+        if request.cursor.is_none() {
+            return Ok(sent);
+        }
     }
     let described = client.admin().describe_share_group(queue).await?;
-    let own: BTreeSet<&str> = described.partitions.iter().map(|one| &*one.topic).collect();
-    // Headers can be forged, so the name of a default dead-letter topic takes precedence.
-    let is_default = described.options.as_ref().is_none_or(|set| set.dead_letter_topic.is_none());
-    let source = topic.strip_suffix("-dead").filter(|name| is_default && own.contains(name));
     let route = |record: &Record, failure: &Failure| {
         text(record, GROUP).filter(|group| group == queue)?;
-        let origin = source.unwrap_or(&failure.partition.topic);
-        if !own.contains(origin) {
-            tracing::warn!(topic, record.offset, origin, "skipped a dead letter of another topic");
-            return None;
+        let to = destination(&described, topic, &failure.partition.topic);
+        if to.is_none() {
+            tracing::warn!(topic, record.offset, "skipped a dead letter of another topic");
         }
-        Some(origin.to_owned())
+        to.map(str::to_owned)
     };
-    replay(client, producer, &format!("{queue}-redrive"), topic, cause, route).await
+    Ok(sent + replay(client, producer, &progress_group(queue), topic, cause, route).await?)
 }
 
 /// `route` returns a letter's destination. Letters without one are skipped permanently, those of
@@ -327,15 +335,15 @@ async fn replay(
     cause: &str,
     mut route: impl FnMut(&Record, &Failure) -> Option<String>,
 ) -> Result<u64, ProcessingError> {
-    let mut committed = how_far(client, group, topic).await?;
+    let mut committed = committed_progress(client, group, topic).await?;
     let mut origins: BTreeMap<String, Origin> = BTreeMap::new();
     let mut replayed = 0;
     for partition in 0..client.partitions(topic).await? {
         let start = client.offset_of(topic, partition, StartPosition::Start).await?;
         let end = client.offset_of(topic, partition, StartPosition::End).await?;
-        let mut gone = committed.remove(&partition).unwrap_or_default();
-        gone.advance("", start);
-        let from = gone.next(cause);
+        let mut progress = committed.remove(&partition).unwrap_or_default();
+        progress.advance("", start);
+        let from = progress.next(cause);
         if from >= end {
             continue;
         }
@@ -345,8 +353,7 @@ async fn replay(
         let mut reader = reader.map_err(ConsumerError::from)?.read_until(end);
         while let Some(batch) = reader.next_batch().await.map_err(ConsumerError::from)? {
             for record in &batch.records {
-                let is_due =
-                    |it: &Failure| it.cause.contains(cause) && !gone.has(record.offset, &it.cause);
+                let is_due = |it: &Failure| progress.is_pending(cause, record.offset, &it.cause);
                 let Some(failure) = Failure::of(record).filter(is_due) else { continue };
                 let Some(name) = &route(record, &failure) else { continue };
                 if !origins.contains_key(name) {
@@ -356,28 +363,28 @@ async fn replay(
                 let origin = &origins[name];
                 origin.topic.send_and_wait(origin.replayed(record, &failure)).await?;
                 replayed += 1;
-                gone.advance(cause, record.offset + 1);
-                commit(client, group, &reader, &place, &gone).await?;
+                progress.advance(cause, record.offset + 1);
+                commit(client, group, &reader, &place, &progress).await?;
             }
         }
         // The last offsets may have no record, after compaction for example.
-        gone.advance(cause, end);
-        commit(client, group, &reader, &place, &gone).await?;
+        progress.advance(cause, end);
+        commit(client, group, &reader, &place, &progress).await?;
     }
     Ok(replayed)
 }
 
-/// What has gone back before, by partition.
-async fn how_far(
+/// The progress of earlier replays, by partition.
+async fn committed_progress(
     client: &Client,
     group: &str,
     topic: &str,
-) -> Result<BTreeMap<u32, Replayed>, ConsumerError> {
+) -> Result<BTreeMap<u32, Progress>, ConsumerError> {
     match client.admin().describe_group(group).await {
         Ok(found) => {
             let of_it = found.offsets.into_iter().filter(|one| one.topic == topic);
             Ok(of_it
-                .map(|one| (one.partition, Replayed::read(one.offset, &one.metadata)))
+                .map(|one| (one.partition, Progress::parse(one.offset, &one.metadata)))
                 .collect())
         }
         Err(error) if error.is(ErrorReason::UnknownGroup) => Ok(BTreeMap::new()),
@@ -390,14 +397,14 @@ async fn commit(
     group: &str,
     reader: &PartitionReader,
     place: &TopicPartition,
-    gone: &Replayed,
+    progress: &Progress,
 ) -> Result<(), ConsumerError> {
     let commit = v1::OffsetCommit {
         topic: place.topic.to_string(),
         topic_id: reader.topic_id().map(|id| id.to_wire().into()).unwrap_or_default(),
         partition: place.partition,
-        offset: gone.all,
-        metadata: gone.metadata(),
+        offset: progress.offset(),
+        metadata: progress.metadata(),
         ..Default::default()
     };
     client.admin().commit_offsets(group, vec![commit]).await.map_err(ConsumerError::Commit)

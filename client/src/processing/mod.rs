@@ -41,7 +41,6 @@ mod open;
 mod parallel;
 mod processor;
 mod progress;
-mod replayed;
 mod request;
 mod retry;
 pub(super) fn now_ms() -> u64 {

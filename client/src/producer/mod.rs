@@ -22,7 +22,8 @@ mod topic;
 mod transaction;
 mod worker;
 
-pub use partitioner::{Partitioner, partition_for_key};
+pub use ottla_proto::partition_for_key;
+pub use partitioner::Partitioner;
 pub use record::{Acks, Delivered, Delivery, ProducerRecord, TrySendError, TrySendReason};
 pub use topic::TopicProducer;
 pub use transaction::{Transaction, TransactionError};

@@ -1,6 +1,7 @@
 //! Writing to one topic: checks a record, waits for room, chooses a partition.
 
-use super::partitioner::{Sticky, partition_for_key};
+use super::partition_for_key;
+use super::partitioner::Sticky;
 use super::queue::{Entry, PartitionQueue};
 use super::{
     Delivered, Delivery, Producer, ProducerOptions, ProducerRecord, SHORT_LINGER, TrySendError,

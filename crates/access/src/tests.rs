@@ -148,7 +148,7 @@ proptest! {
 fn decision_times(acl_count: usize, users: usize, rounds: usize) -> Vec<u128> {
     let user = |n: usize| format!("user-{}", n % users);
     let access = access((0..acl_count).map(|n| {
-        let pattern = if n % 2 == 0 { format!("team-{n}..") } else { format!("topic-{n}") };
+        let pattern = if n % 2 == 0 { format!("team-{n}-..") } else { format!("topic-{n}") };
         acl(&user(n), Permission::Allow, Operation::Write, &pattern)
     }));
     // Half of the requests match no ACL, so a scan cannot stop early.

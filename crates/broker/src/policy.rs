@@ -76,6 +76,7 @@ policies! { op =>
     // Cluster
     v1::GetClusterInfoRequest: P::cluster(Describe), not_audited;
     v1::GetClusterHealthRequest: P::cluster(Describe), not_audited;
+    v1::CheckRestartRequest: P::cluster(Describe), not_audited;
     v1::DescribeQuorumRequest: P::cluster(Describe), not_audited;
     v1::ListReassignmentsRequest: P::cluster(Describe), not_audited;
     ListAssignments: P::cluster(Describe), not_audited;
@@ -154,6 +155,8 @@ policies! { op =>
     v1::DescribeShareGroupRequest: P::group(Describe, &op.group), not_audited;
     v1::AlterShareGroupRequest: alter_share_group(op), audited;
     v1::CancelJobsRequest: P::group(Read, &op.group), audited;
+    // It also needs Read on its progress group and dead-letter topic, and Write on each destination.
+    v1::RedriveDeadLettersRequest: P::group(Describe, &op.group), audited;
     v1::DeleteShareGroupRequest: P::group(Delete, &op.group), audited;
 
     // Between nodes

@@ -96,7 +96,7 @@ impl BrokerRuntime {
             lag_history: Default::default(),
             transactions,
             markers,
-            shares: Shares { router, records },
+            shares: Shares { router, records, redrives: Default::default() },
             config_changes: Default::default(),
             snapshots: Semaphore::new((cpus / 2).max(1)),
         });

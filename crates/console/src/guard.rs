@@ -100,8 +100,8 @@ mod tests {
             AlterTopicConfig AlterUser CancelJobs CancelReassignments CommitOffsets \
             CreatePartitions CreateTopic DeleteGroup DeleteRecords DeleteShareGroup DeleteTopic \
             DeleteUser DrainNode ElectLeader EndTransaction Heartbeat InitProducerId \
-            InitTransactions PauseCommits Produce ProduceStream ReassignPartitions RemoveNode \
-            ReplaceDisk UpgradeFeatures Work";
+            InitTransactions PauseCommits Produce ProduceStream ReassignPartitions \
+            RedriveDeadLetters RemoveNode ReplaceDisk UpgradeFeatures Work";
         assert_eq!(rejected.join(" "), writes);
     }
 

@@ -35,8 +35,6 @@ const FILES: &[(&str, &str, &str)] = files! {
     "queues.js": SCRIPT,
     "reader.js": SCRIPT,
     "records.js": SCRIPT,
-    "redrive.js": SCRIPT,
-    "restart.js": SCRIPT,
     "runbook.js": SCRIPT,
     "schema.js": SCRIPT,
     "text.js": SCRIPT,

@@ -140,7 +140,9 @@ fn schema() -> String {
     let services = services.into_iter().map(|(name, row)| (name.to_owned(), row));
     table("services", services.collect());
     let fields = |one: &DescriptorProto| {
-        one.field.iter().map(|field| types.field(field)).collect::<Vec<_>>().join(" ")
+        // Fencing tokens do not fit into a JavaScript number, and the page sends none.
+        let used = one.field.iter().filter(|field| field.name() != "fencing_token");
+        used.map(|field| types.field(field)).collect::<Vec<_>>().join(" ")
     };
     let messages = types.messages.iter().filter(|(name, _)| needed.contains(*name));
     table("messages", messages.map(|(name, one)| (name.clone(), fields(one))).collect());

@@ -2,7 +2,6 @@
 
 import { call, everywhere, known } from "./call.js";
 import { silentNodes } from "./groups.js";
-import { restartCheck } from "./restart.js";
 import { count, size } from "./text.js";
 import { button, h, table } from "./ui.js";
 
@@ -29,6 +28,24 @@ const FULL = {
 /** Partitions that are named; of others only their number. */
 const NAMED = 5;
 
+/** A count of partitions in some state, with the first names. */
+function describePartitions(partitions, state) {
+  const named = partitions.slice(0, NAMED).map((one) => `${one.topic}/${one.partition}`);
+  const more = partitions.length > NAMED ? "…" : "";
+  return `${count(partitions.length, "partition")} ${state}: ${named.join(", ")}${more}`;
+}
+
+/** A `CheckRestart` response as a sentence. */
+function restartVerdict({ safe, without_leader: leaderless, without_min_isr: rejecting, without_quorum }) {
+  if (safe) return "Yes: nothing stops working";
+  const reasons = [
+    leaderless.length > 0 && describePartitions(leaderless, "would have no leader"),
+    rejecting.length > 0 && describePartitions(rejecting, "would refuse acks=all"),
+    without_quorum && "the metadata quorum would have no majority",
+  ];
+  return `No: ${reasons.filter(Boolean).join("; ")}`;
+}
+
 /** What does not work, each with its runbook. */
 function problems(health, disks) {
   if (!health) return [["No controller can be asked", "OttlaNoController"]];
@@ -37,11 +54,7 @@ function problems(health, disks) {
     if (health[key].length) found.push([`Node ${health[key].join(", ")}: ${state}`, runbook]);
   }
   for (const [key, state, runbook] of PARTITIONS) {
-    const all = health[key].map((one) => `${one.topic}/${one.partition}`);
-    if (!all.length) continue;
-    const more = all.length > NAMED ? "…" : "";
-    const named = `${all.slice(0, NAMED).join(", ")}${more}`;
-    found.push([`${count(all.length, "partition")} ${state}: ${named}`, runbook]);
+    if (health[key].length) found.push([describePartitions(health[key], state), runbook]);
   }
   for (const { name, room, state, reason } of disks) {
     if (state === "OFFLINE") found.push([`${name}: offline, ${reason}`, "OttlaDiskOffline"]);
@@ -66,8 +79,7 @@ export async function cluster(page) {
     page.act(async () => {
       checks.set(id, "…");
       page.draw();
-      const costs = await restartCheck(id);
-      checks.set(id, costs.length ? `No: ${costs.join("; ")}` : "Yes: nothing stops working");
+      checks.set(id, restartVerdict(await call("CheckRestart", { node_id: id })));
     });
   const address = ({ endpoint }) => (endpoint ? `${endpoint.host}:${endpoint.port}` : "");
   const state = (one) => {

@@ -3,7 +3,6 @@
 import { call, everywhere, known } from "./call.js";
 import { silentNodes } from "./groups.js";
 import { ends } from "./records.js";
-import { redrive } from "./redrive.js";
 import { count, duration, number } from "./text.js";
 import { List, field, form, h, input, table } from "./ui.js";
 
@@ -70,8 +69,17 @@ export async function queue(page, name) {
   ];
   const send = ({ cause }) =>
     page.act(async () => {
-      const topics = dead.map((one) => one.topic);
-      const sent = await redrive(name, topics, cause, page.signal, (so) => page.say(`${count(so, "job")} sent back…`));
+      const options = { leads: `group/${name}-redrive`, signal: page.signal };
+      let sent = 0;
+      for (const { topic } of dead) {
+        let cursor;
+        do {
+          const response = await call("RedriveDeadLetters", { group: name, topic, cause, cursor }, options);
+          cursor = response.cursor;
+          sent += response.sent;
+          if (cursor) page.say(`${count(sent, "job")} sent back…`);
+        } while (cursor);
+      }
       return `${count(sent, "job")} sent back.`;
     });
   const letters = () => [

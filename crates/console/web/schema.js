@@ -1,19 +1,19 @@
 // The protocol: methods of services, fields of messages, names of enums. Made from the .proto files
-// by `OTTLA_GENERATE=1 cargo test -p ottla-node schema`.
+// by `OTTLA_GENERATE=1 cargo test -p ottla-console schema`.
 //
 // A field is name:number, then * (many), ? (may be absent) or % (a map of texts), then its type:
 // b bool, u and U unsigned, i and I signed, d double, s text, y bytes, or the name of another.
 
 export const services = {
   AccessService: "AlterUser DeleteUser ListUsers AlterAcls ListAcls CheckAccess",
-  ClusterService: "GetClusterInfo GetClusterHealth DescribeQuorum AddVoter RemoveNode ReplaceDisk DrainNode UpgradeFeatures DescribeConfig AlterConfig",
+  ClusterService: "GetClusterInfo GetClusterHealth CheckRestart DescribeQuorum AddVoter RemoveNode ReplaceDisk DrainNode UpgradeFeatures DescribeConfig AlterConfig",
   GroupService: "FindCoordinator Heartbeat CommitOffsets FetchOffsets ListGroups DescribeGroup DescribeLag DeleteGroup",
   LogService: "Produce Fetch Search ListOffsets DeleteRecords",
   MetadataService: "GetMetadata WatchMetadata",
   ProducerService: "InitProducerId",
-  ShareGroupService: "ListShareGroups DescribeShareGroup AlterShareGroup CancelJobs DeleteShareGroup",
+  ShareGroupService: "ListShareGroups DescribeShareGroup AlterShareGroup CancelJobs RedriveDeadLetters DeleteShareGroup",
   TopicService: "CreateTopic DeleteTopic AlterTopicConfig CreatePartitions ReassignPartitions CancelReassignments ListReassignments ElectLeader ListTopics DescribeTopic",
-  TransactionService: "InitTransactions EndTransaction ListTransactions DescribeTransaction AbortTransaction",
+  TransactionService: "InitTransactions EndTransaction ListTransactions DescribeTransaction AbortTransaction PauseCommits",
 };
 
 export const messages = {
@@ -41,10 +41,13 @@ export const messages = {
   CancelReassignmentsResponse: "header:1ResponseHeader topic:2TopicMetadata cancelled:3*u",
   CheckAccessRequest: "user:1s host:2s operation:3AclOperation kind:4ResourceKind name:5s",
   CheckAccessResponse: "header:1ResponseHeader allowed:2b because:3s acl:4?Acl",
+  CheckRestartRequest: "node_id:1U",
+  CheckRestartResponse: "header:1ResponseHeader node_id:2U safe:3b without_leader:4*PartitionRef without_min_isr:5*PartitionRef without_quorum:6b may_pass:7b recovered:8b active:9b serves:10b in_quorum:11b replicas:12u behind:13*PartitionRef",
   ClusterMetadata: "nodes:1*NodeMetadata topics:2*TopicMetadata controller_id:3?U",
   ClusterNode: "node_id:1U endpoint:2Endpoint rack:3?s registered:4b fenced:5b broker_epoch:6U leaders:7u replicas:8u min_feature_level:9u max_feature_level:10u draining:11b leaving_replicas:12u",
   CommitOffsetsRequest: "group:1s member_id:2?s member_epoch:3u offsets:4*OffsetCommit transaction:5?TransactionOfProducer",
   CommitOffsetsResponse: "header:1ResponseHeader",
+  CommitProgress: "partition:1u commit_version:2U completing:3b",
   CommittedOffset: "topic:1s topic_id:2y partition:3u offset:4U leader_epoch:5?u metadata:6s committed_at_ms:7U",
   ConfigOption: "name:1s value:2?s source:3ConfigSource dynamic:4b unit:5s takes:6s",
   ConsumedRecord: "offset:1U timestamp_ms:2I leader_epoch:3u key:4?y value:5?y headers:6*Header",
@@ -133,6 +136,8 @@ export const messages = {
   PartitionMetadata: "partition:1u leader_id:2?U leader_epoch:3u partition_epoch:4u replicas:5*U isr:6*U elr:7*U last_known_elr:8*U recovering:9b adding_replicas:10*U removing_replicas:11*U",
   PartitionRef: "topic:1s partition:2u",
   PartitionReplicas: "partition:1u replicas:2*U",
+  PauseCommitsRequest: "pause_ms:1u",
+  PauseCommitsResponse: "header:1ResponseHeader partition_count:2u partitions:3*CommitProgress",
   ProduceRequest: "topic:1s partition:2u acks:3Acks timeout_ms:4u records:5RecordSet record_batch:6y trace_parent:7s transactional_id:8s producer:9ProducerPlace",
   ProduceResponse: "header:1ResponseHeader base_offset:2?U record_count:3u log_end_offset:4?U leader_epoch:5u throttle_ms:6u log_append_time_ms:7?I",
   ProducerIdentity: "producer_id:1I producer_epoch:2i",
@@ -143,6 +148,9 @@ export const messages = {
   Reassignment: "topic:1s partition:2u from:3*U to:4*U isr:5*U leader_id:6?U progress:7*ReplicaProgress limit_bytes_per_second:8?U",
   Record: "key:1?y value:2?y headers:3*Header timestamp_ms:4?I",
   RecordSet: "records:1*Record",
+  RedriveCursor: "partition:1u end_offset:2?U",
+  RedriveDeadLettersRequest: "group:1s topic:2s cause:3s cursor:4RedriveCursor",
+  RedriveDeadLettersResponse: "header:1ResponseHeader sent:2U cursor:3RedriveCursor",
   RemoveNodeRequest: "node_id:1U force:2b",
   RemoveNodeResponse: "header:1ResponseHeader remaining_replicas:2u voters:3*U",
   ReplaceDiskRequest: "node_id:1U",

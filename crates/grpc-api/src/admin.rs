@@ -26,6 +26,7 @@ service! {
     v1::cluster_service_server::ClusterService;
     [
         get_cluster_info(v1::GetClusterInfoRequest) -> v1::GetClusterInfoResponse;
+        check_restart(v1::CheckRestartRequest) -> v1::CheckRestartResponse;
         get_cluster_health(v1::GetClusterHealthRequest) -> v1::GetClusterHealthResponse;
         describe_quorum(v1::DescribeQuorumRequest) -> v1::DescribeQuorumResponse;
         add_voter(v1::AddVoterRequest) -> v1::AddVoterResponse;

@@ -12,6 +12,7 @@ service! {
         describe_share_group(v1::DescribeShareGroupRequest) -> v1::DescribeShareGroupResponse;
         alter_share_group(v1::AlterShareGroupRequest) -> v1::AlterShareGroupResponse;
         cancel_jobs(v1::CancelJobsRequest) -> v1::CancelJobsResponse;
+        redrive_dead_letters(v1::RedriveDeadLettersRequest) -> v1::RedriveDeadLettersResponse;
         delete_share_group(v1::DeleteShareGroupRequest) -> v1::DeleteShareGroupResponse;
     ]
 

@@ -63,11 +63,8 @@ fn init(request: v1::InitTransactionsRequest) -> Result<InitTransactions, ApiErr
 fn end(request: v1::EndTransactionRequest) -> Result<EndTransaction, ApiError> {
     let missing =
         || ApiError::new(v1::ErrorReason::InvalidRequest, "the request names no producer");
-    let end = End {
-        producer: producer(request.producer.ok_or_else(missing)?),
-        commit: request.commit,
-        bumps: true,
-    };
+    let end = |identity| End { producer: producer(identity), commit: request.commit, bumps: true };
+    let end = request.producer.map(end).ok_or_else(missing);
     Ok(EndTransaction { id: request.transactional_id.into(), end, routing: Routing::Forward })
 }
 

@@ -79,10 +79,8 @@ impl Handler {
     pub(super) async fn delete_acls(&self, request: DeleteAclsRequest) -> DeleteAclsResponse {
         let mut filter_results = Vec::new();
         for filter in request.filters {
-            let deleted = match validate(&filter) {
-                Ok(()) => self.call(DeleteAcls(&|acl| matches_filter(&filter, acl))).await,
-                Err(error) => Err(error),
-            };
+            let matches = |acl: &Acl| matches_filter(&filter, acl);
+            let deleted = self.call(DeleteAcls(validate(&filter).map(|()| &matches as _))).await;
             let matching_acls = deleted.iter().flatten().map(|acl| matching(acl)).collect();
             let (error_code, error_message) = code_and_message(deleted.err());
             filter_results.push(AclsFilterResult { error_code, error_message, matching_acls });

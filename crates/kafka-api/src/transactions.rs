@@ -153,7 +153,7 @@ impl Handler {
         let (id, bumps) =
             (request.transactional_id.into(), self.version >= END_BUMPS_EPOCH_VERSION);
         let producer = Producer { id: request.producer_id, epoch: request.producer_epoch };
-        let end = End { producer, commit: request.committed, bumps };
+        let end = Ok(End { producer, commit: request.committed, bumps });
         let error_code = match self.call(EndTransaction { id, end, routing: Routing::Local }).await
         {
             Ok(Producer { id, epoch }) => {

@@ -306,10 +306,10 @@ pub mod controller_service_client {
         dead_code,
         missing_docs,
         clippy::wildcard_imports,
-        clippy::let_unit_value
+        clippy::let_unit_value,
     )]
-    use tonic::codegen::http::Uri;
     use tonic::codegen::*;
+    use tonic::codegen::http::Uri;
     /// Calls of nodes to the active controller. Any other node answers
     /// NOT_CONTROLLER with a hint.
     #[derive(Debug, Clone)]
@@ -350,13 +350,14 @@ pub mod controller_service_client {
             F: tonic::service::Interceptor,
             T::ResponseBody: Default,
             T: tonic::codegen::Service<
-                    http::Request<tonic::body::Body>,
-                    Response = http::Response<
-                        <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
-                    >,
+                http::Request<tonic::body::Body>,
+                Response = http::Response<
+                    <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
                 >,
-            <T as tonic::codegen::Service<http::Request<tonic::body::Body>>>::Error:
-                Into<StdError> + std::marker::Send + std::marker::Sync,
+            >,
+            <T as tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+            >>::Error: Into<StdError> + std::marker::Send + std::marker::Sync,
         {
             ControllerServiceClient::new(InterceptedService::new(inner, interceptor))
         }
@@ -394,18 +395,30 @@ pub mod controller_service_client {
         pub async fn register_broker(
             &mut self,
             request: impl tonic::IntoRequest<super::RegisterBrokerRequest>,
-        ) -> std::result::Result<tonic::Response<super::RegisterBrokerResponse>, tonic::Status>
-        {
-            self.inner.ready().await.map_err(|e| {
-                tonic::Status::unknown(format!("Service was not ready: {}", e.into()))
-            })?;
+        ) -> std::result::Result<
+            tonic::Response<super::RegisterBrokerResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
             let path = http::uri::PathAndQuery::from_static(
                 "/ottla.internal.v1.ControllerService/RegisterBroker",
             );
             let mut req = request.into_request();
             req.extensions_mut()
-                .insert(GrpcMethod::new("ottla.internal.v1.ControllerService", "RegisterBroker"));
+                .insert(
+                    GrpcMethod::new(
+                        "ottla.internal.v1.ControllerService",
+                        "RegisterBroker",
+                    ),
+                );
             self.inner.unary(req, path, codec).await
         }
         /// Open as long as the broker lives. Its end makes the controller look
@@ -417,89 +430,139 @@ pub mod controller_service_client {
             tonic::Response<tonic::codec::Streaming<super::HeartbeatResponse>>,
             tonic::Status,
         > {
-            self.inner.ready().await.map_err(|e| {
-                tonic::Status::unknown(format!("Service was not ready: {}", e.into()))
-            })?;
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
             let path = http::uri::PathAndQuery::from_static(
                 "/ottla.internal.v1.ControllerService/Heartbeat",
             );
             let mut req = request.into_streaming_request();
             req.extensions_mut()
-                .insert(GrpcMethod::new("ottla.internal.v1.ControllerService", "Heartbeat"));
+                .insert(
+                    GrpcMethod::new("ottla.internal.v1.ControllerService", "Heartbeat"),
+                );
             self.inner.streaming(req, path, codec).await
         }
         pub async fn alter_partition(
             &mut self,
             request: impl tonic::IntoRequest<super::AlterPartitionRequest>,
-        ) -> std::result::Result<tonic::Response<super::AlterPartitionResponse>, tonic::Status>
-        {
-            self.inner.ready().await.map_err(|e| {
-                tonic::Status::unknown(format!("Service was not ready: {}", e.into()))
-            })?;
+        ) -> std::result::Result<
+            tonic::Response<super::AlterPartitionResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
             let path = http::uri::PathAndQuery::from_static(
                 "/ottla.internal.v1.ControllerService/AlterPartition",
             );
             let mut req = request.into_request();
             req.extensions_mut()
-                .insert(GrpcMethod::new("ottla.internal.v1.ControllerService", "AlterPartition"));
+                .insert(
+                    GrpcMethod::new(
+                        "ottla.internal.v1.ControllerService",
+                        "AlterPartition",
+                    ),
+                );
             self.inner.unary(req, path, codec).await
         }
         /// The disk under some of the caller's replicas failed.
         pub async fn report_offline(
             &mut self,
             request: impl tonic::IntoRequest<super::ReportOfflineRequest>,
-        ) -> std::result::Result<tonic::Response<super::ReportOfflineResponse>, tonic::Status>
-        {
-            self.inner.ready().await.map_err(|e| {
-                tonic::Status::unknown(format!("Service was not ready: {}", e.into()))
-            })?;
+        ) -> std::result::Result<
+            tonic::Response<super::ReportOfflineResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
             let path = http::uri::PathAndQuery::from_static(
                 "/ottla.internal.v1.ControllerService/ReportOffline",
             );
             let mut req = request.into_request();
             req.extensions_mut()
-                .insert(GrpcMethod::new("ottla.internal.v1.ControllerService", "ReportOffline"));
+                .insert(
+                    GrpcMethod::new(
+                        "ottla.internal.v1.ControllerService",
+                        "ReportOffline",
+                    ),
+                );
             self.inner.unary(req, path, codec).await
         }
         /// Ids for the producers that ask the caller for one.
         pub async fn allocate_producer_ids(
             &mut self,
             request: impl tonic::IntoRequest<super::AllocateProducerIdsRequest>,
-        ) -> std::result::Result<tonic::Response<super::AllocateProducerIdsResponse>, tonic::Status>
-        {
-            self.inner.ready().await.map_err(|e| {
-                tonic::Status::unknown(format!("Service was not ready: {}", e.into()))
-            })?;
+        ) -> std::result::Result<
+            tonic::Response<super::AllocateProducerIdsResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
             let path = http::uri::PathAndQuery::from_static(
                 "/ottla.internal.v1.ControllerService/AllocateProducerIds",
             );
             let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new(
-                "ottla.internal.v1.ControllerService",
-                "AllocateProducerIds",
-            ));
+            req.extensions_mut()
+                .insert(
+                    GrpcMethod::new(
+                        "ottla.internal.v1.ControllerService",
+                        "AllocateProducerIds",
+                    ),
+                );
             self.inner.unary(req, path, codec).await
         }
         /// A call of an operator, passed on by the node that took it.
         pub async fn administer(
             &mut self,
             request: impl tonic::IntoRequest<super::AdministerRequest>,
-        ) -> std::result::Result<tonic::Response<super::AdministerResponse>, tonic::Status>
-        {
-            self.inner.ready().await.map_err(|e| {
-                tonic::Status::unknown(format!("Service was not ready: {}", e.into()))
-            })?;
+        ) -> std::result::Result<
+            tonic::Response<super::AdministerResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
             let path = http::uri::PathAndQuery::from_static(
                 "/ottla.internal.v1.ControllerService/Administer",
             );
             let mut req = request.into_request();
             req.extensions_mut()
-                .insert(GrpcMethod::new("ottla.internal.v1.ControllerService", "Administer"));
+                .insert(
+                    GrpcMethod::new("ottla.internal.v1.ControllerService", "Administer"),
+                );
             self.inner.unary(req, path, codec).await
         }
         /// How far a node must have applied the metadata to answer a question asked
@@ -507,17 +570,27 @@ pub mod controller_service_client {
         pub async fn read_index(
             &mut self,
             request: impl tonic::IntoRequest<super::ReadIndexRequest>,
-        ) -> std::result::Result<tonic::Response<super::ReadIndexResponse>, tonic::Status> {
-            self.inner.ready().await.map_err(|e| {
-                tonic::Status::unknown(format!("Service was not ready: {}", e.into()))
-            })?;
+        ) -> std::result::Result<
+            tonic::Response<super::ReadIndexResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
             let path = http::uri::PathAndQuery::from_static(
                 "/ottla.internal.v1.ControllerService/ReadIndex",
             );
             let mut req = request.into_request();
             req.extensions_mut()
-                .insert(GrpcMethod::new("ottla.internal.v1.ControllerService", "ReadIndex"));
+                .insert(
+                    GrpcMethod::new("ottla.internal.v1.ControllerService", "ReadIndex"),
+                );
             self.inner.unary(req, path, codec).await
         }
     }
@@ -529,7 +602,7 @@ pub mod controller_service_server {
         dead_code,
         missing_docs,
         clippy::wildcard_imports,
-        clippy::let_unit_value
+        clippy::let_unit_value,
     )]
     use tonic::codegen::*;
     /// Generated trait containing gRPC methods that should be implemented for use with ControllerServiceServer.
@@ -538,11 +611,15 @@ pub mod controller_service_server {
         async fn register_broker(
             &self,
             request: tonic::Request<super::RegisterBrokerRequest>,
-        ) -> std::result::Result<tonic::Response<super::RegisterBrokerResponse>, tonic::Status>;
+        ) -> std::result::Result<
+            tonic::Response<super::RegisterBrokerResponse>,
+            tonic::Status,
+        >;
         /// Server streaming response type for the Heartbeat method.
         type HeartbeatStream: tonic::codegen::tokio_stream::Stream<
                 Item = std::result::Result<super::HeartbeatResponse, tonic::Status>,
-            > + std::marker::Send
+            >
+            + std::marker::Send
             + 'static;
         /// Open as long as the broker lives. Its end makes the controller look
         /// whether the process is gone.
@@ -553,28 +630,43 @@ pub mod controller_service_server {
         async fn alter_partition(
             &self,
             request: tonic::Request<super::AlterPartitionRequest>,
-        ) -> std::result::Result<tonic::Response<super::AlterPartitionResponse>, tonic::Status>;
+        ) -> std::result::Result<
+            tonic::Response<super::AlterPartitionResponse>,
+            tonic::Status,
+        >;
         /// The disk under some of the caller's replicas failed.
         async fn report_offline(
             &self,
             request: tonic::Request<super::ReportOfflineRequest>,
-        ) -> std::result::Result<tonic::Response<super::ReportOfflineResponse>, tonic::Status>;
+        ) -> std::result::Result<
+            tonic::Response<super::ReportOfflineResponse>,
+            tonic::Status,
+        >;
         /// Ids for the producers that ask the caller for one.
         async fn allocate_producer_ids(
             &self,
             request: tonic::Request<super::AllocateProducerIdsRequest>,
-        ) -> std::result::Result<tonic::Response<super::AllocateProducerIdsResponse>, tonic::Status>;
+        ) -> std::result::Result<
+            tonic::Response<super::AllocateProducerIdsResponse>,
+            tonic::Status,
+        >;
         /// A call of an operator, passed on by the node that took it.
         async fn administer(
             &self,
             request: tonic::Request<super::AdministerRequest>,
-        ) -> std::result::Result<tonic::Response<super::AdministerResponse>, tonic::Status>;
+        ) -> std::result::Result<
+            tonic::Response<super::AdministerResponse>,
+            tonic::Status,
+        >;
         /// How far a node must have applied the metadata to answer a question asked
         /// now. A majority of the quorum has confirmed the controller meanwhile.
         async fn read_index(
             &self,
             request: tonic::Request<super::ReadIndexRequest>,
-        ) -> std::result::Result<tonic::Response<super::ReadIndexResponse>, tonic::Status>;
+        ) -> std::result::Result<
+            tonic::Response<super::ReadIndexResponse>,
+            tonic::Status,
+        >;
     }
     /// Calls of nodes to the active controller. Any other node answers
     /// NOT_CONTROLLER with a hint.
@@ -599,7 +691,10 @@ pub mod controller_service_server {
                 max_encoding_message_size: None,
             }
         }
-        pub fn with_interceptor<F>(inner: T, interceptor: F) -> InterceptedService<Self, F>
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> InterceptedService<Self, F>
         where
             F: tonic::service::Interceptor,
         {
@@ -654,19 +749,23 @@ pub mod controller_service_server {
                 "/ottla.internal.v1.ControllerService/RegisterBroker" => {
                     #[allow(non_camel_case_types)]
                     struct RegisterBrokerSvc<T: ControllerService>(pub Arc<T>);
-                    impl<T: ControllerService>
-                        tonic::server::UnaryService<super::RegisterBrokerRequest>
-                        for RegisterBrokerSvc<T>
-                    {
+                    impl<
+                        T: ControllerService,
+                    > tonic::server::UnaryService<super::RegisterBrokerRequest>
+                    for RegisterBrokerSvc<T> {
                         type Response = super::RegisterBrokerResponse;
-                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
                         fn call(
                             &mut self,
                             request: tonic::Request<super::RegisterBrokerRequest>,
                         ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
                             let fut = async move {
-                                <T as ControllerService>::register_broker(&inner, request).await
+                                <T as ControllerService>::register_broker(&inner, request)
+                                    .await
                             };
                             Box::pin(fut)
                         }
@@ -696,17 +795,21 @@ pub mod controller_service_server {
                 "/ottla.internal.v1.ControllerService/Heartbeat" => {
                     #[allow(non_camel_case_types)]
                     struct HeartbeatSvc<T: ControllerService>(pub Arc<T>);
-                    impl<T: ControllerService>
-                        tonic::server::StreamingService<super::HeartbeatRequest>
-                        for HeartbeatSvc<T>
-                    {
+                    impl<
+                        T: ControllerService,
+                    > tonic::server::StreamingService<super::HeartbeatRequest>
+                    for HeartbeatSvc<T> {
                         type Response = super::HeartbeatResponse;
                         type ResponseStream = T::HeartbeatStream;
-                        type Future =
-                            BoxFuture<tonic::Response<Self::ResponseStream>, tonic::Status>;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::ResponseStream>,
+                            tonic::Status,
+                        >;
                         fn call(
                             &mut self,
-                            request: tonic::Request<tonic::Streaming<super::HeartbeatRequest>>,
+                            request: tonic::Request<
+                                tonic::Streaming<super::HeartbeatRequest>,
+                            >,
                         ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
                             let fut = async move {
@@ -740,19 +843,23 @@ pub mod controller_service_server {
                 "/ottla.internal.v1.ControllerService/AlterPartition" => {
                     #[allow(non_camel_case_types)]
                     struct AlterPartitionSvc<T: ControllerService>(pub Arc<T>);
-                    impl<T: ControllerService>
-                        tonic::server::UnaryService<super::AlterPartitionRequest>
-                        for AlterPartitionSvc<T>
-                    {
+                    impl<
+                        T: ControllerService,
+                    > tonic::server::UnaryService<super::AlterPartitionRequest>
+                    for AlterPartitionSvc<T> {
                         type Response = super::AlterPartitionResponse;
-                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
                         fn call(
                             &mut self,
                             request: tonic::Request<super::AlterPartitionRequest>,
                         ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
                             let fut = async move {
-                                <T as ControllerService>::alter_partition(&inner, request).await
+                                <T as ControllerService>::alter_partition(&inner, request)
+                                    .await
                             };
                             Box::pin(fut)
                         }
@@ -782,19 +889,23 @@ pub mod controller_service_server {
                 "/ottla.internal.v1.ControllerService/ReportOffline" => {
                     #[allow(non_camel_case_types)]
                     struct ReportOfflineSvc<T: ControllerService>(pub Arc<T>);
-                    impl<T: ControllerService>
-                        tonic::server::UnaryService<super::ReportOfflineRequest>
-                        for ReportOfflineSvc<T>
-                    {
+                    impl<
+                        T: ControllerService,
+                    > tonic::server::UnaryService<super::ReportOfflineRequest>
+                    for ReportOfflineSvc<T> {
                         type Response = super::ReportOfflineResponse;
-                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
                         fn call(
                             &mut self,
                             request: tonic::Request<super::ReportOfflineRequest>,
                         ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
                             let fut = async move {
-                                <T as ControllerService>::report_offline(&inner, request).await
+                                <T as ControllerService>::report_offline(&inner, request)
+                                    .await
                             };
                             Box::pin(fut)
                         }
@@ -824,19 +935,25 @@ pub mod controller_service_server {
                 "/ottla.internal.v1.ControllerService/AllocateProducerIds" => {
                     #[allow(non_camel_case_types)]
                     struct AllocateProducerIdsSvc<T: ControllerService>(pub Arc<T>);
-                    impl<T: ControllerService>
-                        tonic::server::UnaryService<super::AllocateProducerIdsRequest>
-                        for AllocateProducerIdsSvc<T>
-                    {
+                    impl<
+                        T: ControllerService,
+                    > tonic::server::UnaryService<super::AllocateProducerIdsRequest>
+                    for AllocateProducerIdsSvc<T> {
                         type Response = super::AllocateProducerIdsResponse;
-                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
                         fn call(
                             &mut self,
                             request: tonic::Request<super::AllocateProducerIdsRequest>,
                         ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
                             let fut = async move {
-                                <T as ControllerService>::allocate_producer_ids(&inner, request)
+                                <T as ControllerService>::allocate_producer_ids(
+                                        &inner,
+                                        request,
+                                    )
                                     .await
                             };
                             Box::pin(fut)
@@ -867,11 +984,15 @@ pub mod controller_service_server {
                 "/ottla.internal.v1.ControllerService/Administer" => {
                     #[allow(non_camel_case_types)]
                     struct AdministerSvc<T: ControllerService>(pub Arc<T>);
-                    impl<T: ControllerService> tonic::server::UnaryService<super::AdministerRequest>
-                        for AdministerSvc<T>
-                    {
+                    impl<
+                        T: ControllerService,
+                    > tonic::server::UnaryService<super::AdministerRequest>
+                    for AdministerSvc<T> {
                         type Response = super::AdministerResponse;
-                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
                         fn call(
                             &mut self,
                             request: tonic::Request<super::AdministerRequest>,
@@ -908,11 +1029,15 @@ pub mod controller_service_server {
                 "/ottla.internal.v1.ControllerService/ReadIndex" => {
                     #[allow(non_camel_case_types)]
                     struct ReadIndexSvc<T: ControllerService>(pub Arc<T>);
-                    impl<T: ControllerService> tonic::server::UnaryService<super::ReadIndexRequest>
-                        for ReadIndexSvc<T>
-                    {
+                    impl<
+                        T: ControllerService,
+                    > tonic::server::UnaryService<super::ReadIndexRequest>
+                    for ReadIndexSvc<T> {
                         type Response = super::ReadIndexResponse;
-                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
                         fn call(
                             &mut self,
                             request: tonic::Request<super::ReadIndexRequest>,
@@ -946,16 +1071,25 @@ pub mod controller_service_server {
                     };
                     Box::pin(fut)
                 }
-                _ => Box::pin(async move {
-                    let mut response = http::Response::new(tonic::body::Body::default());
-                    let headers = response.headers_mut();
-                    headers.insert(
-                        tonic::Status::GRPC_STATUS,
-                        (tonic::Code::Unimplemented as i32).into(),
-                    );
-                    headers.insert(http::header::CONTENT_TYPE, tonic::metadata::GRPC_CONTENT_TYPE);
-                    Ok(response)
-                }),
+                _ => {
+                    Box::pin(async move {
+                        let mut response = http::Response::new(
+                            tonic::body::Body::default(),
+                        );
+                        let headers = response.headers_mut();
+                        headers
+                            .insert(
+                                tonic::Status::GRPC_STATUS,
+                                (tonic::Code::Unimplemented as i32).into(),
+                            );
+                        headers
+                            .insert(
+                                http::header::CONTENT_TYPE,
+                                tonic::metadata::GRPC_CONTENT_TYPE,
+                            );
+                        Ok(response)
+                    })
+                }
             }
         }
     }
@@ -1328,7 +1462,17 @@ pub struct IntroduceResponse {
 }
 /// Nested message and enum types in `IntroduceResponse`.
 pub mod introduce_response {
-    #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+    #[derive(
+        Clone,
+        Copy,
+        Debug,
+        PartialEq,
+        Eq,
+        Hash,
+        PartialOrd,
+        Ord,
+        ::prost::Enumeration
+    )]
     #[repr(i32)]
     pub enum Standing {
         Unspecified = 0,
@@ -1379,10 +1523,10 @@ pub mod raft_service_client {
         dead_code,
         missing_docs,
         clippy::wildcard_imports,
-        clippy::let_unit_value
+        clippy::let_unit_value,
     )]
-    use tonic::codegen::http::Uri;
     use tonic::codegen::*;
+    use tonic::codegen::http::Uri;
     /// The metadata quorum's Raft. It has connections of its own, so that bulk
     /// frames never delay a heartbeat.
     ///
@@ -1426,13 +1570,14 @@ pub mod raft_service_client {
             F: tonic::service::Interceptor,
             T::ResponseBody: Default,
             T: tonic::codegen::Service<
-                    http::Request<tonic::body::Body>,
-                    Response = http::Response<
-                        <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
-                    >,
+                http::Request<tonic::body::Body>,
+                Response = http::Response<
+                    <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
                 >,
-            <T as tonic::codegen::Service<http::Request<tonic::body::Body>>>::Error:
-                Into<StdError> + std::marker::Send + std::marker::Sync,
+            >,
+            <T as tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+            >>::Error: Into<StdError> + std::marker::Send + std::marker::Sync,
         {
             RaftServiceClient::new(InterceptedService::new(inner, interceptor))
         }
@@ -1470,78 +1615,124 @@ pub mod raft_service_client {
         pub async fn append_entries(
             &mut self,
             request: impl tonic::IntoRequest<super::AppendEntriesRequest>,
-        ) -> std::result::Result<tonic::Response<super::AppendEntriesResponse>, tonic::Status>
-        {
-            self.inner.ready().await.map_err(|e| {
-                tonic::Status::unknown(format!("Service was not ready: {}", e.into()))
-            })?;
+        ) -> std::result::Result<
+            tonic::Response<super::AppendEntriesResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
             let path = http::uri::PathAndQuery::from_static(
                 "/ottla.internal.v1.RaftService/AppendEntries",
             );
             let mut req = request.into_request();
             req.extensions_mut()
-                .insert(GrpcMethod::new("ottla.internal.v1.RaftService", "AppendEntries"));
+                .insert(
+                    GrpcMethod::new("ottla.internal.v1.RaftService", "AppendEntries"),
+                );
             self.inner.unary(req, path, codec).await
         }
         pub async fn vote(
             &mut self,
             request: impl tonic::IntoRequest<super::VoteRequest>,
         ) -> std::result::Result<tonic::Response<super::VoteResponse>, tonic::Status> {
-            self.inner.ready().await.map_err(|e| {
-                tonic::Status::unknown(format!("Service was not ready: {}", e.into()))
-            })?;
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/ottla.internal.v1.RaftService/Vote");
+            let path = http::uri::PathAndQuery::from_static(
+                "/ottla.internal.v1.RaftService/Vote",
+            );
             let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("ottla.internal.v1.RaftService", "Vote"));
+            req.extensions_mut()
+                .insert(GrpcMethod::new("ottla.internal.v1.RaftService", "Vote"));
             self.inner.unary(req, path, codec).await
         }
         pub async fn install_snapshot(
             &mut self,
-            request: impl tonic::IntoStreamingRequest<Message = super::InstallSnapshotRequest>,
-        ) -> std::result::Result<tonic::Response<super::InstallSnapshotResponse>, tonic::Status>
-        {
-            self.inner.ready().await.map_err(|e| {
-                tonic::Status::unknown(format!("Service was not ready: {}", e.into()))
-            })?;
+            request: impl tonic::IntoStreamingRequest<
+                Message = super::InstallSnapshotRequest,
+            >,
+        ) -> std::result::Result<
+            tonic::Response<super::InstallSnapshotResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
             let path = http::uri::PathAndQuery::from_static(
                 "/ottla.internal.v1.RaftService/InstallSnapshot",
             );
             let mut req = request.into_streaming_request();
             req.extensions_mut()
-                .insert(GrpcMethod::new("ottla.internal.v1.RaftService", "InstallSnapshot"));
+                .insert(
+                    GrpcMethod::new("ottla.internal.v1.RaftService", "InstallSnapshot"),
+                );
             self.inner.client_streaming(req, path, codec).await
         }
         pub async fn transfer_leader(
             &mut self,
             request: impl tonic::IntoRequest<super::TransferLeaderRequest>,
-        ) -> std::result::Result<tonic::Response<super::TransferLeaderResponse>, tonic::Status>
-        {
-            self.inner.ready().await.map_err(|e| {
-                tonic::Status::unknown(format!("Service was not ready: {}", e.into()))
-            })?;
+        ) -> std::result::Result<
+            tonic::Response<super::TransferLeaderResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
             let path = http::uri::PathAndQuery::from_static(
                 "/ottla.internal.v1.RaftService/TransferLeader",
             );
             let mut req = request.into_request();
             req.extensions_mut()
-                .insert(GrpcMethod::new("ottla.internal.v1.RaftService", "TransferLeader"));
+                .insert(
+                    GrpcMethod::new("ottla.internal.v1.RaftService", "TransferLeader"),
+                );
             self.inner.unary(req, path, codec).await
         }
         /// Asked by a node whose disk is blank, before it takes part in anything.
         pub async fn introduce(
             &mut self,
             request: impl tonic::IntoRequest<super::IntroduceRequest>,
-        ) -> std::result::Result<tonic::Response<super::IntroduceResponse>, tonic::Status> {
-            self.inner.ready().await.map_err(|e| {
-                tonic::Status::unknown(format!("Service was not ready: {}", e.into()))
-            })?;
+        ) -> std::result::Result<
+            tonic::Response<super::IntroduceResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path =
-                http::uri::PathAndQuery::from_static("/ottla.internal.v1.RaftService/Introduce");
+            let path = http::uri::PathAndQuery::from_static(
+                "/ottla.internal.v1.RaftService/Introduce",
+            );
             let mut req = request.into_request();
             req.extensions_mut()
                 .insert(GrpcMethod::new("ottla.internal.v1.RaftService", "Introduce"));
@@ -1556,7 +1747,7 @@ pub mod raft_service_server {
         dead_code,
         missing_docs,
         clippy::wildcard_imports,
-        clippy::let_unit_value
+        clippy::let_unit_value,
     )]
     use tonic::codegen::*;
     /// Generated trait containing gRPC methods that should be implemented for use with RaftServiceServer.
@@ -1565,7 +1756,10 @@ pub mod raft_service_server {
         async fn append_entries(
             &self,
             request: tonic::Request<super::AppendEntriesRequest>,
-        ) -> std::result::Result<tonic::Response<super::AppendEntriesResponse>, tonic::Status>;
+        ) -> std::result::Result<
+            tonic::Response<super::AppendEntriesResponse>,
+            tonic::Status,
+        >;
         async fn vote(
             &self,
             request: tonic::Request<super::VoteRequest>,
@@ -1573,16 +1767,25 @@ pub mod raft_service_server {
         async fn install_snapshot(
             &self,
             request: tonic::Request<tonic::Streaming<super::InstallSnapshotRequest>>,
-        ) -> std::result::Result<tonic::Response<super::InstallSnapshotResponse>, tonic::Status>;
+        ) -> std::result::Result<
+            tonic::Response<super::InstallSnapshotResponse>,
+            tonic::Status,
+        >;
         async fn transfer_leader(
             &self,
             request: tonic::Request<super::TransferLeaderRequest>,
-        ) -> std::result::Result<tonic::Response<super::TransferLeaderResponse>, tonic::Status>;
+        ) -> std::result::Result<
+            tonic::Response<super::TransferLeaderResponse>,
+            tonic::Status,
+        >;
         /// Asked by a node whose disk is blank, before it takes part in anything.
         async fn introduce(
             &self,
             request: tonic::Request<super::IntroduceRequest>,
-        ) -> std::result::Result<tonic::Response<super::IntroduceResponse>, tonic::Status>;
+        ) -> std::result::Result<
+            tonic::Response<super::IntroduceResponse>,
+            tonic::Status,
+        >;
     }
     /// The metadata quorum's Raft. It has connections of its own, so that bulk
     /// frames never delay a heartbeat.
@@ -1610,7 +1813,10 @@ pub mod raft_service_server {
                 max_encoding_message_size: None,
             }
         }
-        pub fn with_interceptor<F>(inner: T, interceptor: F) -> InterceptedService<Self, F>
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> InterceptedService<Self, F>
         where
             F: tonic::service::Interceptor,
         {
@@ -1665,11 +1871,15 @@ pub mod raft_service_server {
                 "/ottla.internal.v1.RaftService/AppendEntries" => {
                     #[allow(non_camel_case_types)]
                     struct AppendEntriesSvc<T: RaftService>(pub Arc<T>);
-                    impl<T: RaftService> tonic::server::UnaryService<super::AppendEntriesRequest>
-                        for AppendEntriesSvc<T>
-                    {
+                    impl<
+                        T: RaftService,
+                    > tonic::server::UnaryService<super::AppendEntriesRequest>
+                    for AppendEntriesSvc<T> {
                         type Response = super::AppendEntriesResponse;
-                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
                         fn call(
                             &mut self,
                             request: tonic::Request<super::AppendEntriesRequest>,
@@ -1706,16 +1916,21 @@ pub mod raft_service_server {
                 "/ottla.internal.v1.RaftService/Vote" => {
                     #[allow(non_camel_case_types)]
                     struct VoteSvc<T: RaftService>(pub Arc<T>);
-                    impl<T: RaftService> tonic::server::UnaryService<super::VoteRequest> for VoteSvc<T> {
+                    impl<T: RaftService> tonic::server::UnaryService<super::VoteRequest>
+                    for VoteSvc<T> {
                         type Response = super::VoteResponse;
-                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
                         fn call(
                             &mut self,
                             request: tonic::Request<super::VoteRequest>,
                         ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut =
-                                async move { <T as RaftService>::vote(&inner, request).await };
+                            let fut = async move {
+                                <T as RaftService>::vote(&inner, request).await
+                            };
                             Box::pin(fut)
                         }
                     }
@@ -1744,12 +1959,16 @@ pub mod raft_service_server {
                 "/ottla.internal.v1.RaftService/InstallSnapshot" => {
                     #[allow(non_camel_case_types)]
                     struct InstallSnapshotSvc<T: RaftService>(pub Arc<T>);
-                    impl<T: RaftService>
-                        tonic::server::ClientStreamingService<super::InstallSnapshotRequest>
-                        for InstallSnapshotSvc<T>
-                    {
+                    impl<
+                        T: RaftService,
+                    > tonic::server::ClientStreamingService<
+                        super::InstallSnapshotRequest,
+                    > for InstallSnapshotSvc<T> {
                         type Response = super::InstallSnapshotResponse;
-                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
                         fn call(
                             &mut self,
                             request: tonic::Request<
@@ -1788,11 +2007,15 @@ pub mod raft_service_server {
                 "/ottla.internal.v1.RaftService/TransferLeader" => {
                     #[allow(non_camel_case_types)]
                     struct TransferLeaderSvc<T: RaftService>(pub Arc<T>);
-                    impl<T: RaftService> tonic::server::UnaryService<super::TransferLeaderRequest>
-                        for TransferLeaderSvc<T>
-                    {
+                    impl<
+                        T: RaftService,
+                    > tonic::server::UnaryService<super::TransferLeaderRequest>
+                    for TransferLeaderSvc<T> {
                         type Response = super::TransferLeaderResponse;
-                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
                         fn call(
                             &mut self,
                             request: tonic::Request<super::TransferLeaderRequest>,
@@ -1829,16 +2052,23 @@ pub mod raft_service_server {
                 "/ottla.internal.v1.RaftService/Introduce" => {
                     #[allow(non_camel_case_types)]
                     struct IntroduceSvc<T: RaftService>(pub Arc<T>);
-                    impl<T: RaftService> tonic::server::UnaryService<super::IntroduceRequest> for IntroduceSvc<T> {
+                    impl<
+                        T: RaftService,
+                    > tonic::server::UnaryService<super::IntroduceRequest>
+                    for IntroduceSvc<T> {
                         type Response = super::IntroduceResponse;
-                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
                         fn call(
                             &mut self,
                             request: tonic::Request<super::IntroduceRequest>,
                         ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut =
-                                async move { <T as RaftService>::introduce(&inner, request).await };
+                            let fut = async move {
+                                <T as RaftService>::introduce(&inner, request).await
+                            };
                             Box::pin(fut)
                         }
                     }
@@ -1864,16 +2094,25 @@ pub mod raft_service_server {
                     };
                     Box::pin(fut)
                 }
-                _ => Box::pin(async move {
-                    let mut response = http::Response::new(tonic::body::Body::default());
-                    let headers = response.headers_mut();
-                    headers.insert(
-                        tonic::Status::GRPC_STATUS,
-                        (tonic::Code::Unimplemented as i32).into(),
-                    );
-                    headers.insert(http::header::CONTENT_TYPE, tonic::metadata::GRPC_CONTENT_TYPE);
-                    Ok(response)
-                }),
+                _ => {
+                    Box::pin(async move {
+                        let mut response = http::Response::new(
+                            tonic::body::Body::default(),
+                        );
+                        let headers = response.headers_mut();
+                        headers
+                            .insert(
+                                tonic::Status::GRPC_STATUS,
+                                (tonic::Code::Unimplemented as i32).into(),
+                            );
+                        headers
+                            .insert(
+                                http::header::CONTENT_TYPE,
+                                tonic::metadata::GRPC_CONTENT_TYPE,
+                            );
+                        Ok(response)
+                    })
+                }
             }
         }
     }
@@ -2112,7 +2351,17 @@ pub struct Refused {
 }
 /// Nested message and enum types in `Refused`.
 pub mod refused {
-    #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+    #[derive(
+        Clone,
+        Copy,
+        Debug,
+        PartialEq,
+        Eq,
+        Hash,
+        PartialOrd,
+        Ord,
+        ::prost::Enumeration
+    )]
     #[repr(i32)]
     pub enum Reason {
         Unspecified = 0,
@@ -2167,10 +2416,10 @@ pub mod replication_service_client {
         dead_code,
         missing_docs,
         clippy::wildcard_imports,
-        clippy::let_unit_value
+        clippy::let_unit_value,
     )]
-    use tonic::codegen::http::Uri;
     use tonic::codegen::*;
+    use tonic::codegen::http::Uri;
     /// Replication of partition data. One stream for each pair of a following node
     /// and a leading node carries every partition they share.
     ///
@@ -2216,13 +2465,14 @@ pub mod replication_service_client {
             F: tonic::service::Interceptor,
             T::ResponseBody: Default,
             T: tonic::codegen::Service<
-                    http::Request<tonic::body::Body>,
-                    Response = http::Response<
-                        <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
-                    >,
+                http::Request<tonic::body::Body>,
+                Response = http::Response<
+                    <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
                 >,
-            <T as tonic::codegen::Service<http::Request<tonic::body::Body>>>::Error:
-                Into<StdError> + std::marker::Send + std::marker::Sync,
+            >,
+            <T as tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+            >>::Error: Into<StdError> + std::marker::Send + std::marker::Sync,
         {
             ReplicationServiceClient::new(InterceptedService::new(inner, interceptor))
         }
@@ -2264,16 +2514,23 @@ pub mod replication_service_client {
             tonic::Response<tonic::codec::Streaming<super::ReplicateResponse>>,
             tonic::Status,
         > {
-            self.inner.ready().await.map_err(|e| {
-                tonic::Status::unknown(format!("Service was not ready: {}", e.into()))
-            })?;
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
             let path = http::uri::PathAndQuery::from_static(
                 "/ottla.internal.v1.ReplicationService/Replicate",
             );
             let mut req = request.into_streaming_request();
             req.extensions_mut()
-                .insert(GrpcMethod::new("ottla.internal.v1.ReplicationService", "Replicate"));
+                .insert(
+                    GrpcMethod::new("ottla.internal.v1.ReplicationService", "Replicate"),
+                );
             self.inner.streaming(req, path, codec).await
         }
         /// Somebody else is about to lead: the leader lets no further write into these
@@ -2283,18 +2540,27 @@ pub mod replication_service_client {
         pub async fn hold_writes(
             &mut self,
             request: impl tonic::IntoRequest<super::HoldWritesRequest>,
-        ) -> std::result::Result<tonic::Response<super::HoldWritesResponse>, tonic::Status>
-        {
-            self.inner.ready().await.map_err(|e| {
-                tonic::Status::unknown(format!("Service was not ready: {}", e.into()))
-            })?;
+        ) -> std::result::Result<
+            tonic::Response<super::HoldWritesResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
             let path = http::uri::PathAndQuery::from_static(
                 "/ottla.internal.v1.ReplicationService/HoldWrites",
             );
             let mut req = request.into_request();
             req.extensions_mut()
-                .insert(GrpcMethod::new("ottla.internal.v1.ReplicationService", "HoldWrites"));
+                .insert(
+                    GrpcMethod::new("ottla.internal.v1.ReplicationService", "HoldWrites"),
+                );
             self.inner.unary(req, path, codec).await
         }
     }
@@ -2306,7 +2572,7 @@ pub mod replication_service_server {
         dead_code,
         missing_docs,
         clippy::wildcard_imports,
-        clippy::let_unit_value
+        clippy::let_unit_value,
     )]
     use tonic::codegen::*;
     /// Generated trait containing gRPC methods that should be implemented for use with ReplicationServiceServer.
@@ -2315,7 +2581,8 @@ pub mod replication_service_server {
         /// Server streaming response type for the Replicate method.
         type ReplicateStream: tonic::codegen::tokio_stream::Stream<
                 Item = std::result::Result<super::ReplicateResponse, tonic::Status>,
-            > + std::marker::Send
+            >
+            + std::marker::Send
             + 'static;
         async fn replicate(
             &self,
@@ -2328,7 +2595,10 @@ pub mod replication_service_server {
         async fn hold_writes(
             &self,
             request: tonic::Request<super::HoldWritesRequest>,
-        ) -> std::result::Result<tonic::Response<super::HoldWritesResponse>, tonic::Status>;
+        ) -> std::result::Result<
+            tonic::Response<super::HoldWritesResponse>,
+            tonic::Status,
+        >;
     }
     /// Replication of partition data. One stream for each pair of a following node
     /// and a leading node carries every partition they share.
@@ -2358,7 +2628,10 @@ pub mod replication_service_server {
                 max_encoding_message_size: None,
             }
         }
-        pub fn with_interceptor<F>(inner: T, interceptor: F) -> InterceptedService<Self, F>
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> InterceptedService<Self, F>
         where
             F: tonic::service::Interceptor,
         {
@@ -2413,17 +2686,21 @@ pub mod replication_service_server {
                 "/ottla.internal.v1.ReplicationService/Replicate" => {
                     #[allow(non_camel_case_types)]
                     struct ReplicateSvc<T: ReplicationService>(pub Arc<T>);
-                    impl<T: ReplicationService>
-                        tonic::server::StreamingService<super::ReplicateRequest>
-                        for ReplicateSvc<T>
-                    {
+                    impl<
+                        T: ReplicationService,
+                    > tonic::server::StreamingService<super::ReplicateRequest>
+                    for ReplicateSvc<T> {
                         type Response = super::ReplicateResponse;
                         type ResponseStream = T::ReplicateStream;
-                        type Future =
-                            BoxFuture<tonic::Response<Self::ResponseStream>, tonic::Status>;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::ResponseStream>,
+                            tonic::Status,
+                        >;
                         fn call(
                             &mut self,
-                            request: tonic::Request<tonic::Streaming<super::ReplicateRequest>>,
+                            request: tonic::Request<
+                                tonic::Streaming<super::ReplicateRequest>,
+                            >,
                         ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
                             let fut = async move {
@@ -2457,18 +2734,23 @@ pub mod replication_service_server {
                 "/ottla.internal.v1.ReplicationService/HoldWrites" => {
                     #[allow(non_camel_case_types)]
                     struct HoldWritesSvc<T: ReplicationService>(pub Arc<T>);
-                    impl<T: ReplicationService>
-                        tonic::server::UnaryService<super::HoldWritesRequest> for HoldWritesSvc<T>
-                    {
+                    impl<
+                        T: ReplicationService,
+                    > tonic::server::UnaryService<super::HoldWritesRequest>
+                    for HoldWritesSvc<T> {
                         type Response = super::HoldWritesResponse;
-                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
                         fn call(
                             &mut self,
                             request: tonic::Request<super::HoldWritesRequest>,
                         ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
                             let fut = async move {
-                                <T as ReplicationService>::hold_writes(&inner, request).await
+                                <T as ReplicationService>::hold_writes(&inner, request)
+                                    .await
                             };
                             Box::pin(fut)
                         }
@@ -2495,16 +2777,25 @@ pub mod replication_service_server {
                     };
                     Box::pin(fut)
                 }
-                _ => Box::pin(async move {
-                    let mut response = http::Response::new(tonic::body::Body::default());
-                    let headers = response.headers_mut();
-                    headers.insert(
-                        tonic::Status::GRPC_STATUS,
-                        (tonic::Code::Unimplemented as i32).into(),
-                    );
-                    headers.insert(http::header::CONTENT_TYPE, tonic::metadata::GRPC_CONTENT_TYPE);
-                    Ok(response)
-                }),
+                _ => {
+                    Box::pin(async move {
+                        let mut response = http::Response::new(
+                            tonic::body::Body::default(),
+                        );
+                        let headers = response.headers_mut();
+                        headers
+                            .insert(
+                                tonic::Status::GRPC_STATUS,
+                                (tonic::Code::Unimplemented as i32).into(),
+                            );
+                        headers
+                            .insert(
+                                http::header::CONTENT_TYPE,
+                                tonic::metadata::GRPC_CONTENT_TYPE,
+                            );
+                        Ok(response)
+                    })
+                }
             }
         }
     }
@@ -2876,10 +3167,10 @@ pub mod share_coordinator_service_client {
         dead_code,
         missing_docs,
         clippy::wildcard_imports,
-        clippy::let_unit_value
+        clippy::let_unit_value,
     )]
-    use tonic::codegen::http::Uri;
     use tonic::codegen::*;
+    use tonic::codegen::http::Uri;
     /// Share groups, between nodes.
     #[derive(Debug, Clone)]
     pub struct ShareCoordinatorServiceClient<T> {
@@ -2919,15 +3210,18 @@ pub mod share_coordinator_service_client {
             F: tonic::service::Interceptor,
             T::ResponseBody: Default,
             T: tonic::codegen::Service<
-                    http::Request<tonic::body::Body>,
-                    Response = http::Response<
-                        <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
-                    >,
+                http::Request<tonic::body::Body>,
+                Response = http::Response<
+                    <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
                 >,
-            <T as tonic::codegen::Service<http::Request<tonic::body::Body>>>::Error:
-                Into<StdError> + std::marker::Send + std::marker::Sync,
+            >,
+            <T as tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+            >>::Error: Into<StdError> + std::marker::Send + std::marker::Sync,
         {
-            ShareCoordinatorServiceClient::new(InterceptedService::new(inner, interceptor))
+            ShareCoordinatorServiceClient::new(
+                InterceptedService::new(inner, interceptor),
+            )
         }
         /// Compress requests with the given encoding.
         ///
@@ -2965,16 +3259,23 @@ pub mod share_coordinator_service_client {
             &mut self,
             request: impl tonic::IntoRequest<super::ShareRequest>,
         ) -> std::result::Result<tonic::Response<super::ShareResponse>, tonic::Status> {
-            self.inner.ready().await.map_err(|e| {
-                tonic::Status::unknown(format!("Service was not ready: {}", e.into()))
-            })?;
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
             let path = http::uri::PathAndQuery::from_static(
                 "/ottla.internal.v1.ShareCoordinatorService/Share",
             );
             let mut req = request.into_request();
             req.extensions_mut()
-                .insert(GrpcMethod::new("ottla.internal.v1.ShareCoordinatorService", "Share"));
+                .insert(
+                    GrpcMethod::new("ottla.internal.v1.ShareCoordinatorService", "Share"),
+                );
             self.inner.unary(req, path, codec).await
         }
         /// A coordinator tells every node which records its groups still need.
@@ -2982,16 +3283,23 @@ pub mod share_coordinator_service_client {
             &mut self,
             request: impl tonic::IntoRequest<super::HoldRequest>,
         ) -> std::result::Result<tonic::Response<super::HoldResponse>, tonic::Status> {
-            self.inner.ready().await.map_err(|e| {
-                tonic::Status::unknown(format!("Service was not ready: {}", e.into()))
-            })?;
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
             let path = http::uri::PathAndQuery::from_static(
                 "/ottla.internal.v1.ShareCoordinatorService/Hold",
             );
             let mut req = request.into_request();
             req.extensions_mut()
-                .insert(GrpcMethod::new("ottla.internal.v1.ShareCoordinatorService", "Hold"));
+                .insert(
+                    GrpcMethod::new("ottla.internal.v1.ShareCoordinatorService", "Hold"),
+                );
             self.inner.unary(req, path, codec).await
         }
     }
@@ -3003,7 +3311,7 @@ pub mod share_coordinator_service_server {
         dead_code,
         missing_docs,
         clippy::wildcard_imports,
-        clippy::let_unit_value
+        clippy::let_unit_value,
     )]
     use tonic::codegen::*;
     /// Generated trait containing gRPC methods that should be implemented for use with ShareCoordinatorServiceServer.
@@ -3042,7 +3350,10 @@ pub mod share_coordinator_service_server {
                 max_encoding_message_size: None,
             }
         }
-        pub fn with_interceptor<F>(inner: T, interceptor: F) -> InterceptedService<Self, F>
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> InterceptedService<Self, F>
         where
             F: tonic::service::Interceptor,
         {
@@ -3077,7 +3388,8 @@ pub mod share_coordinator_service_server {
             self
         }
     }
-    impl<T, B> tonic::codegen::Service<http::Request<B>> for ShareCoordinatorServiceServer<T>
+    impl<T, B> tonic::codegen::Service<http::Request<B>>
+    for ShareCoordinatorServiceServer<T>
     where
         T: ShareCoordinatorService,
         B: Body + std::marker::Send + 'static,
@@ -3097,11 +3409,14 @@ pub mod share_coordinator_service_server {
                 "/ottla.internal.v1.ShareCoordinatorService/Share" => {
                     #[allow(non_camel_case_types)]
                     struct ShareSvc<T: ShareCoordinatorService>(pub Arc<T>);
-                    impl<T: ShareCoordinatorService>
-                        tonic::server::UnaryService<super::ShareRequest> for ShareSvc<T>
-                    {
+                    impl<
+                        T: ShareCoordinatorService,
+                    > tonic::server::UnaryService<super::ShareRequest> for ShareSvc<T> {
                         type Response = super::ShareResponse;
-                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
                         fn call(
                             &mut self,
                             request: tonic::Request<super::ShareRequest>,
@@ -3138,9 +3453,14 @@ pub mod share_coordinator_service_server {
                 "/ottla.internal.v1.ShareCoordinatorService/Hold" => {
                     #[allow(non_camel_case_types)]
                     struct HoldSvc<T: ShareCoordinatorService>(pub Arc<T>);
-                    impl<T: ShareCoordinatorService> tonic::server::UnaryService<super::HoldRequest> for HoldSvc<T> {
+                    impl<
+                        T: ShareCoordinatorService,
+                    > tonic::server::UnaryService<super::HoldRequest> for HoldSvc<T> {
                         type Response = super::HoldResponse;
-                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
                         fn call(
                             &mut self,
                             request: tonic::Request<super::HoldRequest>,
@@ -3174,16 +3494,25 @@ pub mod share_coordinator_service_server {
                     };
                     Box::pin(fut)
                 }
-                _ => Box::pin(async move {
-                    let mut response = http::Response::new(tonic::body::Body::default());
-                    let headers = response.headers_mut();
-                    headers.insert(
-                        tonic::Status::GRPC_STATUS,
-                        (tonic::Code::Unimplemented as i32).into(),
-                    );
-                    headers.insert(http::header::CONTENT_TYPE, tonic::metadata::GRPC_CONTENT_TYPE);
-                    Ok(response)
-                }),
+                _ => {
+                    Box::pin(async move {
+                        let mut response = http::Response::new(
+                            tonic::body::Body::default(),
+                        );
+                        let headers = response.headers_mut();
+                        headers
+                            .insert(
+                                tonic::Status::GRPC_STATUS,
+                                (tonic::Code::Unimplemented as i32).into(),
+                            );
+                        headers
+                            .insert(
+                                http::header::CONTENT_TYPE,
+                                tonic::metadata::GRPC_CONTENT_TYPE,
+                            );
+                        Ok(response)
+                    })
+                }
             }
         }
     }
@@ -3409,10 +3738,10 @@ pub mod transaction_service_client {
         dead_code,
         missing_docs,
         clippy::wildcard_imports,
-        clippy::let_unit_value
+        clippy::let_unit_value,
     )]
-    use tonic::codegen::http::Uri;
     use tonic::codegen::*;
+    use tonic::codegen::http::Uri;
     /// Transactions, between nodes.
     #[derive(Debug, Clone)]
     pub struct TransactionServiceClient<T> {
@@ -3452,13 +3781,14 @@ pub mod transaction_service_client {
             F: tonic::service::Interceptor,
             T::ResponseBody: Default,
             T: tonic::codegen::Service<
-                    http::Request<tonic::body::Body>,
-                    Response = http::Response<
-                        <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
-                    >,
+                http::Request<tonic::body::Body>,
+                Response = http::Response<
+                    <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
                 >,
-            <T as tonic::codegen::Service<http::Request<tonic::body::Body>>>::Error:
-                Into<StdError> + std::marker::Send + std::marker::Sync,
+            >,
+            <T as tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+            >>::Error: Into<StdError> + std::marker::Send + std::marker::Sync,
         {
             TransactionServiceClient::new(InterceptedService::new(inner, interceptor))
         }
@@ -3497,36 +3827,57 @@ pub mod transaction_service_client {
         pub async fn coordinate(
             &mut self,
             request: impl tonic::IntoRequest<super::CoordinateRequest>,
-        ) -> std::result::Result<tonic::Response<super::CoordinateResponse>, tonic::Status>
-        {
-            self.inner.ready().await.map_err(|e| {
-                tonic::Status::unknown(format!("Service was not ready: {}", e.into()))
-            })?;
+        ) -> std::result::Result<
+            tonic::Response<super::CoordinateResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
             let path = http::uri::PathAndQuery::from_static(
                 "/ottla.internal.v1.TransactionService/Coordinate",
             );
             let mut req = request.into_request();
             req.extensions_mut()
-                .insert(GrpcMethod::new("ottla.internal.v1.TransactionService", "Coordinate"));
+                .insert(
+                    GrpcMethod::new("ottla.internal.v1.TransactionService", "Coordinate"),
+                );
             self.inner.unary(req, path, codec).await
         }
         /// The coordinator tells the leaders of partitions how a transaction ended.
         pub async fn write_marker(
             &mut self,
             request: impl tonic::IntoRequest<super::WriteMarkerRequest>,
-        ) -> std::result::Result<tonic::Response<super::WriteMarkerResponse>, tonic::Status>
-        {
-            self.inner.ready().await.map_err(|e| {
-                tonic::Status::unknown(format!("Service was not ready: {}", e.into()))
-            })?;
+        ) -> std::result::Result<
+            tonic::Response<super::WriteMarkerResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
             let path = http::uri::PathAndQuery::from_static(
                 "/ottla.internal.v1.TransactionService/WriteMarker",
             );
             let mut req = request.into_request();
             req.extensions_mut()
-                .insert(GrpcMethod::new("ottla.internal.v1.TransactionService", "WriteMarker"));
+                .insert(
+                    GrpcMethod::new(
+                        "ottla.internal.v1.TransactionService",
+                        "WriteMarker",
+                    ),
+                );
             self.inner.unary(req, path, codec).await
         }
     }
@@ -3538,7 +3889,7 @@ pub mod transaction_service_server {
         dead_code,
         missing_docs,
         clippy::wildcard_imports,
-        clippy::let_unit_value
+        clippy::let_unit_value,
     )]
     use tonic::codegen::*;
     /// Generated trait containing gRPC methods that should be implemented for use with TransactionServiceServer.
@@ -3548,12 +3899,18 @@ pub mod transaction_service_server {
         async fn coordinate(
             &self,
             request: tonic::Request<super::CoordinateRequest>,
-        ) -> std::result::Result<tonic::Response<super::CoordinateResponse>, tonic::Status>;
+        ) -> std::result::Result<
+            tonic::Response<super::CoordinateResponse>,
+            tonic::Status,
+        >;
         /// The coordinator tells the leaders of partitions how a transaction ended.
         async fn write_marker(
             &self,
             request: tonic::Request<super::WriteMarkerRequest>,
-        ) -> std::result::Result<tonic::Response<super::WriteMarkerResponse>, tonic::Status>;
+        ) -> std::result::Result<
+            tonic::Response<super::WriteMarkerResponse>,
+            tonic::Status,
+        >;
     }
     /// Transactions, between nodes.
     #[derive(Debug)]
@@ -3577,7 +3934,10 @@ pub mod transaction_service_server {
                 max_encoding_message_size: None,
             }
         }
-        pub fn with_interceptor<F>(inner: T, interceptor: F) -> InterceptedService<Self, F>
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> InterceptedService<Self, F>
         where
             F: tonic::service::Interceptor,
         {
@@ -3632,11 +3992,15 @@ pub mod transaction_service_server {
                 "/ottla.internal.v1.TransactionService/Coordinate" => {
                     #[allow(non_camel_case_types)]
                     struct CoordinateSvc<T: TransactionService>(pub Arc<T>);
-                    impl<T: TransactionService>
-                        tonic::server::UnaryService<super::CoordinateRequest> for CoordinateSvc<T>
-                    {
+                    impl<
+                        T: TransactionService,
+                    > tonic::server::UnaryService<super::CoordinateRequest>
+                    for CoordinateSvc<T> {
                         type Response = super::CoordinateResponse;
-                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
                         fn call(
                             &mut self,
                             request: tonic::Request<super::CoordinateRequest>,
@@ -3673,19 +4037,23 @@ pub mod transaction_service_server {
                 "/ottla.internal.v1.TransactionService/WriteMarker" => {
                     #[allow(non_camel_case_types)]
                     struct WriteMarkerSvc<T: TransactionService>(pub Arc<T>);
-                    impl<T: TransactionService>
-                        tonic::server::UnaryService<super::WriteMarkerRequest>
-                        for WriteMarkerSvc<T>
-                    {
+                    impl<
+                        T: TransactionService,
+                    > tonic::server::UnaryService<super::WriteMarkerRequest>
+                    for WriteMarkerSvc<T> {
                         type Response = super::WriteMarkerResponse;
-                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
                         fn call(
                             &mut self,
                             request: tonic::Request<super::WriteMarkerRequest>,
                         ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
                             let fut = async move {
-                                <T as TransactionService>::write_marker(&inner, request).await
+                                <T as TransactionService>::write_marker(&inner, request)
+                                    .await
                             };
                             Box::pin(fut)
                         }
@@ -3712,16 +4080,25 @@ pub mod transaction_service_server {
                     };
                     Box::pin(fut)
                 }
-                _ => Box::pin(async move {
-                    let mut response = http::Response::new(tonic::body::Body::default());
-                    let headers = response.headers_mut();
-                    headers.insert(
-                        tonic::Status::GRPC_STATUS,
-                        (tonic::Code::Unimplemented as i32).into(),
-                    );
-                    headers.insert(http::header::CONTENT_TYPE, tonic::metadata::GRPC_CONTENT_TYPE);
-                    Ok(response)
-                }),
+                _ => {
+                    Box::pin(async move {
+                        let mut response = http::Response::new(
+                            tonic::body::Body::default(),
+                        );
+                        let headers = response.headers_mut();
+                        headers
+                            .insert(
+                                tonic::Status::GRPC_STATUS,
+                                (tonic::Code::Unimplemented as i32).into(),
+                            );
+                        headers
+                            .insert(
+                                http::header::CONTENT_TYPE,
+                                tonic::metadata::GRPC_CONTENT_TYPE,
+                            );
+                        Ok(response)
+                    })
+                }
             }
         }
     }

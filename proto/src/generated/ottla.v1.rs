@@ -481,10 +481,10 @@ pub mod access_service_client {
         dead_code,
         missing_docs,
         clippy::wildcard_imports,
-        clippy::let_unit_value
+        clippy::let_unit_value,
     )]
-    use tonic::codegen::http::Uri;
     use tonic::codegen::*;
+    use tonic::codegen::http::Uri;
     /// Users, and what they may do. It can all be prepared while access control is off.
     /// Needs the right to alter the cluster; the lists, to describe it.
     #[derive(Debug, Clone)]
@@ -525,13 +525,14 @@ pub mod access_service_client {
             F: tonic::service::Interceptor,
             T::ResponseBody: Default,
             T: tonic::codegen::Service<
-                    http::Request<tonic::body::Body>,
-                    Response = http::Response<
-                        <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
-                    >,
+                http::Request<tonic::body::Body>,
+                Response = http::Response<
+                    <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
                 >,
-            <T as tonic::codegen::Service<http::Request<tonic::body::Body>>>::Error:
-                Into<StdError> + std::marker::Send + std::marker::Sync,
+            >,
+            <T as tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+            >>::Error: Into<StdError> + std::marker::Send + std::marker::Sync,
         {
             AccessServiceClient::new(InterceptedService::new(inner, interceptor))
         }
@@ -570,84 +571,148 @@ pub mod access_service_client {
         pub async fn alter_user(
             &mut self,
             request: impl tonic::IntoRequest<super::AlterUserRequest>,
-        ) -> std::result::Result<tonic::Response<super::AlterUserResponse>, tonic::Status> {
-            self.inner.ready().await.map_err(|e| {
-                tonic::Status::unknown(format!("Service was not ready: {}", e.into()))
-            })?;
+        ) -> std::result::Result<
+            tonic::Response<super::AlterUserResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/ottla.v1.AccessService/AlterUser");
+            let path = http::uri::PathAndQuery::from_static(
+                "/ottla.v1.AccessService/AlterUser",
+            );
             let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("ottla.v1.AccessService", "AlterUser"));
+            req.extensions_mut()
+                .insert(GrpcMethod::new("ottla.v1.AccessService", "AlterUser"));
             self.inner.unary(req, path, codec).await
         }
         /// Its ACLs stay.
         pub async fn delete_user(
             &mut self,
             request: impl tonic::IntoRequest<super::DeleteUserRequest>,
-        ) -> std::result::Result<tonic::Response<super::DeleteUserResponse>, tonic::Status>
-        {
-            self.inner.ready().await.map_err(|e| {
-                tonic::Status::unknown(format!("Service was not ready: {}", e.into()))
-            })?;
+        ) -> std::result::Result<
+            tonic::Response<super::DeleteUserResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/ottla.v1.AccessService/DeleteUser");
+            let path = http::uri::PathAndQuery::from_static(
+                "/ottla.v1.AccessService/DeleteUser",
+            );
             let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("ottla.v1.AccessService", "DeleteUser"));
+            req.extensions_mut()
+                .insert(GrpcMethod::new("ottla.v1.AccessService", "DeleteUser"));
             self.inner.unary(req, path, codec).await
         }
         pub async fn list_users(
             &mut self,
             request: impl tonic::IntoRequest<super::ListUsersRequest>,
-        ) -> std::result::Result<tonic::Response<super::ListUsersResponse>, tonic::Status> {
-            self.inner.ready().await.map_err(|e| {
-                tonic::Status::unknown(format!("Service was not ready: {}", e.into()))
-            })?;
+        ) -> std::result::Result<
+            tonic::Response<super::ListUsersResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/ottla.v1.AccessService/ListUsers");
+            let path = http::uri::PathAndQuery::from_static(
+                "/ottla.v1.AccessService/ListUsers",
+            );
             let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("ottla.v1.AccessService", "ListUsers"));
+            req.extensions_mut()
+                .insert(GrpcMethod::new("ottla.v1.AccessService", "ListUsers"));
             self.inner.unary(req, path, codec).await
         }
         /// Adds ACLs, and removes others.
         pub async fn alter_acls(
             &mut self,
             request: impl tonic::IntoRequest<super::AlterAclsRequest>,
-        ) -> std::result::Result<tonic::Response<super::AlterAclsResponse>, tonic::Status> {
-            self.inner.ready().await.map_err(|e| {
-                tonic::Status::unknown(format!("Service was not ready: {}", e.into()))
-            })?;
+        ) -> std::result::Result<
+            tonic::Response<super::AlterAclsResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/ottla.v1.AccessService/AlterAcls");
+            let path = http::uri::PathAndQuery::from_static(
+                "/ottla.v1.AccessService/AlterAcls",
+            );
             let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("ottla.v1.AccessService", "AlterAcls"));
+            req.extensions_mut()
+                .insert(GrpcMethod::new("ottla.v1.AccessService", "AlterAcls"));
             self.inner.unary(req, path, codec).await
         }
         pub async fn list_acls(
             &mut self,
             request: impl tonic::IntoRequest<super::ListAclsRequest>,
-        ) -> std::result::Result<tonic::Response<super::ListAclsResponse>, tonic::Status> {
-            self.inner.ready().await.map_err(|e| {
-                tonic::Status::unknown(format!("Service was not ready: {}", e.into()))
-            })?;
+        ) -> std::result::Result<
+            tonic::Response<super::ListAclsResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/ottla.v1.AccessService/ListAcls");
+            let path = http::uri::PathAndQuery::from_static(
+                "/ottla.v1.AccessService/ListAcls",
+            );
             let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("ottla.v1.AccessService", "ListAcls"));
+            req.extensions_mut()
+                .insert(GrpcMethod::new("ottla.v1.AccessService", "ListAcls"));
             self.inner.unary(req, path, codec).await
         }
         /// Whether a user may do something, and why.
         pub async fn check_access(
             &mut self,
             request: impl tonic::IntoRequest<super::CheckAccessRequest>,
-        ) -> std::result::Result<tonic::Response<super::CheckAccessResponse>, tonic::Status>
-        {
-            self.inner.ready().await.map_err(|e| {
-                tonic::Status::unknown(format!("Service was not ready: {}", e.into()))
-            })?;
+        ) -> std::result::Result<
+            tonic::Response<super::CheckAccessResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/ottla.v1.AccessService/CheckAccess");
+            let path = http::uri::PathAndQuery::from_static(
+                "/ottla.v1.AccessService/CheckAccess",
+            );
             let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("ottla.v1.AccessService", "CheckAccess"));
+            req.extensions_mut()
+                .insert(GrpcMethod::new("ottla.v1.AccessService", "CheckAccess"));
             self.inner.unary(req, path, codec).await
         }
     }
@@ -659,7 +724,7 @@ pub mod access_service_server {
         dead_code,
         missing_docs,
         clippy::wildcard_imports,
-        clippy::let_unit_value
+        clippy::let_unit_value,
     )]
     use tonic::codegen::*;
     /// Generated trait containing gRPC methods that should be implemented for use with AccessServiceServer.
@@ -669,30 +734,48 @@ pub mod access_service_server {
         async fn alter_user(
             &self,
             request: tonic::Request<super::AlterUserRequest>,
-        ) -> std::result::Result<tonic::Response<super::AlterUserResponse>, tonic::Status>;
+        ) -> std::result::Result<
+            tonic::Response<super::AlterUserResponse>,
+            tonic::Status,
+        >;
         /// Its ACLs stay.
         async fn delete_user(
             &self,
             request: tonic::Request<super::DeleteUserRequest>,
-        ) -> std::result::Result<tonic::Response<super::DeleteUserResponse>, tonic::Status>;
+        ) -> std::result::Result<
+            tonic::Response<super::DeleteUserResponse>,
+            tonic::Status,
+        >;
         async fn list_users(
             &self,
             request: tonic::Request<super::ListUsersRequest>,
-        ) -> std::result::Result<tonic::Response<super::ListUsersResponse>, tonic::Status>;
+        ) -> std::result::Result<
+            tonic::Response<super::ListUsersResponse>,
+            tonic::Status,
+        >;
         /// Adds ACLs, and removes others.
         async fn alter_acls(
             &self,
             request: tonic::Request<super::AlterAclsRequest>,
-        ) -> std::result::Result<tonic::Response<super::AlterAclsResponse>, tonic::Status>;
+        ) -> std::result::Result<
+            tonic::Response<super::AlterAclsResponse>,
+            tonic::Status,
+        >;
         async fn list_acls(
             &self,
             request: tonic::Request<super::ListAclsRequest>,
-        ) -> std::result::Result<tonic::Response<super::ListAclsResponse>, tonic::Status>;
+        ) -> std::result::Result<
+            tonic::Response<super::ListAclsResponse>,
+            tonic::Status,
+        >;
         /// Whether a user may do something, and why.
         async fn check_access(
             &self,
             request: tonic::Request<super::CheckAccessRequest>,
-        ) -> std::result::Result<tonic::Response<super::CheckAccessResponse>, tonic::Status>;
+        ) -> std::result::Result<
+            tonic::Response<super::CheckAccessResponse>,
+            tonic::Status,
+        >;
     }
     /// Users, and what they may do. It can all be prepared while access control is off.
     /// Needs the right to alter the cluster; the lists, to describe it.
@@ -717,7 +800,10 @@ pub mod access_service_server {
                 max_encoding_message_size: None,
             }
         }
-        pub fn with_interceptor<F>(inner: T, interceptor: F) -> InterceptedService<Self, F>
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> InterceptedService<Self, F>
         where
             F: tonic::service::Interceptor,
         {
@@ -772,9 +858,15 @@ pub mod access_service_server {
                 "/ottla.v1.AccessService/AlterUser" => {
                     #[allow(non_camel_case_types)]
                     struct AlterUserSvc<T: AccessService>(pub Arc<T>);
-                    impl<T: AccessService> tonic::server::UnaryService<super::AlterUserRequest> for AlterUserSvc<T> {
+                    impl<
+                        T: AccessService,
+                    > tonic::server::UnaryService<super::AlterUserRequest>
+                    for AlterUserSvc<T> {
                         type Response = super::AlterUserResponse;
-                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
                         fn call(
                             &mut self,
                             request: tonic::Request<super::AlterUserRequest>,
@@ -811,9 +903,15 @@ pub mod access_service_server {
                 "/ottla.v1.AccessService/DeleteUser" => {
                     #[allow(non_camel_case_types)]
                     struct DeleteUserSvc<T: AccessService>(pub Arc<T>);
-                    impl<T: AccessService> tonic::server::UnaryService<super::DeleteUserRequest> for DeleteUserSvc<T> {
+                    impl<
+                        T: AccessService,
+                    > tonic::server::UnaryService<super::DeleteUserRequest>
+                    for DeleteUserSvc<T> {
                         type Response = super::DeleteUserResponse;
-                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
                         fn call(
                             &mut self,
                             request: tonic::Request<super::DeleteUserRequest>,
@@ -850,9 +948,15 @@ pub mod access_service_server {
                 "/ottla.v1.AccessService/ListUsers" => {
                     #[allow(non_camel_case_types)]
                     struct ListUsersSvc<T: AccessService>(pub Arc<T>);
-                    impl<T: AccessService> tonic::server::UnaryService<super::ListUsersRequest> for ListUsersSvc<T> {
+                    impl<
+                        T: AccessService,
+                    > tonic::server::UnaryService<super::ListUsersRequest>
+                    for ListUsersSvc<T> {
                         type Response = super::ListUsersResponse;
-                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
                         fn call(
                             &mut self,
                             request: tonic::Request<super::ListUsersRequest>,
@@ -889,9 +993,15 @@ pub mod access_service_server {
                 "/ottla.v1.AccessService/AlterAcls" => {
                     #[allow(non_camel_case_types)]
                     struct AlterAclsSvc<T: AccessService>(pub Arc<T>);
-                    impl<T: AccessService> tonic::server::UnaryService<super::AlterAclsRequest> for AlterAclsSvc<T> {
+                    impl<
+                        T: AccessService,
+                    > tonic::server::UnaryService<super::AlterAclsRequest>
+                    for AlterAclsSvc<T> {
                         type Response = super::AlterAclsResponse;
-                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
                         fn call(
                             &mut self,
                             request: tonic::Request<super::AlterAclsRequest>,
@@ -928,9 +1038,15 @@ pub mod access_service_server {
                 "/ottla.v1.AccessService/ListAcls" => {
                     #[allow(non_camel_case_types)]
                     struct ListAclsSvc<T: AccessService>(pub Arc<T>);
-                    impl<T: AccessService> tonic::server::UnaryService<super::ListAclsRequest> for ListAclsSvc<T> {
+                    impl<
+                        T: AccessService,
+                    > tonic::server::UnaryService<super::ListAclsRequest>
+                    for ListAclsSvc<T> {
                         type Response = super::ListAclsResponse;
-                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
                         fn call(
                             &mut self,
                             request: tonic::Request<super::ListAclsRequest>,
@@ -967,11 +1083,15 @@ pub mod access_service_server {
                 "/ottla.v1.AccessService/CheckAccess" => {
                     #[allow(non_camel_case_types)]
                     struct CheckAccessSvc<T: AccessService>(pub Arc<T>);
-                    impl<T: AccessService> tonic::server::UnaryService<super::CheckAccessRequest>
-                        for CheckAccessSvc<T>
-                    {
+                    impl<
+                        T: AccessService,
+                    > tonic::server::UnaryService<super::CheckAccessRequest>
+                    for CheckAccessSvc<T> {
                         type Response = super::CheckAccessResponse;
-                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
                         fn call(
                             &mut self,
                             request: tonic::Request<super::CheckAccessRequest>,
@@ -1005,16 +1125,25 @@ pub mod access_service_server {
                     };
                     Box::pin(fut)
                 }
-                _ => Box::pin(async move {
-                    let mut response = http::Response::new(tonic::body::Body::default());
-                    let headers = response.headers_mut();
-                    headers.insert(
-                        tonic::Status::GRPC_STATUS,
-                        (tonic::Code::Unimplemented as i32).into(),
-                    );
-                    headers.insert(http::header::CONTENT_TYPE, tonic::metadata::GRPC_CONTENT_TYPE);
-                    Ok(response)
-                }),
+                _ => {
+                    Box::pin(async move {
+                        let mut response = http::Response::new(
+                            tonic::body::Body::default(),
+                        );
+                        let headers = response.headers_mut();
+                        headers
+                            .insert(
+                                tonic::Status::GRPC_STATUS,
+                                (tonic::Code::Unimplemented as i32).into(),
+                            );
+                        headers
+                            .insert(
+                                http::header::CONTENT_TYPE,
+                                tonic::metadata::GRPC_CONTENT_TYPE,
+                            );
+                        Ok(response)
+                    })
+                }
             }
         }
     }
@@ -1080,8 +1209,10 @@ pub struct AlterConfigRequest {
     /// Options to set, such as replica_lag_max_ms=5000, or for the cluster also
     /// retention.ms=60000.
     #[prost(map = "string, string", tag = "2")]
-    pub set:
-        ::std::collections::HashMap<::prost::alloc::string::String, ::prost::alloc::string::String>,
+    pub set: ::std::collections::HashMap<
+        ::prost::alloc::string::String,
+        ::prost::alloc::string::String,
+    >,
     /// Options that are not to be set any more.
     #[prost(string, repeated, tag = "3")]
     pub unset: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
@@ -1098,8 +1229,10 @@ pub struct AlterConfigResponse {
     pub header: ::core::option::Option<ResponseHeader>,
     /// What is set on the cluster, or on the node, now, or would be.
     #[prost(map = "string, string", tag = "2")]
-    pub options:
-        ::std::collections::HashMap<::prost::alloc::string::String, ::prost::alloc::string::String>,
+    pub options: ::std::collections::HashMap<
+        ::prost::alloc::string::String,
+        ::prost::alloc::string::String,
+    >,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct GetClusterInfoRequest {
@@ -1407,6 +1540,51 @@ pub struct GetClusterHealthResponse {
     #[prost(uint64, repeated, tag = "11")]
     pub starting_nodes: ::prost::alloc::vec::Vec<u64>,
 }
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct CheckRestartRequest {
+    #[prost(uint64, tag = "1")]
+    pub node_id: u64,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct CheckRestartResponse {
+    #[prost(message, optional, tag = "1")]
+    pub header: ::core::option::Option<ResponseHeader>,
+    #[prost(uint64, tag = "2")]
+    pub node_id: u64,
+    /// Before a restart: everything that works now keeps working without the node.
+    #[prost(bool, tag = "3")]
+    pub safe: bool,
+    /// Partitions that would have no leader.
+    #[prost(message, repeated, tag = "4")]
+    pub without_leader: ::prost::alloc::vec::Vec<PartitionRef>,
+    /// Partitions that would start to reject acks=all.
+    #[prost(message, repeated, tag = "5")]
+    pub without_min_isr: ::prost::alloc::vec::Vec<PartitionRef>,
+    /// The metadata quorum would have no majority.
+    #[prost(bool, tag = "6")]
+    pub without_quorum: bool,
+    /// Some of this ends when replicas catch up or voters return, so waiting may help.
+    #[prost(bool, tag = "7")]
+    pub may_pass: bool,
+    /// After a restart: the node is active, serves, is in the quorum, and none of
+    /// its replicas is behind.
+    #[prost(bool, tag = "8")]
+    pub recovered: bool,
+    /// It is registered and not fenced.
+    #[prost(bool, tag = "9")]
+    pub active: bool,
+    /// The controller receives its heartbeats, and its logs are open.
+    #[prost(bool, tag = "10")]
+    pub serves: bool,
+    /// The leader of the metadata quorum is in contact with it.
+    #[prost(bool, tag = "11")]
+    pub in_quorum: bool,
+    /// The number of its replicas, and those that are not in sync.
+    #[prost(uint32, tag = "12")]
+    pub replicas: u32,
+    #[prost(message, repeated, tag = "13")]
+    pub behind: ::prost::alloc::vec::Vec<PartitionRef>,
+}
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct PartitionRef {
     #[prost(string, tag = "1")]
@@ -1542,10 +1720,10 @@ pub mod cluster_service_client {
         dead_code,
         missing_docs,
         clippy::wildcard_imports,
-        clippy::let_unit_value
+        clippy::let_unit_value,
     )]
-    use tonic::codegen::http::Uri;
     use tonic::codegen::*;
+    use tonic::codegen::http::Uri;
     /// Any node answers, with everything that was committed when it was asked. A node
     /// that cannot reach a majority answers CONTROLLER_NOT_AVAILABLE: what it knows
     /// may be old.
@@ -1587,13 +1765,14 @@ pub mod cluster_service_client {
             F: tonic::service::Interceptor,
             T::ResponseBody: Default,
             T: tonic::codegen::Service<
-                    http::Request<tonic::body::Body>,
-                    Response = http::Response<
-                        <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
-                    >,
+                http::Request<tonic::body::Body>,
+                Response = http::Response<
+                    <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
                 >,
-            <T as tonic::codegen::Service<http::Request<tonic::body::Body>>>::Error:
-                Into<StdError> + std::marker::Send + std::marker::Sync,
+            >,
+            <T as tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+            >>::Error: Into<StdError> + std::marker::Send + std::marker::Sync,
         {
             ClusterServiceClient::new(InterceptedService::new(inner, interceptor))
         }
@@ -1632,14 +1811,22 @@ pub mod cluster_service_client {
         pub async fn get_cluster_info(
             &mut self,
             request: impl tonic::IntoRequest<super::GetClusterInfoRequest>,
-        ) -> std::result::Result<tonic::Response<super::GetClusterInfoResponse>, tonic::Status>
-        {
-            self.inner.ready().await.map_err(|e| {
-                tonic::Status::unknown(format!("Service was not ready: {}", e.into()))
-            })?;
+        ) -> std::result::Result<
+            tonic::Response<super::GetClusterInfoResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path =
-                http::uri::PathAndQuery::from_static("/ottla.v1.ClusterService/GetClusterInfo");
+            let path = http::uri::PathAndQuery::from_static(
+                "/ottla.v1.ClusterService/GetClusterInfo",
+            );
             let mut req = request.into_request();
             req.extensions_mut()
                 .insert(GrpcMethod::new("ottla.v1.ClusterService", "GetClusterInfo"));
@@ -1649,31 +1836,73 @@ pub mod cluster_service_client {
         pub async fn get_cluster_health(
             &mut self,
             request: impl tonic::IntoRequest<super::GetClusterHealthRequest>,
-        ) -> std::result::Result<tonic::Response<super::GetClusterHealthResponse>, tonic::Status>
-        {
-            self.inner.ready().await.map_err(|e| {
-                tonic::Status::unknown(format!("Service was not ready: {}", e.into()))
-            })?;
+        ) -> std::result::Result<
+            tonic::Response<super::GetClusterHealthResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path =
-                http::uri::PathAndQuery::from_static("/ottla.v1.ClusterService/GetClusterHealth");
+            let path = http::uri::PathAndQuery::from_static(
+                "/ottla.v1.ClusterService/GetClusterHealth",
+            );
             let mut req = request.into_request();
             req.extensions_mut()
                 .insert(GrpcMethod::new("ottla.v1.ClusterService", "GetClusterHealth"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// What stopping a node would interrupt now, and whether the node has recovered
+        /// from a restart. The node itself may be down.
+        pub async fn check_restart(
+            &mut self,
+            request: impl tonic::IntoRequest<super::CheckRestartRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::CheckRestartResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/ottla.v1.ClusterService/CheckRestart",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("ottla.v1.ClusterService", "CheckRestart"));
             self.inner.unary(req, path, codec).await
         }
         /// The metadata quorum as its leader sees it now.
         pub async fn describe_quorum(
             &mut self,
             request: impl tonic::IntoRequest<super::DescribeQuorumRequest>,
-        ) -> std::result::Result<tonic::Response<super::DescribeQuorumResponse>, tonic::Status>
-        {
-            self.inner.ready().await.map_err(|e| {
-                tonic::Status::unknown(format!("Service was not ready: {}", e.into()))
-            })?;
+        ) -> std::result::Result<
+            tonic::Response<super::DescribeQuorumResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path =
-                http::uri::PathAndQuery::from_static("/ottla.v1.ClusterService/DescribeQuorum");
+            let path = http::uri::PathAndQuery::from_static(
+                "/ottla.v1.ClusterService/DescribeQuorum",
+            );
             let mut req = request.into_request();
             req.extensions_mut()
                 .insert(GrpcMethod::new("ottla.v1.ClusterService", "DescribeQuorum"));
@@ -1683,14 +1912,25 @@ pub mod cluster_service_client {
         pub async fn add_voter(
             &mut self,
             request: impl tonic::IntoRequest<super::AddVoterRequest>,
-        ) -> std::result::Result<tonic::Response<super::AddVoterResponse>, tonic::Status> {
-            self.inner.ready().await.map_err(|e| {
-                tonic::Status::unknown(format!("Service was not ready: {}", e.into()))
-            })?;
+        ) -> std::result::Result<
+            tonic::Response<super::AddVoterResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/ottla.v1.ClusterService/AddVoter");
+            let path = http::uri::PathAndQuery::from_static(
+                "/ottla.v1.ClusterService/AddVoter",
+            );
             let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("ottla.v1.ClusterService", "AddVoter"));
+            req.extensions_mut()
+                .insert(GrpcMethod::new("ottla.v1.ClusterService", "AddVoter"));
             self.inner.unary(req, path, codec).await
         }
         /// Takes a node out of the cluster for good: its vote, its registration, and
@@ -1698,15 +1938,25 @@ pub mod cluster_service_client {
         pub async fn remove_node(
             &mut self,
             request: impl tonic::IntoRequest<super::RemoveNodeRequest>,
-        ) -> std::result::Result<tonic::Response<super::RemoveNodeResponse>, tonic::Status>
-        {
-            self.inner.ready().await.map_err(|e| {
-                tonic::Status::unknown(format!("Service was not ready: {}", e.into()))
-            })?;
+        ) -> std::result::Result<
+            tonic::Response<super::RemoveNodeResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/ottla.v1.ClusterService/RemoveNode");
+            let path = http::uri::PathAndQuery::from_static(
+                "/ottla.v1.ClusterService/RemoveNode",
+            );
             let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("ottla.v1.ClusterService", "RemoveNode"));
+            req.extensions_mut()
+                .insert(GrpcMethod::new("ottla.v1.ClusterService", "RemoveNode"));
             self.inner.unary(req, path, codec).await
         }
         /// Gives up the data directory of a node that is stopped, so that it can come
@@ -1714,15 +1964,25 @@ pub mod cluster_service_client {
         pub async fn replace_disk(
             &mut self,
             request: impl tonic::IntoRequest<super::ReplaceDiskRequest>,
-        ) -> std::result::Result<tonic::Response<super::ReplaceDiskResponse>, tonic::Status>
-        {
-            self.inner.ready().await.map_err(|e| {
-                tonic::Status::unknown(format!("Service was not ready: {}", e.into()))
-            })?;
+        ) -> std::result::Result<
+            tonic::Response<super::ReplaceDiskResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/ottla.v1.ClusterService/ReplaceDisk");
+            let path = http::uri::PathAndQuery::from_static(
+                "/ottla.v1.ClusterService/ReplaceDisk",
+            );
             let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("ottla.v1.ClusterService", "ReplaceDisk"));
+            req.extensions_mut()
+                .insert(GrpcMethod::new("ottla.v1.ClusterService", "ReplaceDisk"));
             self.inner.unary(req, path, codec).await
         }
         /// Has the replicas of a node moved elsewhere, a few at a time, so that it can be
@@ -1731,14 +1991,25 @@ pub mod cluster_service_client {
         pub async fn drain_node(
             &mut self,
             request: impl tonic::IntoRequest<super::DrainNodeRequest>,
-        ) -> std::result::Result<tonic::Response<super::DrainNodeResponse>, tonic::Status> {
-            self.inner.ready().await.map_err(|e| {
-                tonic::Status::unknown(format!("Service was not ready: {}", e.into()))
-            })?;
+        ) -> std::result::Result<
+            tonic::Response<super::DrainNodeResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/ottla.v1.ClusterService/DrainNode");
+            let path = http::uri::PathAndQuery::from_static(
+                "/ottla.v1.ClusterService/DrainNode",
+            );
             let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("ottla.v1.ClusterService", "DrainNode"));
+            req.extensions_mut()
+                .insert(GrpcMethod::new("ottla.v1.ClusterService", "DrainNode"));
             self.inner.unary(req, path, codec).await
         }
         /// Raises the cluster's feature level once every node's release supports it.
@@ -1746,14 +2017,22 @@ pub mod cluster_service_client {
         pub async fn upgrade_features(
             &mut self,
             request: impl tonic::IntoRequest<super::UpgradeFeaturesRequest>,
-        ) -> std::result::Result<tonic::Response<super::UpgradeFeaturesResponse>, tonic::Status>
-        {
-            self.inner.ready().await.map_err(|e| {
-                tonic::Status::unknown(format!("Service was not ready: {}", e.into()))
-            })?;
+        ) -> std::result::Result<
+            tonic::Response<super::UpgradeFeaturesResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path =
-                http::uri::PathAndQuery::from_static("/ottla.v1.ClusterService/UpgradeFeatures");
+            let path = http::uri::PathAndQuery::from_static(
+                "/ottla.v1.ClusterService/UpgradeFeatures",
+            );
             let mut req = request.into_request();
             req.extensions_mut()
                 .insert(GrpcMethod::new("ottla.v1.ClusterService", "UpgradeFeatures"));
@@ -1764,14 +2043,22 @@ pub mod cluster_service_client {
         pub async fn describe_config(
             &mut self,
             request: impl tonic::IntoRequest<super::DescribeConfigRequest>,
-        ) -> std::result::Result<tonic::Response<super::DescribeConfigResponse>, tonic::Status>
-        {
-            self.inner.ready().await.map_err(|e| {
-                tonic::Status::unknown(format!("Service was not ready: {}", e.into()))
-            })?;
+        ) -> std::result::Result<
+            tonic::Response<super::DescribeConfigResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path =
-                http::uri::PathAndQuery::from_static("/ottla.v1.ClusterService/DescribeConfig");
+            let path = http::uri::PathAndQuery::from_static(
+                "/ottla.v1.ClusterService/DescribeConfig",
+            );
             let mut req = request.into_request();
             req.extensions_mut()
                 .insert(GrpcMethod::new("ottla.v1.ClusterService", "DescribeConfig"));
@@ -1783,15 +2070,25 @@ pub mod cluster_service_client {
         pub async fn alter_config(
             &mut self,
             request: impl tonic::IntoRequest<super::AlterConfigRequest>,
-        ) -> std::result::Result<tonic::Response<super::AlterConfigResponse>, tonic::Status>
-        {
-            self.inner.ready().await.map_err(|e| {
-                tonic::Status::unknown(format!("Service was not ready: {}", e.into()))
-            })?;
+        ) -> std::result::Result<
+            tonic::Response<super::AlterConfigResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/ottla.v1.ClusterService/AlterConfig");
+            let path = http::uri::PathAndQuery::from_static(
+                "/ottla.v1.ClusterService/AlterConfig",
+            );
             let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("ottla.v1.ClusterService", "AlterConfig"));
+            req.extensions_mut()
+                .insert(GrpcMethod::new("ottla.v1.ClusterService", "AlterConfig"));
             self.inner.unary(req, path, codec).await
         }
     }
@@ -1803,7 +2100,7 @@ pub mod cluster_service_server {
         dead_code,
         missing_docs,
         clippy::wildcard_imports,
-        clippy::let_unit_value
+        clippy::let_unit_value,
     )]
     use tonic::codegen::*;
     /// Generated trait containing gRPC methods that should be implemented for use with ClusterServiceServer.
@@ -1813,60 +2110,99 @@ pub mod cluster_service_server {
         async fn get_cluster_info(
             &self,
             request: tonic::Request<super::GetClusterInfoRequest>,
-        ) -> std::result::Result<tonic::Response<super::GetClusterInfoResponse>, tonic::Status>;
+        ) -> std::result::Result<
+            tonic::Response<super::GetClusterInfoResponse>,
+            tonic::Status,
+        >;
         /// What is not as it should be.
         async fn get_cluster_health(
             &self,
             request: tonic::Request<super::GetClusterHealthRequest>,
-        ) -> std::result::Result<tonic::Response<super::GetClusterHealthResponse>, tonic::Status>;
+        ) -> std::result::Result<
+            tonic::Response<super::GetClusterHealthResponse>,
+            tonic::Status,
+        >;
+        /// What stopping a node would interrupt now, and whether the node has recovered
+        /// from a restart. The node itself may be down.
+        async fn check_restart(
+            &self,
+            request: tonic::Request<super::CheckRestartRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::CheckRestartResponse>,
+            tonic::Status,
+        >;
         /// The metadata quorum as its leader sees it now.
         async fn describe_quorum(
             &self,
             request: tonic::Request<super::DescribeQuorumRequest>,
-        ) -> std::result::Result<tonic::Response<super::DescribeQuorumResponse>, tonic::Status>;
+        ) -> std::result::Result<
+            tonic::Response<super::DescribeQuorumResponse>,
+            tonic::Status,
+        >;
         /// Gives a learner a vote. LEARNER_BEHIND while it has not caught up.
         async fn add_voter(
             &self,
             request: tonic::Request<super::AddVoterRequest>,
-        ) -> std::result::Result<tonic::Response<super::AddVoterResponse>, tonic::Status>;
+        ) -> std::result::Result<
+            tonic::Response<super::AddVoterResponse>,
+            tonic::Status,
+        >;
         /// Takes a node out of the cluster for good: its vote, its registration, and
         /// the data directory it had. NODE_IN_USE while it has replicas.
         async fn remove_node(
             &self,
             request: tonic::Request<super::RemoveNodeRequest>,
-        ) -> std::result::Result<tonic::Response<super::RemoveNodeResponse>, tonic::Status>;
+        ) -> std::result::Result<
+            tonic::Response<super::RemoveNodeResponse>,
+            tonic::Status,
+        >;
         /// Gives up the data directory of a node that is stopped, so that it can come
         /// back with a blank one. What was on it is copied from the other replicas.
         async fn replace_disk(
             &self,
             request: tonic::Request<super::ReplaceDiskRequest>,
-        ) -> std::result::Result<tonic::Response<super::ReplaceDiskResponse>, tonic::Status>;
+        ) -> std::result::Result<
+            tonic::Response<super::ReplaceDiskResponse>,
+            tonic::Status,
+        >;
         /// Has the replicas of a node moved elsewhere, a few at a time, so that it can be
         /// removed. It is given no new ones meanwhile. Returns when that has begun;
         /// GetClusterInfo says how many are left.
         async fn drain_node(
             &self,
             request: tonic::Request<super::DrainNodeRequest>,
-        ) -> std::result::Result<tonic::Response<super::DrainNodeResponse>, tonic::Status>;
+        ) -> std::result::Result<
+            tonic::Response<super::DrainNodeResponse>,
+            tonic::Status,
+        >;
         /// Raises the cluster's feature level once every node's release supports it.
         /// There is no way back.
         async fn upgrade_features(
             &self,
             request: tonic::Request<super::UpgradeFeaturesRequest>,
-        ) -> std::result::Result<tonic::Response<super::UpgradeFeaturesResponse>, tonic::Status>;
+        ) -> std::result::Result<
+            tonic::Response<super::UpgradeFeaturesResponse>,
+            tonic::Status,
+        >;
         /// Options of the cluster, or of a node, with the values in force and where
         /// they come from.
         async fn describe_config(
             &self,
             request: tonic::Request<super::DescribeConfigRequest>,
-        ) -> std::result::Result<tonic::Response<super::DescribeConfigResponse>, tonic::Status>;
+        ) -> std::result::Result<
+            tonic::Response<super::DescribeConfigResponse>,
+            tonic::Status,
+        >;
         /// Sets options of the cluster, or of a node, and takes others back; all of it
         /// or nothing. Running nodes follow at once. Sent again under the same request
         /// id within ten minutes it is carried out once.
         async fn alter_config(
             &self,
             request: tonic::Request<super::AlterConfigRequest>,
-        ) -> std::result::Result<tonic::Response<super::AlterConfigResponse>, tonic::Status>;
+        ) -> std::result::Result<
+            tonic::Response<super::AlterConfigResponse>,
+            tonic::Status,
+        >;
     }
     /// Any node answers, with everything that was committed when it was asked. A node
     /// that cannot reach a majority answers CONTROLLER_NOT_AVAILABLE: what it knows
@@ -1892,7 +2228,10 @@ pub mod cluster_service_server {
                 max_encoding_message_size: None,
             }
         }
-        pub fn with_interceptor<F>(inner: T, interceptor: F) -> InterceptedService<Self, F>
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> InterceptedService<Self, F>
         where
             F: tonic::service::Interceptor,
         {
@@ -1947,19 +2286,23 @@ pub mod cluster_service_server {
                 "/ottla.v1.ClusterService/GetClusterInfo" => {
                     #[allow(non_camel_case_types)]
                     struct GetClusterInfoSvc<T: ClusterService>(pub Arc<T>);
-                    impl<T: ClusterService>
-                        tonic::server::UnaryService<super::GetClusterInfoRequest>
-                        for GetClusterInfoSvc<T>
-                    {
+                    impl<
+                        T: ClusterService,
+                    > tonic::server::UnaryService<super::GetClusterInfoRequest>
+                    for GetClusterInfoSvc<T> {
                         type Response = super::GetClusterInfoResponse;
-                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
                         fn call(
                             &mut self,
                             request: tonic::Request<super::GetClusterInfoRequest>,
                         ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
                             let fut = async move {
-                                <T as ClusterService>::get_cluster_info(&inner, request).await
+                                <T as ClusterService>::get_cluster_info(&inner, request)
+                                    .await
                             };
                             Box::pin(fut)
                         }
@@ -1989,19 +2332,23 @@ pub mod cluster_service_server {
                 "/ottla.v1.ClusterService/GetClusterHealth" => {
                     #[allow(non_camel_case_types)]
                     struct GetClusterHealthSvc<T: ClusterService>(pub Arc<T>);
-                    impl<T: ClusterService>
-                        tonic::server::UnaryService<super::GetClusterHealthRequest>
-                        for GetClusterHealthSvc<T>
-                    {
+                    impl<
+                        T: ClusterService,
+                    > tonic::server::UnaryService<super::GetClusterHealthRequest>
+                    for GetClusterHealthSvc<T> {
                         type Response = super::GetClusterHealthResponse;
-                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
                         fn call(
                             &mut self,
                             request: tonic::Request<super::GetClusterHealthRequest>,
                         ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
                             let fut = async move {
-                                <T as ClusterService>::get_cluster_health(&inner, request).await
+                                <T as ClusterService>::get_cluster_health(&inner, request)
+                                    .await
                             };
                             Box::pin(fut)
                         }
@@ -2028,22 +2375,71 @@ pub mod cluster_service_server {
                     };
                     Box::pin(fut)
                 }
+                "/ottla.v1.ClusterService/CheckRestart" => {
+                    #[allow(non_camel_case_types)]
+                    struct CheckRestartSvc<T: ClusterService>(pub Arc<T>);
+                    impl<
+                        T: ClusterService,
+                    > tonic::server::UnaryService<super::CheckRestartRequest>
+                    for CheckRestartSvc<T> {
+                        type Response = super::CheckRestartResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::CheckRestartRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as ClusterService>::check_restart(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = CheckRestartSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
                 "/ottla.v1.ClusterService/DescribeQuorum" => {
                     #[allow(non_camel_case_types)]
                     struct DescribeQuorumSvc<T: ClusterService>(pub Arc<T>);
-                    impl<T: ClusterService>
-                        tonic::server::UnaryService<super::DescribeQuorumRequest>
-                        for DescribeQuorumSvc<T>
-                    {
+                    impl<
+                        T: ClusterService,
+                    > tonic::server::UnaryService<super::DescribeQuorumRequest>
+                    for DescribeQuorumSvc<T> {
                         type Response = super::DescribeQuorumResponse;
-                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
                         fn call(
                             &mut self,
                             request: tonic::Request<super::DescribeQuorumRequest>,
                         ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
                             let fut = async move {
-                                <T as ClusterService>::describe_quorum(&inner, request).await
+                                <T as ClusterService>::describe_quorum(&inner, request)
+                                    .await
                             };
                             Box::pin(fut)
                         }
@@ -2073,9 +2469,15 @@ pub mod cluster_service_server {
                 "/ottla.v1.ClusterService/AddVoter" => {
                     #[allow(non_camel_case_types)]
                     struct AddVoterSvc<T: ClusterService>(pub Arc<T>);
-                    impl<T: ClusterService> tonic::server::UnaryService<super::AddVoterRequest> for AddVoterSvc<T> {
+                    impl<
+                        T: ClusterService,
+                    > tonic::server::UnaryService<super::AddVoterRequest>
+                    for AddVoterSvc<T> {
                         type Response = super::AddVoterResponse;
-                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
                         fn call(
                             &mut self,
                             request: tonic::Request<super::AddVoterRequest>,
@@ -2112,9 +2514,15 @@ pub mod cluster_service_server {
                 "/ottla.v1.ClusterService/RemoveNode" => {
                     #[allow(non_camel_case_types)]
                     struct RemoveNodeSvc<T: ClusterService>(pub Arc<T>);
-                    impl<T: ClusterService> tonic::server::UnaryService<super::RemoveNodeRequest> for RemoveNodeSvc<T> {
+                    impl<
+                        T: ClusterService,
+                    > tonic::server::UnaryService<super::RemoveNodeRequest>
+                    for RemoveNodeSvc<T> {
                         type Response = super::RemoveNodeResponse;
-                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
                         fn call(
                             &mut self,
                             request: tonic::Request<super::RemoveNodeRequest>,
@@ -2151,11 +2559,15 @@ pub mod cluster_service_server {
                 "/ottla.v1.ClusterService/ReplaceDisk" => {
                     #[allow(non_camel_case_types)]
                     struct ReplaceDiskSvc<T: ClusterService>(pub Arc<T>);
-                    impl<T: ClusterService> tonic::server::UnaryService<super::ReplaceDiskRequest>
-                        for ReplaceDiskSvc<T>
-                    {
+                    impl<
+                        T: ClusterService,
+                    > tonic::server::UnaryService<super::ReplaceDiskRequest>
+                    for ReplaceDiskSvc<T> {
                         type Response = super::ReplaceDiskResponse;
-                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
                         fn call(
                             &mut self,
                             request: tonic::Request<super::ReplaceDiskRequest>,
@@ -2192,9 +2604,15 @@ pub mod cluster_service_server {
                 "/ottla.v1.ClusterService/DrainNode" => {
                     #[allow(non_camel_case_types)]
                     struct DrainNodeSvc<T: ClusterService>(pub Arc<T>);
-                    impl<T: ClusterService> tonic::server::UnaryService<super::DrainNodeRequest> for DrainNodeSvc<T> {
+                    impl<
+                        T: ClusterService,
+                    > tonic::server::UnaryService<super::DrainNodeRequest>
+                    for DrainNodeSvc<T> {
                         type Response = super::DrainNodeResponse;
-                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
                         fn call(
                             &mut self,
                             request: tonic::Request<super::DrainNodeRequest>,
@@ -2231,19 +2649,23 @@ pub mod cluster_service_server {
                 "/ottla.v1.ClusterService/UpgradeFeatures" => {
                     #[allow(non_camel_case_types)]
                     struct UpgradeFeaturesSvc<T: ClusterService>(pub Arc<T>);
-                    impl<T: ClusterService>
-                        tonic::server::UnaryService<super::UpgradeFeaturesRequest>
-                        for UpgradeFeaturesSvc<T>
-                    {
+                    impl<
+                        T: ClusterService,
+                    > tonic::server::UnaryService<super::UpgradeFeaturesRequest>
+                    for UpgradeFeaturesSvc<T> {
                         type Response = super::UpgradeFeaturesResponse;
-                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
                         fn call(
                             &mut self,
                             request: tonic::Request<super::UpgradeFeaturesRequest>,
                         ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
                             let fut = async move {
-                                <T as ClusterService>::upgrade_features(&inner, request).await
+                                <T as ClusterService>::upgrade_features(&inner, request)
+                                    .await
                             };
                             Box::pin(fut)
                         }
@@ -2273,19 +2695,23 @@ pub mod cluster_service_server {
                 "/ottla.v1.ClusterService/DescribeConfig" => {
                     #[allow(non_camel_case_types)]
                     struct DescribeConfigSvc<T: ClusterService>(pub Arc<T>);
-                    impl<T: ClusterService>
-                        tonic::server::UnaryService<super::DescribeConfigRequest>
-                        for DescribeConfigSvc<T>
-                    {
+                    impl<
+                        T: ClusterService,
+                    > tonic::server::UnaryService<super::DescribeConfigRequest>
+                    for DescribeConfigSvc<T> {
                         type Response = super::DescribeConfigResponse;
-                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
                         fn call(
                             &mut self,
                             request: tonic::Request<super::DescribeConfigRequest>,
                         ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
                             let fut = async move {
-                                <T as ClusterService>::describe_config(&inner, request).await
+                                <T as ClusterService>::describe_config(&inner, request)
+                                    .await
                             };
                             Box::pin(fut)
                         }
@@ -2315,11 +2741,15 @@ pub mod cluster_service_server {
                 "/ottla.v1.ClusterService/AlterConfig" => {
                     #[allow(non_camel_case_types)]
                     struct AlterConfigSvc<T: ClusterService>(pub Arc<T>);
-                    impl<T: ClusterService> tonic::server::UnaryService<super::AlterConfigRequest>
-                        for AlterConfigSvc<T>
-                    {
+                    impl<
+                        T: ClusterService,
+                    > tonic::server::UnaryService<super::AlterConfigRequest>
+                    for AlterConfigSvc<T> {
                         type Response = super::AlterConfigResponse;
-                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
                         fn call(
                             &mut self,
                             request: tonic::Request<super::AlterConfigRequest>,
@@ -2353,16 +2783,25 @@ pub mod cluster_service_server {
                     };
                     Box::pin(fut)
                 }
-                _ => Box::pin(async move {
-                    let mut response = http::Response::new(tonic::body::Body::default());
-                    let headers = response.headers_mut();
-                    headers.insert(
-                        tonic::Status::GRPC_STATUS,
-                        (tonic::Code::Unimplemented as i32).into(),
-                    );
-                    headers.insert(http::header::CONTENT_TYPE, tonic::metadata::GRPC_CONTENT_TYPE);
-                    Ok(response)
-                }),
+                _ => {
+                    Box::pin(async move {
+                        let mut response = http::Response::new(
+                            tonic::body::Body::default(),
+                        );
+                        let headers = response.headers_mut();
+                        headers
+                            .insert(
+                                tonic::Status::GRPC_STATUS,
+                                (tonic::Code::Unimplemented as i32).into(),
+                            );
+                        headers
+                            .insert(
+                                http::header::CONTENT_TYPE,
+                                tonic::metadata::GRPC_CONTENT_TYPE,
+                            );
+                        Ok(response)
+                    })
+                }
             }
         }
     }
@@ -2399,8 +2838,10 @@ pub struct Error {
     pub indefinite: bool,
     /// Numbers that belong to the reason, by name, such as `log_start_offset`.
     #[prost(map = "string, string", tag = "5")]
-    pub metadata:
-        ::std::collections::HashMap<::prost::alloc::string::String, ::prost::alloc::string::String>,
+    pub metadata: ::std::collections::HashMap<
+        ::prost::alloc::string::String,
+        ::prost::alloc::string::String,
+    >,
     /// With NOT_LEADER, NOT_CONTROLLER and NOT_COORDINATOR, when known.
     #[prost(message, optional, tag = "6")]
     pub leader: ::core::option::Option<LeaderHint>,
@@ -2588,7 +3029,9 @@ impl ErrorReason {
             Self::UnknownLeaderEpoch => "ERROR_REASON_UNKNOWN_LEADER_EPOCH",
             Self::OffsetNotAvailable => "ERROR_REASON_OFFSET_NOT_AVAILABLE",
             Self::NotEnoughReplicas => "ERROR_REASON_NOT_ENOUGH_REPLICAS",
-            Self::NotEnoughReplicasAfterAppend => "ERROR_REASON_NOT_ENOUGH_REPLICAS_AFTER_APPEND",
+            Self::NotEnoughReplicasAfterAppend => {
+                "ERROR_REASON_NOT_ENOUGH_REPLICAS_AFTER_APPEND"
+            }
             Self::RequestTimedOut => "ERROR_REASON_REQUEST_TIMED_OUT",
             Self::LeadershipLost => "ERROR_REASON_LEADERSHIP_LOST",
             Self::PartitionOffline => "ERROR_REASON_PARTITION_OFFLINE",
@@ -2596,7 +3039,9 @@ impl ErrorReason {
             Self::Overloaded => "ERROR_REASON_OVERLOADED",
             Self::ShuttingDown => "ERROR_REASON_SHUTTING_DOWN",
             Self::StaleBrokerEpoch => "ERROR_REASON_STALE_BROKER_EPOCH",
-            Self::DuplicateBrokerRegistration => "ERROR_REASON_DUPLICATE_BROKER_REGISTRATION",
+            Self::DuplicateBrokerRegistration => {
+                "ERROR_REASON_DUPLICATE_BROKER_REGISTRATION"
+            }
             Self::BrokerNotRegistered => "ERROR_REASON_BROKER_NOT_REGISTERED",
             Self::InvalidUpdateVersion => "ERROR_REASON_INVALID_UPDATE_VERSION",
             Self::IneligibleReplica => "ERROR_REASON_INELIGIBLE_REPLICA",
@@ -2605,7 +3050,9 @@ impl ErrorReason {
             Self::NodeRemoved => "ERROR_REASON_NODE_REMOVED",
             Self::OutOfOrderSequence => "ERROR_REASON_OUT_OF_ORDER_SEQUENCE",
             Self::InvalidProducerEpoch => "ERROR_REASON_INVALID_PRODUCER_EPOCH",
-            Self::TransactionCoordinatorFenced => "ERROR_REASON_TRANSACTION_COORDINATOR_FENCED",
+            Self::TransactionCoordinatorFenced => {
+                "ERROR_REASON_TRANSACTION_COORDINATOR_FENCED"
+            }
             Self::InvalidTransactionState => "ERROR_REASON_INVALID_TRANSACTION_STATE",
             Self::ProducerFenced => "ERROR_REASON_PRODUCER_FENCED",
             Self::UnknownProducerId => "ERROR_REASON_UNKNOWN_PRODUCER_ID",
@@ -2642,7 +3089,9 @@ impl ErrorReason {
             "ERROR_REASON_INVALID_REQUEST" => Some(Self::InvalidRequest),
             "ERROR_REASON_INVALID_TOPIC_NAME" => Some(Self::InvalidTopicName),
             "ERROR_REASON_INVALID_PARTITIONS" => Some(Self::InvalidPartitions),
-            "ERROR_REASON_INVALID_REPLICATION_FACTOR" => Some(Self::InvalidReplicationFactor),
+            "ERROR_REASON_INVALID_REPLICATION_FACTOR" => {
+                Some(Self::InvalidReplicationFactor)
+            }
             "ERROR_REASON_INVALID_CONFIG" => Some(Self::InvalidConfig),
             "ERROR_REASON_INVALID_ACKS" => Some(Self::InvalidAcks),
             "ERROR_REASON_RECORD_TOO_LARGE" => Some(Self::RecordTooLarge),
@@ -2651,7 +3100,9 @@ impl ErrorReason {
             "ERROR_REASON_OFFSET_OUT_OF_RANGE" => Some(Self::OffsetOutOfRange),
             "ERROR_REASON_WRONG_CLUSTER" => Some(Self::WrongCluster),
             "ERROR_REASON_INVALID_RECORD" => Some(Self::InvalidRecord),
-            "ERROR_REASON_INVALID_REPLICA_ASSIGNMENT" => Some(Self::InvalidReplicaAssignment),
+            "ERROR_REASON_INVALID_REPLICA_ASSIGNMENT" => {
+                Some(Self::InvalidReplicaAssignment)
+            }
             "ERROR_REASON_INVALID_TIMESTAMP" => Some(Self::InvalidTimestamp),
             "ERROR_REASON_USER_ALREADY_EXISTS" => Some(Self::UserAlreadyExists),
             "ERROR_REASON_UNKNOWN_TOPIC" => Some(Self::UnknownTopic),
@@ -2677,7 +3128,9 @@ impl ErrorReason {
             "ERROR_REASON_OVERLOADED" => Some(Self::Overloaded),
             "ERROR_REASON_SHUTTING_DOWN" => Some(Self::ShuttingDown),
             "ERROR_REASON_STALE_BROKER_EPOCH" => Some(Self::StaleBrokerEpoch),
-            "ERROR_REASON_DUPLICATE_BROKER_REGISTRATION" => Some(Self::DuplicateBrokerRegistration),
+            "ERROR_REASON_DUPLICATE_BROKER_REGISTRATION" => {
+                Some(Self::DuplicateBrokerRegistration)
+            }
             "ERROR_REASON_BROKER_NOT_REGISTERED" => Some(Self::BrokerNotRegistered),
             "ERROR_REASON_INVALID_UPDATE_VERSION" => Some(Self::InvalidUpdateVersion),
             "ERROR_REASON_INELIGIBLE_REPLICA" => Some(Self::IneligibleReplica),
@@ -2689,20 +3142,30 @@ impl ErrorReason {
             "ERROR_REASON_TRANSACTION_COORDINATOR_FENCED" => {
                 Some(Self::TransactionCoordinatorFenced)
             }
-            "ERROR_REASON_INVALID_TRANSACTION_STATE" => Some(Self::InvalidTransactionState),
+            "ERROR_REASON_INVALID_TRANSACTION_STATE" => {
+                Some(Self::InvalidTransactionState)
+            }
             "ERROR_REASON_PRODUCER_FENCED" => Some(Self::ProducerFenced),
             "ERROR_REASON_UNKNOWN_PRODUCER_ID" => Some(Self::UnknownProducerId),
             "ERROR_REASON_TRANSACTION_TIMED_OUT" => Some(Self::TransactionTimedOut),
-            "ERROR_REASON_INVALID_TRANSACTION_TIMEOUT" => Some(Self::InvalidTransactionTimeout),
-            "ERROR_REASON_MEMBERSHIP_CHANGE_RUNNING" => Some(Self::MembershipChangeRunning),
+            "ERROR_REASON_INVALID_TRANSACTION_TIMEOUT" => {
+                Some(Self::InvalidTransactionTimeout)
+            }
+            "ERROR_REASON_MEMBERSHIP_CHANGE_RUNNING" => {
+                Some(Self::MembershipChangeRunning)
+            }
             "ERROR_REASON_LEARNER_BEHIND" => Some(Self::LearnerBehind),
             "ERROR_REASON_TOO_FEW_VOTERS" => Some(Self::TooFewVoters),
             "ERROR_REASON_NODE_IN_USE" => Some(Self::NodeInUse),
-            "ERROR_REASON_UNSUPPORTED_FEATURE_LEVEL" => Some(Self::UnsupportedFeatureLevel),
+            "ERROR_REASON_UNSUPPORTED_FEATURE_LEVEL" => {
+                Some(Self::UnsupportedFeatureLevel)
+            }
             "ERROR_REASON_FEATURE_LEVEL_TOO_LOW" => Some(Self::FeatureLevelTooLow),
             "ERROR_REASON_INTERNAL" => Some(Self::Internal),
             "ERROR_REASON_NOT_COORDINATOR" => Some(Self::NotCoordinator),
-            "ERROR_REASON_COORDINATOR_NOT_AVAILABLE" => Some(Self::CoordinatorNotAvailable),
+            "ERROR_REASON_COORDINATOR_NOT_AVAILABLE" => {
+                Some(Self::CoordinatorNotAvailable)
+            }
             "ERROR_REASON_UNKNOWN_GROUP" => Some(Self::UnknownGroup),
             "ERROR_REASON_UNKNOWN_MEMBER" => Some(Self::UnknownMember),
             "ERROR_REASON_FENCED_MEMBER_EPOCH" => Some(Self::FencedMemberEpoch),
@@ -2712,7 +3175,9 @@ impl ErrorReason {
             "ERROR_REASON_GROUP_NOT_EMPTY" => Some(Self::GroupNotEmpty),
             "ERROR_REASON_GROUP_FULL" => Some(Self::GroupFull),
             "ERROR_REASON_INVALID_SUBSCRIPTION" => Some(Self::InvalidSubscription),
-            "ERROR_REASON_OFFSET_METADATA_TOO_LARGE" => Some(Self::OffsetMetadataTooLarge),
+            "ERROR_REASON_OFFSET_METADATA_TOO_LARGE" => {
+                Some(Self::OffsetMetadataTooLarge)
+            }
             "ERROR_REASON_JOB_NOT_LEASED" => Some(Self::JobNotLeased),
             "ERROR_REASON_AUTHENTICATION_FAILED" => Some(Self::AuthenticationFailed),
             "ERROR_REASON_ACCESS_DENIED" => Some(Self::AccessDenied),
@@ -2781,8 +3246,10 @@ pub struct TopicMetadata {
     pub partitions: ::prost::alloc::vec::Vec<PartitionMetadata>,
     /// The options set on this topic.
     #[prost(map = "string, string", tag = "4")]
-    pub configs:
-        ::std::collections::HashMap<::prost::alloc::string::String, ::prost::alloc::string::String>,
+    pub configs: ::std::collections::HashMap<
+        ::prost::alloc::string::String,
+        ::prost::alloc::string::String,
+    >,
     /// Largest record batch that is taken, in bytes: `max.message.bytes`, whoever set it.
     /// 0: this node does not say.
     #[prost(uint32, tag = "5")]
@@ -2826,10 +3293,10 @@ pub mod metadata_service_client {
         dead_code,
         missing_docs,
         clippy::wildcard_imports,
-        clippy::let_unit_value
+        clippy::let_unit_value,
     )]
-    use tonic::codegen::http::Uri;
     use tonic::codegen::*;
+    use tonic::codegen::http::Uri;
     /// What clients need to find leaders.
     #[derive(Debug, Clone)]
     pub struct MetadataServiceClient<T> {
@@ -2869,13 +3336,14 @@ pub mod metadata_service_client {
             F: tonic::service::Interceptor,
             T::ResponseBody: Default,
             T: tonic::codegen::Service<
-                    http::Request<tonic::body::Body>,
-                    Response = http::Response<
-                        <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
-                    >,
+                http::Request<tonic::body::Body>,
+                Response = http::Response<
+                    <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
                 >,
-            <T as tonic::codegen::Service<http::Request<tonic::body::Body>>>::Error:
-                Into<StdError> + std::marker::Send + std::marker::Sync,
+            >,
+            <T as tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+            >>::Error: Into<StdError> + std::marker::Send + std::marker::Sync,
         {
             MetadataServiceClient::new(InterceptedService::new(inner, interceptor))
         }
@@ -2913,16 +3381,25 @@ pub mod metadata_service_client {
         pub async fn get_metadata(
             &mut self,
             request: impl tonic::IntoRequest<super::GetMetadataRequest>,
-        ) -> std::result::Result<tonic::Response<super::GetMetadataResponse>, tonic::Status>
-        {
-            self.inner.ready().await.map_err(|e| {
-                tonic::Status::unknown(format!("Service was not ready: {}", e.into()))
-            })?;
+        ) -> std::result::Result<
+            tonic::Response<super::GetMetadataResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path =
-                http::uri::PathAndQuery::from_static("/ottla.v1.MetadataService/GetMetadata");
+            let path = http::uri::PathAndQuery::from_static(
+                "/ottla.v1.MetadataService/GetMetadata",
+            );
             let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("ottla.v1.MetadataService", "GetMetadata"));
+            req.extensions_mut()
+                .insert(GrpcMethod::new("ottla.v1.MetadataService", "GetMetadata"));
             self.inner.unary(req, path, codec).await
         }
         /// The metadata now, then again whenever what was asked for has changed.
@@ -2933,12 +3410,18 @@ pub mod metadata_service_client {
             tonic::Response<tonic::codec::Streaming<super::WatchMetadataResponse>>,
             tonic::Status,
         > {
-            self.inner.ready().await.map_err(|e| {
-                tonic::Status::unknown(format!("Service was not ready: {}", e.into()))
-            })?;
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path =
-                http::uri::PathAndQuery::from_static("/ottla.v1.MetadataService/WatchMetadata");
+            let path = http::uri::PathAndQuery::from_static(
+                "/ottla.v1.MetadataService/WatchMetadata",
+            );
             let mut req = request.into_request();
             req.extensions_mut()
                 .insert(GrpcMethod::new("ottla.v1.MetadataService", "WatchMetadata"));
@@ -2953,7 +3436,7 @@ pub mod metadata_service_server {
         dead_code,
         missing_docs,
         clippy::wildcard_imports,
-        clippy::let_unit_value
+        clippy::let_unit_value,
     )]
     use tonic::codegen::*;
     /// Generated trait containing gRPC methods that should be implemented for use with MetadataServiceServer.
@@ -2962,17 +3445,24 @@ pub mod metadata_service_server {
         async fn get_metadata(
             &self,
             request: tonic::Request<super::GetMetadataRequest>,
-        ) -> std::result::Result<tonic::Response<super::GetMetadataResponse>, tonic::Status>;
+        ) -> std::result::Result<
+            tonic::Response<super::GetMetadataResponse>,
+            tonic::Status,
+        >;
         /// Server streaming response type for the WatchMetadata method.
         type WatchMetadataStream: tonic::codegen::tokio_stream::Stream<
                 Item = std::result::Result<super::WatchMetadataResponse, tonic::Status>,
-            > + std::marker::Send
+            >
+            + std::marker::Send
             + 'static;
         /// The metadata now, then again whenever what was asked for has changed.
         async fn watch_metadata(
             &self,
             request: tonic::Request<super::WatchMetadataRequest>,
-        ) -> std::result::Result<tonic::Response<Self::WatchMetadataStream>, tonic::Status>;
+        ) -> std::result::Result<
+            tonic::Response<Self::WatchMetadataStream>,
+            tonic::Status,
+        >;
     }
     /// What clients need to find leaders.
     #[derive(Debug)]
@@ -2996,7 +3486,10 @@ pub mod metadata_service_server {
                 max_encoding_message_size: None,
             }
         }
-        pub fn with_interceptor<F>(inner: T, interceptor: F) -> InterceptedService<Self, F>
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> InterceptedService<Self, F>
         where
             F: tonic::service::Interceptor,
         {
@@ -3051,11 +3544,15 @@ pub mod metadata_service_server {
                 "/ottla.v1.MetadataService/GetMetadata" => {
                     #[allow(non_camel_case_types)]
                     struct GetMetadataSvc<T: MetadataService>(pub Arc<T>);
-                    impl<T: MetadataService> tonic::server::UnaryService<super::GetMetadataRequest>
-                        for GetMetadataSvc<T>
-                    {
+                    impl<
+                        T: MetadataService,
+                    > tonic::server::UnaryService<super::GetMetadataRequest>
+                    for GetMetadataSvc<T> {
                         type Response = super::GetMetadataResponse;
-                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
                         fn call(
                             &mut self,
                             request: tonic::Request<super::GetMetadataRequest>,
@@ -3092,21 +3589,24 @@ pub mod metadata_service_server {
                 "/ottla.v1.MetadataService/WatchMetadata" => {
                     #[allow(non_camel_case_types)]
                     struct WatchMetadataSvc<T: MetadataService>(pub Arc<T>);
-                    impl<T: MetadataService>
-                        tonic::server::ServerStreamingService<super::WatchMetadataRequest>
-                        for WatchMetadataSvc<T>
-                    {
+                    impl<
+                        T: MetadataService,
+                    > tonic::server::ServerStreamingService<super::WatchMetadataRequest>
+                    for WatchMetadataSvc<T> {
                         type Response = super::WatchMetadataResponse;
                         type ResponseStream = T::WatchMetadataStream;
-                        type Future =
-                            BoxFuture<tonic::Response<Self::ResponseStream>, tonic::Status>;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::ResponseStream>,
+                            tonic::Status,
+                        >;
                         fn call(
                             &mut self,
                             request: tonic::Request<super::WatchMetadataRequest>,
                         ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
                             let fut = async move {
-                                <T as MetadataService>::watch_metadata(&inner, request).await
+                                <T as MetadataService>::watch_metadata(&inner, request)
+                                    .await
                             };
                             Box::pin(fut)
                         }
@@ -3133,16 +3633,25 @@ pub mod metadata_service_server {
                     };
                     Box::pin(fut)
                 }
-                _ => Box::pin(async move {
-                    let mut response = http::Response::new(tonic::body::Body::default());
-                    let headers = response.headers_mut();
-                    headers.insert(
-                        tonic::Status::GRPC_STATUS,
-                        (tonic::Code::Unimplemented as i32).into(),
-                    );
-                    headers.insert(http::header::CONTENT_TYPE, tonic::metadata::GRPC_CONTENT_TYPE);
-                    Ok(response)
-                }),
+                _ => {
+                    Box::pin(async move {
+                        let mut response = http::Response::new(
+                            tonic::body::Body::default(),
+                        );
+                        let headers = response.headers_mut();
+                        headers
+                            .insert(
+                                tonic::Status::GRPC_STATUS,
+                                (tonic::Code::Unimplemented as i32).into(),
+                            );
+                        headers
+                            .insert(
+                                http::header::CONTENT_TYPE,
+                                tonic::metadata::GRPC_CONTENT_TYPE,
+                            );
+                        Ok(response)
+                    })
+                }
             }
         }
     }
@@ -3177,8 +3686,10 @@ pub struct CreateTopicRequest {
     pub replication_factor: u32,
     /// Such as min.insync.replicas=2 or durability=memory.
     #[prost(map = "string, string", tag = "4")]
-    pub configs:
-        ::std::collections::HashMap<::prost::alloc::string::String, ::prost::alloc::string::String>,
+    pub configs: ::std::collections::HashMap<
+        ::prost::alloc::string::String,
+        ::prost::alloc::string::String,
+    >,
     /// Check everything, create nothing.
     #[prost(bool, tag = "5")]
     pub validate_only: bool,
@@ -3218,8 +3729,10 @@ pub struct AlterTopicConfigRequest {
     pub name: ::prost::alloc::string::String,
     /// Options to set, such as retention.ms=60000.
     #[prost(map = "string, string", tag = "2")]
-    pub set:
-        ::std::collections::HashMap<::prost::alloc::string::String, ::prost::alloc::string::String>,
+    pub set: ::std::collections::HashMap<
+        ::prost::alloc::string::String,
+        ::prost::alloc::string::String,
+    >,
     /// Options to put back to their defaults.
     #[prost(string, repeated, tag = "3")]
     pub unset: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
@@ -3453,7 +3966,17 @@ pub struct TopicOption {
 }
 /// Nested message and enum types in `TopicOption`.
 pub mod topic_option {
-    #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+    #[derive(
+        Clone,
+        Copy,
+        Debug,
+        PartialEq,
+        Eq,
+        Hash,
+        PartialOrd,
+        Ord,
+        ::prost::Enumeration
+    )]
     #[repr(i32)]
     pub enum Source {
         Unspecified = 0,
@@ -3528,10 +4051,10 @@ pub mod topic_service_client {
         dead_code,
         missing_docs,
         clippy::wildcard_imports,
-        clippy::let_unit_value
+        clippy::let_unit_value,
     )]
-    use tonic::codegen::http::Uri;
     use tonic::codegen::*;
+    use tonic::codegen::http::Uri;
     /// Topic administration. Any node takes the call and passes it to the active
     /// controller. A call that changes something takes a request id: 16 bytes made
     /// up for this request. Sent again under the same id within ten minutes it is
@@ -3577,13 +4100,14 @@ pub mod topic_service_client {
             F: tonic::service::Interceptor,
             T::ResponseBody: Default,
             T: tonic::codegen::Service<
-                    http::Request<tonic::body::Body>,
-                    Response = http::Response<
-                        <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
-                    >,
+                http::Request<tonic::body::Body>,
+                Response = http::Response<
+                    <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
                 >,
-            <T as tonic::codegen::Service<http::Request<tonic::body::Body>>>::Error:
-                Into<StdError> + std::marker::Send + std::marker::Sync,
+            >,
+            <T as tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+            >>::Error: Into<StdError> + std::marker::Send + std::marker::Sync,
         {
             TopicServiceClient::new(InterceptedService::new(inner, interceptor))
         }
@@ -3621,29 +4145,49 @@ pub mod topic_service_client {
         pub async fn create_topic(
             &mut self,
             request: impl tonic::IntoRequest<super::CreateTopicRequest>,
-        ) -> std::result::Result<tonic::Response<super::CreateTopicResponse>, tonic::Status>
-        {
-            self.inner.ready().await.map_err(|e| {
-                tonic::Status::unknown(format!("Service was not ready: {}", e.into()))
-            })?;
+        ) -> std::result::Result<
+            tonic::Response<super::CreateTopicResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/ottla.v1.TopicService/CreateTopic");
+            let path = http::uri::PathAndQuery::from_static(
+                "/ottla.v1.TopicService/CreateTopic",
+            );
             let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("ottla.v1.TopicService", "CreateTopic"));
+            req.extensions_mut()
+                .insert(GrpcMethod::new("ottla.v1.TopicService", "CreateTopic"));
             self.inner.unary(req, path, codec).await
         }
         pub async fn delete_topic(
             &mut self,
             request: impl tonic::IntoRequest<super::DeleteTopicRequest>,
-        ) -> std::result::Result<tonic::Response<super::DeleteTopicResponse>, tonic::Status>
-        {
-            self.inner.ready().await.map_err(|e| {
-                tonic::Status::unknown(format!("Service was not ready: {}", e.into()))
-            })?;
+        ) -> std::result::Result<
+            tonic::Response<super::DeleteTopicResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/ottla.v1.TopicService/DeleteTopic");
+            let path = http::uri::PathAndQuery::from_static(
+                "/ottla.v1.TopicService/DeleteTopic",
+            );
             let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("ottla.v1.TopicService", "DeleteTopic"));
+            req.extensions_mut()
+                .insert(GrpcMethod::new("ottla.v1.TopicService", "DeleteTopic"));
             self.inner.unary(req, path, codec).await
         }
         /// Sets some options of a topic and puts others back to their defaults, at
@@ -3651,14 +4195,22 @@ pub mod topic_service_client {
         pub async fn alter_topic_config(
             &mut self,
             request: impl tonic::IntoRequest<super::AlterTopicConfigRequest>,
-        ) -> std::result::Result<tonic::Response<super::AlterTopicConfigResponse>, tonic::Status>
-        {
-            self.inner.ready().await.map_err(|e| {
-                tonic::Status::unknown(format!("Service was not ready: {}", e.into()))
-            })?;
+        ) -> std::result::Result<
+            tonic::Response<super::AlterTopicConfigResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path =
-                http::uri::PathAndQuery::from_static("/ottla.v1.TopicService/AlterTopicConfig");
+            let path = http::uri::PathAndQuery::from_static(
+                "/ottla.v1.TopicService/AlterTopicConfig",
+            );
             let mut req = request.into_request();
             req.extensions_mut()
                 .insert(GrpcMethod::new("ottla.v1.TopicService", "AlterTopicConfig"));
@@ -3670,14 +4222,22 @@ pub mod topic_service_client {
         pub async fn create_partitions(
             &mut self,
             request: impl tonic::IntoRequest<super::CreatePartitionsRequest>,
-        ) -> std::result::Result<tonic::Response<super::CreatePartitionsResponse>, tonic::Status>
-        {
-            self.inner.ready().await.map_err(|e| {
-                tonic::Status::unknown(format!("Service was not ready: {}", e.into()))
-            })?;
+        ) -> std::result::Result<
+            tonic::Response<super::CreatePartitionsResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path =
-                http::uri::PathAndQuery::from_static("/ottla.v1.TopicService/CreatePartitions");
+            let path = http::uri::PathAndQuery::from_static(
+                "/ottla.v1.TopicService/CreatePartitions",
+            );
             let mut req = request.into_request();
             req.extensions_mut()
                 .insert(GrpcMethod::new("ottla.v1.TopicService", "CreatePartitions"));
@@ -3688,14 +4248,22 @@ pub mod topic_service_client {
         pub async fn reassign_partitions(
             &mut self,
             request: impl tonic::IntoRequest<super::ReassignPartitionsRequest>,
-        ) -> std::result::Result<tonic::Response<super::ReassignPartitionsResponse>, tonic::Status>
-        {
-            self.inner.ready().await.map_err(|e| {
-                tonic::Status::unknown(format!("Service was not ready: {}", e.into()))
-            })?;
+        ) -> std::result::Result<
+            tonic::Response<super::ReassignPartitionsResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path =
-                http::uri::PathAndQuery::from_static("/ottla.v1.TopicService/ReassignPartitions");
+            let path = http::uri::PathAndQuery::from_static(
+                "/ottla.v1.TopicService/ReassignPartitions",
+            );
             let mut req = request.into_request();
             req.extensions_mut()
                 .insert(GrpcMethod::new("ottla.v1.TopicService", "ReassignPartitions"));
@@ -3705,14 +4273,22 @@ pub mod topic_service_client {
         pub async fn cancel_reassignments(
             &mut self,
             request: impl tonic::IntoRequest<super::CancelReassignmentsRequest>,
-        ) -> std::result::Result<tonic::Response<super::CancelReassignmentsResponse>, tonic::Status>
-        {
-            self.inner.ready().await.map_err(|e| {
-                tonic::Status::unknown(format!("Service was not ready: {}", e.into()))
-            })?;
+        ) -> std::result::Result<
+            tonic::Response<super::CancelReassignmentsResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path =
-                http::uri::PathAndQuery::from_static("/ottla.v1.TopicService/CancelReassignments");
+            let path = http::uri::PathAndQuery::from_static(
+                "/ottla.v1.TopicService/CancelReassignments",
+            );
             let mut req = request.into_request();
             req.extensions_mut()
                 .insert(GrpcMethod::new("ottla.v1.TopicService", "CancelReassignments"));
@@ -3722,14 +4298,22 @@ pub mod topic_service_client {
         pub async fn list_reassignments(
             &mut self,
             request: impl tonic::IntoRequest<super::ListReassignmentsRequest>,
-        ) -> std::result::Result<tonic::Response<super::ListReassignmentsResponse>, tonic::Status>
-        {
-            self.inner.ready().await.map_err(|e| {
-                tonic::Status::unknown(format!("Service was not ready: {}", e.into()))
-            })?;
+        ) -> std::result::Result<
+            tonic::Response<super::ListReassignmentsResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path =
-                http::uri::PathAndQuery::from_static("/ottla.v1.TopicService/ListReassignments");
+            let path = http::uri::PathAndQuery::from_static(
+                "/ottla.v1.TopicService/ListReassignments",
+            );
             let mut req = request.into_request();
             req.extensions_mut()
                 .insert(GrpcMethod::new("ottla.v1.TopicService", "ListReassignments"));
@@ -3740,43 +4324,73 @@ pub mod topic_service_client {
         pub async fn elect_leader(
             &mut self,
             request: impl tonic::IntoRequest<super::ElectLeaderRequest>,
-        ) -> std::result::Result<tonic::Response<super::ElectLeaderResponse>, tonic::Status>
-        {
-            self.inner.ready().await.map_err(|e| {
-                tonic::Status::unknown(format!("Service was not ready: {}", e.into()))
-            })?;
+        ) -> std::result::Result<
+            tonic::Response<super::ElectLeaderResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/ottla.v1.TopicService/ElectLeader");
+            let path = http::uri::PathAndQuery::from_static(
+                "/ottla.v1.TopicService/ElectLeader",
+            );
             let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("ottla.v1.TopicService", "ElectLeader"));
+            req.extensions_mut()
+                .insert(GrpcMethod::new("ottla.v1.TopicService", "ElectLeader"));
             self.inner.unary(req, path, codec).await
         }
         pub async fn list_topics(
             &mut self,
             request: impl tonic::IntoRequest<super::ListTopicsRequest>,
-        ) -> std::result::Result<tonic::Response<super::ListTopicsResponse>, tonic::Status>
-        {
-            self.inner.ready().await.map_err(|e| {
-                tonic::Status::unknown(format!("Service was not ready: {}", e.into()))
-            })?;
+        ) -> std::result::Result<
+            tonic::Response<super::ListTopicsResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/ottla.v1.TopicService/ListTopics");
+            let path = http::uri::PathAndQuery::from_static(
+                "/ottla.v1.TopicService/ListTopics",
+            );
             let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("ottla.v1.TopicService", "ListTopics"));
+            req.extensions_mut()
+                .insert(GrpcMethod::new("ottla.v1.TopicService", "ListTopics"));
             self.inner.unary(req, path, codec).await
         }
         pub async fn describe_topic(
             &mut self,
             request: impl tonic::IntoRequest<super::DescribeTopicRequest>,
-        ) -> std::result::Result<tonic::Response<super::DescribeTopicResponse>, tonic::Status>
-        {
-            self.inner.ready().await.map_err(|e| {
-                tonic::Status::unknown(format!("Service was not ready: {}", e.into()))
-            })?;
+        ) -> std::result::Result<
+            tonic::Response<super::DescribeTopicResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/ottla.v1.TopicService/DescribeTopic");
+            let path = http::uri::PathAndQuery::from_static(
+                "/ottla.v1.TopicService/DescribeTopic",
+            );
             let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("ottla.v1.TopicService", "DescribeTopic"));
+            req.extensions_mut()
+                .insert(GrpcMethod::new("ottla.v1.TopicService", "DescribeTopic"));
             self.inner.unary(req, path, codec).await
         }
     }
@@ -3788,7 +4402,7 @@ pub mod topic_service_server {
         dead_code,
         missing_docs,
         clippy::wildcard_imports,
-        clippy::let_unit_value
+        clippy::let_unit_value,
     )]
     use tonic::codegen::*;
     /// Generated trait containing gRPC methods that should be implemented for use with TopicServiceServer.
@@ -3797,54 +4411,84 @@ pub mod topic_service_server {
         async fn create_topic(
             &self,
             request: tonic::Request<super::CreateTopicRequest>,
-        ) -> std::result::Result<tonic::Response<super::CreateTopicResponse>, tonic::Status>;
+        ) -> std::result::Result<
+            tonic::Response<super::CreateTopicResponse>,
+            tonic::Status,
+        >;
         async fn delete_topic(
             &self,
             request: tonic::Request<super::DeleteTopicRequest>,
-        ) -> std::result::Result<tonic::Response<super::DeleteTopicResponse>, tonic::Status>;
+        ) -> std::result::Result<
+            tonic::Response<super::DeleteTopicResponse>,
+            tonic::Status,
+        >;
         /// Sets some options of a topic and puts others back to their defaults, at
         /// once and on all nodes. What is so already stays so.
         async fn alter_topic_config(
             &self,
             request: tonic::Request<super::AlterTopicConfigRequest>,
-        ) -> std::result::Result<tonic::Response<super::AlterTopicConfigResponse>, tonic::Status>;
+        ) -> std::result::Result<
+            tonic::Response<super::AlterTopicConfigResponse>,
+            tonic::Status,
+        >;
         /// Adds partitions to a topic, at once. Their number can only grow; as many as
         /// there are is no error. Keys move: which partition a key goes to follows
         /// from the number of partitions.
         async fn create_partitions(
             &self,
             request: tonic::Request<super::CreatePartitionsRequest>,
-        ) -> std::result::Result<tonic::Response<super::CreatePartitionsResponse>, tonic::Status>;
+        ) -> std::result::Result<
+            tonic::Response<super::CreatePartitionsResponse>,
+            tonic::Status,
+        >;
         /// Moves partitions to other nodes. Returns when that has begun; they go on
         /// being written and read meanwhile. Takes the place of a move under way.
         async fn reassign_partitions(
             &self,
             request: tonic::Request<super::ReassignPartitionsRequest>,
-        ) -> std::result::Result<tonic::Response<super::ReassignPartitionsResponse>, tonic::Status>;
+        ) -> std::result::Result<
+            tonic::Response<super::ReassignPartitionsResponse>,
+            tonic::Status,
+        >;
         /// Takes partitions that are being moved back to where they were.
         async fn cancel_reassignments(
             &self,
             request: tonic::Request<super::CancelReassignmentsRequest>,
-        ) -> std::result::Result<tonic::Response<super::CancelReassignmentsResponse>, tonic::Status>;
+        ) -> std::result::Result<
+            tonic::Response<super::CancelReassignmentsResponse>,
+            tonic::Status,
+        >;
         /// The moves under way.
         async fn list_reassignments(
             &self,
             request: tonic::Request<super::ListReassignmentsRequest>,
-        ) -> std::result::Result<tonic::Response<super::ListReassignmentsResponse>, tonic::Status>;
+        ) -> std::result::Result<
+            tonic::Response<super::ListReassignmentsResponse>,
+            tonic::Status,
+        >;
         /// Has a partition led by its preferred replica, or, if nobody leads it, by
         /// whatever replica is there. What is so already stays so.
         async fn elect_leader(
             &self,
             request: tonic::Request<super::ElectLeaderRequest>,
-        ) -> std::result::Result<tonic::Response<super::ElectLeaderResponse>, tonic::Status>;
+        ) -> std::result::Result<
+            tonic::Response<super::ElectLeaderResponse>,
+            tonic::Status,
+        >;
         async fn list_topics(
             &self,
             request: tonic::Request<super::ListTopicsRequest>,
-        ) -> std::result::Result<tonic::Response<super::ListTopicsResponse>, tonic::Status>;
+        ) -> std::result::Result<
+            tonic::Response<super::ListTopicsResponse>,
+            tonic::Status,
+        >;
         async fn describe_topic(
             &self,
             request: tonic::Request<super::DescribeTopicRequest>,
-        ) -> std::result::Result<tonic::Response<super::DescribeTopicResponse>, tonic::Status>;
+        ) -> std::result::Result<
+            tonic::Response<super::DescribeTopicResponse>,
+            tonic::Status,
+        >;
     }
     /// Topic administration. Any node takes the call and passes it to the active
     /// controller. A call that changes something takes a request id: 16 bytes made
@@ -3874,7 +4518,10 @@ pub mod topic_service_server {
                 max_encoding_message_size: None,
             }
         }
-        pub fn with_interceptor<F>(inner: T, interceptor: F) -> InterceptedService<Self, F>
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> InterceptedService<Self, F>
         where
             F: tonic::service::Interceptor,
         {
@@ -3929,9 +4576,15 @@ pub mod topic_service_server {
                 "/ottla.v1.TopicService/CreateTopic" => {
                     #[allow(non_camel_case_types)]
                     struct CreateTopicSvc<T: TopicService>(pub Arc<T>);
-                    impl<T: TopicService> tonic::server::UnaryService<super::CreateTopicRequest> for CreateTopicSvc<T> {
+                    impl<
+                        T: TopicService,
+                    > tonic::server::UnaryService<super::CreateTopicRequest>
+                    for CreateTopicSvc<T> {
                         type Response = super::CreateTopicResponse;
-                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
                         fn call(
                             &mut self,
                             request: tonic::Request<super::CreateTopicRequest>,
@@ -3968,9 +4621,15 @@ pub mod topic_service_server {
                 "/ottla.v1.TopicService/DeleteTopic" => {
                     #[allow(non_camel_case_types)]
                     struct DeleteTopicSvc<T: TopicService>(pub Arc<T>);
-                    impl<T: TopicService> tonic::server::UnaryService<super::DeleteTopicRequest> for DeleteTopicSvc<T> {
+                    impl<
+                        T: TopicService,
+                    > tonic::server::UnaryService<super::DeleteTopicRequest>
+                    for DeleteTopicSvc<T> {
                         type Response = super::DeleteTopicResponse;
-                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
                         fn call(
                             &mut self,
                             request: tonic::Request<super::DeleteTopicRequest>,
@@ -4007,19 +4666,23 @@ pub mod topic_service_server {
                 "/ottla.v1.TopicService/AlterTopicConfig" => {
                     #[allow(non_camel_case_types)]
                     struct AlterTopicConfigSvc<T: TopicService>(pub Arc<T>);
-                    impl<T: TopicService>
-                        tonic::server::UnaryService<super::AlterTopicConfigRequest>
-                        for AlterTopicConfigSvc<T>
-                    {
+                    impl<
+                        T: TopicService,
+                    > tonic::server::UnaryService<super::AlterTopicConfigRequest>
+                    for AlterTopicConfigSvc<T> {
                         type Response = super::AlterTopicConfigResponse;
-                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
                         fn call(
                             &mut self,
                             request: tonic::Request<super::AlterTopicConfigRequest>,
                         ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
                             let fut = async move {
-                                <T as TopicService>::alter_topic_config(&inner, request).await
+                                <T as TopicService>::alter_topic_config(&inner, request)
+                                    .await
                             };
                             Box::pin(fut)
                         }
@@ -4049,19 +4712,23 @@ pub mod topic_service_server {
                 "/ottla.v1.TopicService/CreatePartitions" => {
                     #[allow(non_camel_case_types)]
                     struct CreatePartitionsSvc<T: TopicService>(pub Arc<T>);
-                    impl<T: TopicService>
-                        tonic::server::UnaryService<super::CreatePartitionsRequest>
-                        for CreatePartitionsSvc<T>
-                    {
+                    impl<
+                        T: TopicService,
+                    > tonic::server::UnaryService<super::CreatePartitionsRequest>
+                    for CreatePartitionsSvc<T> {
                         type Response = super::CreatePartitionsResponse;
-                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
                         fn call(
                             &mut self,
                             request: tonic::Request<super::CreatePartitionsRequest>,
                         ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
                             let fut = async move {
-                                <T as TopicService>::create_partitions(&inner, request).await
+                                <T as TopicService>::create_partitions(&inner, request)
+                                    .await
                             };
                             Box::pin(fut)
                         }
@@ -4091,19 +4758,23 @@ pub mod topic_service_server {
                 "/ottla.v1.TopicService/ReassignPartitions" => {
                     #[allow(non_camel_case_types)]
                     struct ReassignPartitionsSvc<T: TopicService>(pub Arc<T>);
-                    impl<T: TopicService>
-                        tonic::server::UnaryService<super::ReassignPartitionsRequest>
-                        for ReassignPartitionsSvc<T>
-                    {
+                    impl<
+                        T: TopicService,
+                    > tonic::server::UnaryService<super::ReassignPartitionsRequest>
+                    for ReassignPartitionsSvc<T> {
                         type Response = super::ReassignPartitionsResponse;
-                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
                         fn call(
                             &mut self,
                             request: tonic::Request<super::ReassignPartitionsRequest>,
                         ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
                             let fut = async move {
-                                <T as TopicService>::reassign_partitions(&inner, request).await
+                                <T as TopicService>::reassign_partitions(&inner, request)
+                                    .await
                             };
                             Box::pin(fut)
                         }
@@ -4133,19 +4804,23 @@ pub mod topic_service_server {
                 "/ottla.v1.TopicService/CancelReassignments" => {
                     #[allow(non_camel_case_types)]
                     struct CancelReassignmentsSvc<T: TopicService>(pub Arc<T>);
-                    impl<T: TopicService>
-                        tonic::server::UnaryService<super::CancelReassignmentsRequest>
-                        for CancelReassignmentsSvc<T>
-                    {
+                    impl<
+                        T: TopicService,
+                    > tonic::server::UnaryService<super::CancelReassignmentsRequest>
+                    for CancelReassignmentsSvc<T> {
                         type Response = super::CancelReassignmentsResponse;
-                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
                         fn call(
                             &mut self,
                             request: tonic::Request<super::CancelReassignmentsRequest>,
                         ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
                             let fut = async move {
-                                <T as TopicService>::cancel_reassignments(&inner, request).await
+                                <T as TopicService>::cancel_reassignments(&inner, request)
+                                    .await
                             };
                             Box::pin(fut)
                         }
@@ -4175,19 +4850,23 @@ pub mod topic_service_server {
                 "/ottla.v1.TopicService/ListReassignments" => {
                     #[allow(non_camel_case_types)]
                     struct ListReassignmentsSvc<T: TopicService>(pub Arc<T>);
-                    impl<T: TopicService>
-                        tonic::server::UnaryService<super::ListReassignmentsRequest>
-                        for ListReassignmentsSvc<T>
-                    {
+                    impl<
+                        T: TopicService,
+                    > tonic::server::UnaryService<super::ListReassignmentsRequest>
+                    for ListReassignmentsSvc<T> {
                         type Response = super::ListReassignmentsResponse;
-                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
                         fn call(
                             &mut self,
                             request: tonic::Request<super::ListReassignmentsRequest>,
                         ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
                             let fut = async move {
-                                <T as TopicService>::list_reassignments(&inner, request).await
+                                <T as TopicService>::list_reassignments(&inner, request)
+                                    .await
                             };
                             Box::pin(fut)
                         }
@@ -4217,9 +4896,15 @@ pub mod topic_service_server {
                 "/ottla.v1.TopicService/ElectLeader" => {
                     #[allow(non_camel_case_types)]
                     struct ElectLeaderSvc<T: TopicService>(pub Arc<T>);
-                    impl<T: TopicService> tonic::server::UnaryService<super::ElectLeaderRequest> for ElectLeaderSvc<T> {
+                    impl<
+                        T: TopicService,
+                    > tonic::server::UnaryService<super::ElectLeaderRequest>
+                    for ElectLeaderSvc<T> {
                         type Response = super::ElectLeaderResponse;
-                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
                         fn call(
                             &mut self,
                             request: tonic::Request<super::ElectLeaderRequest>,
@@ -4256,9 +4941,15 @@ pub mod topic_service_server {
                 "/ottla.v1.TopicService/ListTopics" => {
                     #[allow(non_camel_case_types)]
                     struct ListTopicsSvc<T: TopicService>(pub Arc<T>);
-                    impl<T: TopicService> tonic::server::UnaryService<super::ListTopicsRequest> for ListTopicsSvc<T> {
+                    impl<
+                        T: TopicService,
+                    > tonic::server::UnaryService<super::ListTopicsRequest>
+                    for ListTopicsSvc<T> {
                         type Response = super::ListTopicsResponse;
-                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
                         fn call(
                             &mut self,
                             request: tonic::Request<super::ListTopicsRequest>,
@@ -4295,11 +4986,15 @@ pub mod topic_service_server {
                 "/ottla.v1.TopicService/DescribeTopic" => {
                     #[allow(non_camel_case_types)]
                     struct DescribeTopicSvc<T: TopicService>(pub Arc<T>);
-                    impl<T: TopicService> tonic::server::UnaryService<super::DescribeTopicRequest>
-                        for DescribeTopicSvc<T>
-                    {
+                    impl<
+                        T: TopicService,
+                    > tonic::server::UnaryService<super::DescribeTopicRequest>
+                    for DescribeTopicSvc<T> {
                         type Response = super::DescribeTopicResponse;
-                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
                         fn call(
                             &mut self,
                             request: tonic::Request<super::DescribeTopicRequest>,
@@ -4333,16 +5028,25 @@ pub mod topic_service_server {
                     };
                     Box::pin(fut)
                 }
-                _ => Box::pin(async move {
-                    let mut response = http::Response::new(tonic::body::Body::default());
-                    let headers = response.headers_mut();
-                    headers.insert(
-                        tonic::Status::GRPC_STATUS,
-                        (tonic::Code::Unimplemented as i32).into(),
-                    );
-                    headers.insert(http::header::CONTENT_TYPE, tonic::metadata::GRPC_CONTENT_TYPE);
-                    Ok(response)
-                }),
+                _ => {
+                    Box::pin(async move {
+                        let mut response = http::Response::new(
+                            tonic::body::Body::default(),
+                        );
+                        let headers = response.headers_mut();
+                        headers
+                            .insert(
+                                tonic::Status::GRPC_STATUS,
+                                (tonic::Code::Unimplemented as i32).into(),
+                            );
+                        headers
+                            .insert(
+                                http::header::CONTENT_TYPE,
+                                tonic::metadata::GRPC_CONTENT_TYPE,
+                            );
+                        Ok(response)
+                    })
+                }
             }
         }
     }
@@ -4633,6 +5337,40 @@ pub struct CancelJobsResponse {
     pub cancelled: u64,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RedriveDeadLettersRequest {
+    #[prost(string, tag = "1")]
+    pub group: ::prost::alloc::string::String,
+    /// The dead-letter topic.
+    #[prost(string, tag = "2")]
+    pub topic: ::prost::alloc::string::String,
+    /// Only letters whose cause contains this text, which is a single line. The others can follow later.
+    #[prost(string, tag = "3")]
+    pub cause: ::prost::alloc::string::String,
+    /// From the previous response. Absent in the first call.
+    #[prost(message, optional, tag = "4")]
+    pub cursor: ::core::option::Option<RedriveCursor>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RedriveDeadLettersResponse {
+    #[prost(message, optional, tag = "1")]
+    pub header: ::core::option::Option<ResponseHeader>,
+    /// Letters that this call sent.
+    #[prost(uint64, tag = "2")]
+    pub sent: u64,
+    /// Absent: the redrive is complete.
+    #[prost(message, optional, tag = "3")]
+    pub cursor: ::core::option::Option<RedriveCursor>,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RedriveCursor {
+    /// The partition of the dead-letter topic to continue with.
+    #[prost(uint32, tag = "1")]
+    pub partition: u32,
+    /// Its end when the redrive reached it. Jobs that fail again land beyond it, so the redrive ends.
+    #[prost(uint64, optional, tag = "2")]
+    pub end_offset: ::core::option::Option<u64>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct DeleteShareGroupRequest {
     #[prost(string, tag = "1")]
     pub group: ::prost::alloc::string::String,
@@ -4696,10 +5434,10 @@ pub mod share_group_service_client {
         dead_code,
         missing_docs,
         clippy::wildcard_imports,
-        clippy::let_unit_value
+        clippy::let_unit_value,
     )]
-    use tonic::codegen::http::Uri;
     use tonic::codegen::*;
+    use tonic::codegen::http::Uri;
     /// Share groups: workers take the records of topics one by one, as jobs, and say what became of
     /// each (KIP-932). Any node may be asked; the group's coordinator decides.
     ///
@@ -4745,13 +5483,14 @@ pub mod share_group_service_client {
             F: tonic::service::Interceptor,
             T::ResponseBody: Default,
             T: tonic::codegen::Service<
-                    http::Request<tonic::body::Body>,
-                    Response = http::Response<
-                        <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
-                    >,
+                http::Request<tonic::body::Body>,
+                Response = http::Response<
+                    <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
                 >,
-            <T as tonic::codegen::Service<http::Request<tonic::body::Body>>>::Error:
-                Into<StdError> + std::marker::Send + std::marker::Sync,
+            >,
+            <T as tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+            >>::Error: Into<StdError> + std::marker::Send + std::marker::Sync,
         {
             ShareGroupServiceClient::new(InterceptedService::new(inner, interceptor))
         }
@@ -4795,99 +5534,186 @@ pub mod share_group_service_client {
             tonic::Response<tonic::codec::Streaming<super::WorkResponse>>,
             tonic::Status,
         > {
-            self.inner.ready().await.map_err(|e| {
-                tonic::Status::unknown(format!("Service was not ready: {}", e.into()))
-            })?;
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/ottla.v1.ShareGroupService/Work");
+            let path = http::uri::PathAndQuery::from_static(
+                "/ottla.v1.ShareGroupService/Work",
+            );
             let mut req = request.into_streaming_request();
-            req.extensions_mut().insert(GrpcMethod::new("ottla.v1.ShareGroupService", "Work"));
+            req.extensions_mut()
+                .insert(GrpcMethod::new("ottla.v1.ShareGroupService", "Work"));
             self.inner.streaming(req, path, codec).await
         }
         /// Share groups that this node coordinates. Ask every node for all of them.
         pub async fn list_share_groups(
             &mut self,
             request: impl tonic::IntoRequest<super::ListShareGroupsRequest>,
-        ) -> std::result::Result<tonic::Response<super::ListShareGroupsResponse>, tonic::Status>
-        {
-            self.inner.ready().await.map_err(|e| {
-                tonic::Status::unknown(format!("Service was not ready: {}", e.into()))
-            })?;
+        ) -> std::result::Result<
+            tonic::Response<super::ListShareGroupsResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path =
-                http::uri::PathAndQuery::from_static("/ottla.v1.ShareGroupService/ListShareGroups");
+            let path = http::uri::PathAndQuery::from_static(
+                "/ottla.v1.ShareGroupService/ListShareGroups",
+            );
             let mut req = request.into_request();
             req.extensions_mut()
-                .insert(GrpcMethod::new("ottla.v1.ShareGroupService", "ListShareGroups"));
+                .insert(
+                    GrpcMethod::new("ottla.v1.ShareGroupService", "ListShareGroups"),
+                );
             self.inner.unary(req, path, codec).await
         }
         pub async fn describe_share_group(
             &mut self,
             request: impl tonic::IntoRequest<super::DescribeShareGroupRequest>,
-        ) -> std::result::Result<tonic::Response<super::DescribeShareGroupResponse>, tonic::Status>
-        {
-            self.inner.ready().await.map_err(|e| {
-                tonic::Status::unknown(format!("Service was not ready: {}", e.into()))
-            })?;
+        ) -> std::result::Result<
+            tonic::Response<super::DescribeShareGroupResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
             let path = http::uri::PathAndQuery::from_static(
                 "/ottla.v1.ShareGroupService/DescribeShareGroup",
             );
             let mut req = request.into_request();
             req.extensions_mut()
-                .insert(GrpcMethod::new("ottla.v1.ShareGroupService", "DescribeShareGroup"));
+                .insert(
+                    GrpcMethod::new("ottla.v1.ShareGroupService", "DescribeShareGroup"),
+                );
             self.inner.unary(req, path, codec).await
         }
         /// Sets how a group treats its jobs. It is created if it does not exist.
         pub async fn alter_share_group(
             &mut self,
             request: impl tonic::IntoRequest<super::AlterShareGroupRequest>,
-        ) -> std::result::Result<tonic::Response<super::AlterShareGroupResponse>, tonic::Status>
-        {
-            self.inner.ready().await.map_err(|e| {
-                tonic::Status::unknown(format!("Service was not ready: {}", e.into()))
-            })?;
+        ) -> std::result::Result<
+            tonic::Response<super::AlterShareGroupResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path =
-                http::uri::PathAndQuery::from_static("/ottla.v1.ShareGroupService/AlterShareGroup");
+            let path = http::uri::PathAndQuery::from_static(
+                "/ottla.v1.ShareGroupService/AlterShareGroup",
+            );
             let mut req = request.into_request();
             req.extensions_mut()
-                .insert(GrpcMethod::new("ottla.v1.ShareGroupService", "AlterShareGroup"));
+                .insert(
+                    GrpcMethod::new("ottla.v1.ShareGroupService", "AlterShareGroup"),
+                );
             self.inner.unary(req, path, codec).await
         }
         /// Nobody is to work on a job, or on any of a topic, except for those that are being worked on.
         pub async fn cancel_jobs(
             &mut self,
             request: impl tonic::IntoRequest<super::CancelJobsRequest>,
-        ) -> std::result::Result<tonic::Response<super::CancelJobsResponse>, tonic::Status>
-        {
-            self.inner.ready().await.map_err(|e| {
-                tonic::Status::unknown(format!("Service was not ready: {}", e.into()))
-            })?;
+        ) -> std::result::Result<
+            tonic::Response<super::CancelJobsResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path =
-                http::uri::PathAndQuery::from_static("/ottla.v1.ShareGroupService/CancelJobs");
+            let path = http::uri::PathAndQuery::from_static(
+                "/ottla.v1.ShareGroupService/CancelJobs",
+            );
             let mut req = request.into_request();
             req.extensions_mut()
                 .insert(GrpcMethod::new("ottla.v1.ShareGroupService", "CancelJobs"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Sends a group's dead letters back to the group's own topics. A call works for about a second:
+        /// repeat it with the returned cursor until there is none. Progress is committed after each letter
+        /// in the consumer group `<group>-redrive`, and only that group's coordinator accepts the call;
+        /// other nodes return NOT_COORDINATOR. After a failed call, one letter may be sent twice.
+        ///
+        /// Needs Describe on the group, Read on `<group>-redrive` and on the dead-letter topic, and Write
+        /// on the topics that letters return to.
+        pub async fn redrive_dead_letters(
+            &mut self,
+            request: impl tonic::IntoRequest<super::RedriveDeadLettersRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::RedriveDeadLettersResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/ottla.v1.ShareGroupService/RedriveDeadLetters",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(
+                    GrpcMethod::new("ottla.v1.ShareGroupService", "RedriveDeadLetters"),
+                );
             self.inner.unary(req, path, codec).await
         }
         /// Forgets a group without workers, and what it has done.
         pub async fn delete_share_group(
             &mut self,
             request: impl tonic::IntoRequest<super::DeleteShareGroupRequest>,
-        ) -> std::result::Result<tonic::Response<super::DeleteShareGroupResponse>, tonic::Status>
-        {
-            self.inner.ready().await.map_err(|e| {
-                tonic::Status::unknown(format!("Service was not ready: {}", e.into()))
-            })?;
+        ) -> std::result::Result<
+            tonic::Response<super::DeleteShareGroupResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
             let path = http::uri::PathAndQuery::from_static(
                 "/ottla.v1.ShareGroupService/DeleteShareGroup",
             );
             let mut req = request.into_request();
             req.extensions_mut()
-                .insert(GrpcMethod::new("ottla.v1.ShareGroupService", "DeleteShareGroup"));
+                .insert(
+                    GrpcMethod::new("ottla.v1.ShareGroupService", "DeleteShareGroup"),
+                );
             self.inner.unary(req, path, codec).await
         }
     }
@@ -4899,7 +5725,7 @@ pub mod share_group_service_server {
         dead_code,
         missing_docs,
         clippy::wildcard_imports,
-        clippy::let_unit_value
+        clippy::let_unit_value,
     )]
     use tonic::codegen::*;
     /// Generated trait containing gRPC methods that should be implemented for use with ShareGroupServiceServer.
@@ -4908,7 +5734,8 @@ pub mod share_group_service_server {
         /// Server streaming response type for the Work method.
         type WorkStream: tonic::codegen::tokio_stream::Stream<
                 Item = std::result::Result<super::WorkResponse, tonic::Status>,
-            > + std::marker::Send
+            >
+            + std::marker::Send
             + 'static;
         /// Takes jobs as they come, as far as the caller's credit goes, and settles them. When the stream
         /// ends, others get the jobs that are not settled.
@@ -4920,26 +5747,55 @@ pub mod share_group_service_server {
         async fn list_share_groups(
             &self,
             request: tonic::Request<super::ListShareGroupsRequest>,
-        ) -> std::result::Result<tonic::Response<super::ListShareGroupsResponse>, tonic::Status>;
+        ) -> std::result::Result<
+            tonic::Response<super::ListShareGroupsResponse>,
+            tonic::Status,
+        >;
         async fn describe_share_group(
             &self,
             request: tonic::Request<super::DescribeShareGroupRequest>,
-        ) -> std::result::Result<tonic::Response<super::DescribeShareGroupResponse>, tonic::Status>;
+        ) -> std::result::Result<
+            tonic::Response<super::DescribeShareGroupResponse>,
+            tonic::Status,
+        >;
         /// Sets how a group treats its jobs. It is created if it does not exist.
         async fn alter_share_group(
             &self,
             request: tonic::Request<super::AlterShareGroupRequest>,
-        ) -> std::result::Result<tonic::Response<super::AlterShareGroupResponse>, tonic::Status>;
+        ) -> std::result::Result<
+            tonic::Response<super::AlterShareGroupResponse>,
+            tonic::Status,
+        >;
         /// Nobody is to work on a job, or on any of a topic, except for those that are being worked on.
         async fn cancel_jobs(
             &self,
             request: tonic::Request<super::CancelJobsRequest>,
-        ) -> std::result::Result<tonic::Response<super::CancelJobsResponse>, tonic::Status>;
+        ) -> std::result::Result<
+            tonic::Response<super::CancelJobsResponse>,
+            tonic::Status,
+        >;
+        /// Sends a group's dead letters back to the group's own topics. A call works for about a second:
+        /// repeat it with the returned cursor until there is none. Progress is committed after each letter
+        /// in the consumer group `<group>-redrive`, and only that group's coordinator accepts the call;
+        /// other nodes return NOT_COORDINATOR. After a failed call, one letter may be sent twice.
+        ///
+        /// Needs Describe on the group, Read on `<group>-redrive` and on the dead-letter topic, and Write
+        /// on the topics that letters return to.
+        async fn redrive_dead_letters(
+            &self,
+            request: tonic::Request<super::RedriveDeadLettersRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::RedriveDeadLettersResponse>,
+            tonic::Status,
+        >;
         /// Forgets a group without workers, and what it has done.
         async fn delete_share_group(
             &self,
             request: tonic::Request<super::DeleteShareGroupRequest>,
-        ) -> std::result::Result<tonic::Response<super::DeleteShareGroupResponse>, tonic::Status>;
+        ) -> std::result::Result<
+            tonic::Response<super::DeleteShareGroupResponse>,
+            tonic::Status,
+        >;
     }
     /// Share groups: workers take the records of topics one by one, as jobs, and say what became of
     /// each (KIP-932). Any node may be asked; the group's coordinator decides.
@@ -4969,7 +5825,10 @@ pub mod share_group_service_server {
                 max_encoding_message_size: None,
             }
         }
-        pub fn with_interceptor<F>(inner: T, interceptor: F) -> InterceptedService<Self, F>
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> InterceptedService<Self, F>
         where
             F: tonic::service::Interceptor,
         {
@@ -5024,11 +5883,16 @@ pub mod share_group_service_server {
                 "/ottla.v1.ShareGroupService/Work" => {
                     #[allow(non_camel_case_types)]
                     struct WorkSvc<T: ShareGroupService>(pub Arc<T>);
-                    impl<T: ShareGroupService> tonic::server::StreamingService<super::WorkRequest> for WorkSvc<T> {
+                    impl<
+                        T: ShareGroupService,
+                    > tonic::server::StreamingService<super::WorkRequest>
+                    for WorkSvc<T> {
                         type Response = super::WorkResponse;
                         type ResponseStream = T::WorkStream;
-                        type Future =
-                            BoxFuture<tonic::Response<Self::ResponseStream>, tonic::Status>;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::ResponseStream>,
+                            tonic::Status,
+                        >;
                         fn call(
                             &mut self,
                             request: tonic::Request<tonic::Streaming<super::WorkRequest>>,
@@ -5065,19 +5929,23 @@ pub mod share_group_service_server {
                 "/ottla.v1.ShareGroupService/ListShareGroups" => {
                     #[allow(non_camel_case_types)]
                     struct ListShareGroupsSvc<T: ShareGroupService>(pub Arc<T>);
-                    impl<T: ShareGroupService>
-                        tonic::server::UnaryService<super::ListShareGroupsRequest>
-                        for ListShareGroupsSvc<T>
-                    {
+                    impl<
+                        T: ShareGroupService,
+                    > tonic::server::UnaryService<super::ListShareGroupsRequest>
+                    for ListShareGroupsSvc<T> {
                         type Response = super::ListShareGroupsResponse;
-                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
                         fn call(
                             &mut self,
                             request: tonic::Request<super::ListShareGroupsRequest>,
                         ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
                             let fut = async move {
-                                <T as ShareGroupService>::list_share_groups(&inner, request).await
+                                <T as ShareGroupService>::list_share_groups(&inner, request)
+                                    .await
                             };
                             Box::pin(fut)
                         }
@@ -5107,19 +5975,25 @@ pub mod share_group_service_server {
                 "/ottla.v1.ShareGroupService/DescribeShareGroup" => {
                     #[allow(non_camel_case_types)]
                     struct DescribeShareGroupSvc<T: ShareGroupService>(pub Arc<T>);
-                    impl<T: ShareGroupService>
-                        tonic::server::UnaryService<super::DescribeShareGroupRequest>
-                        for DescribeShareGroupSvc<T>
-                    {
+                    impl<
+                        T: ShareGroupService,
+                    > tonic::server::UnaryService<super::DescribeShareGroupRequest>
+                    for DescribeShareGroupSvc<T> {
                         type Response = super::DescribeShareGroupResponse;
-                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
                         fn call(
                             &mut self,
                             request: tonic::Request<super::DescribeShareGroupRequest>,
                         ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
                             let fut = async move {
-                                <T as ShareGroupService>::describe_share_group(&inner, request)
+                                <T as ShareGroupService>::describe_share_group(
+                                        &inner,
+                                        request,
+                                    )
                                     .await
                             };
                             Box::pin(fut)
@@ -5150,19 +6024,23 @@ pub mod share_group_service_server {
                 "/ottla.v1.ShareGroupService/AlterShareGroup" => {
                     #[allow(non_camel_case_types)]
                     struct AlterShareGroupSvc<T: ShareGroupService>(pub Arc<T>);
-                    impl<T: ShareGroupService>
-                        tonic::server::UnaryService<super::AlterShareGroupRequest>
-                        for AlterShareGroupSvc<T>
-                    {
+                    impl<
+                        T: ShareGroupService,
+                    > tonic::server::UnaryService<super::AlterShareGroupRequest>
+                    for AlterShareGroupSvc<T> {
                         type Response = super::AlterShareGroupResponse;
-                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
                         fn call(
                             &mut self,
                             request: tonic::Request<super::AlterShareGroupRequest>,
                         ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
                             let fut = async move {
-                                <T as ShareGroupService>::alter_share_group(&inner, request).await
+                                <T as ShareGroupService>::alter_share_group(&inner, request)
+                                    .await
                             };
                             Box::pin(fut)
                         }
@@ -5192,11 +6070,15 @@ pub mod share_group_service_server {
                 "/ottla.v1.ShareGroupService/CancelJobs" => {
                     #[allow(non_camel_case_types)]
                     struct CancelJobsSvc<T: ShareGroupService>(pub Arc<T>);
-                    impl<T: ShareGroupService> tonic::server::UnaryService<super::CancelJobsRequest>
-                        for CancelJobsSvc<T>
-                    {
+                    impl<
+                        T: ShareGroupService,
+                    > tonic::server::UnaryService<super::CancelJobsRequest>
+                    for CancelJobsSvc<T> {
                         type Response = super::CancelJobsResponse;
-                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
                         fn call(
                             &mut self,
                             request: tonic::Request<super::CancelJobsRequest>,
@@ -5230,22 +6112,78 @@ pub mod share_group_service_server {
                     };
                     Box::pin(fut)
                 }
+                "/ottla.v1.ShareGroupService/RedriveDeadLetters" => {
+                    #[allow(non_camel_case_types)]
+                    struct RedriveDeadLettersSvc<T: ShareGroupService>(pub Arc<T>);
+                    impl<
+                        T: ShareGroupService,
+                    > tonic::server::UnaryService<super::RedriveDeadLettersRequest>
+                    for RedriveDeadLettersSvc<T> {
+                        type Response = super::RedriveDeadLettersResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::RedriveDeadLettersRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as ShareGroupService>::redrive_dead_letters(
+                                        &inner,
+                                        request,
+                                    )
+                                    .await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = RedriveDeadLettersSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
                 "/ottla.v1.ShareGroupService/DeleteShareGroup" => {
                     #[allow(non_camel_case_types)]
                     struct DeleteShareGroupSvc<T: ShareGroupService>(pub Arc<T>);
-                    impl<T: ShareGroupService>
-                        tonic::server::UnaryService<super::DeleteShareGroupRequest>
-                        for DeleteShareGroupSvc<T>
-                    {
+                    impl<
+                        T: ShareGroupService,
+                    > tonic::server::UnaryService<super::DeleteShareGroupRequest>
+                    for DeleteShareGroupSvc<T> {
                         type Response = super::DeleteShareGroupResponse;
-                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
                         fn call(
                             &mut self,
                             request: tonic::Request<super::DeleteShareGroupRequest>,
                         ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
                             let fut = async move {
-                                <T as ShareGroupService>::delete_share_group(&inner, request).await
+                                <T as ShareGroupService>::delete_share_group(
+                                        &inner,
+                                        request,
+                                    )
+                                    .await
                             };
                             Box::pin(fut)
                         }
@@ -5272,16 +6210,25 @@ pub mod share_group_service_server {
                     };
                     Box::pin(fut)
                 }
-                _ => Box::pin(async move {
-                    let mut response = http::Response::new(tonic::body::Body::default());
-                    let headers = response.headers_mut();
-                    headers.insert(
-                        tonic::Status::GRPC_STATUS,
-                        (tonic::Code::Unimplemented as i32).into(),
-                    );
-                    headers.insert(http::header::CONTENT_TYPE, tonic::metadata::GRPC_CONTENT_TYPE);
-                    Ok(response)
-                }),
+                _ => {
+                    Box::pin(async move {
+                        let mut response = http::Response::new(
+                            tonic::body::Body::default(),
+                        );
+                        let headers = response.headers_mut();
+                        headers
+                            .insert(
+                                tonic::Status::GRPC_STATUS,
+                                (tonic::Code::Unimplemented as i32).into(),
+                            );
+                        headers
+                            .insert(
+                                http::header::CONTENT_TYPE,
+                                tonic::metadata::GRPC_CONTENT_TYPE,
+                            );
+                        Ok(response)
+                    })
+                }
             }
         }
     }
@@ -5678,10 +6625,10 @@ pub mod group_service_client {
         dead_code,
         missing_docs,
         clippy::wildcard_imports,
-        clippy::let_unit_value
+        clippy::let_unit_value,
     )]
-    use tonic::codegen::http::Uri;
     use tonic::codegen::*;
+    use tonic::codegen::http::Uri;
     /// Consumer groups: members share the partitions of the topics that they subscribe to,
     /// and remember how far they are. The coordinator of a group decides who has which
     /// partition (KIP-848). It is the leader of one partition of `__consumer_offsets`; any
@@ -5724,13 +6671,14 @@ pub mod group_service_client {
             F: tonic::service::Interceptor,
             T::ResponseBody: Default,
             T: tonic::codegen::Service<
-                    http::Request<tonic::body::Body>,
-                    Response = http::Response<
-                        <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
-                    >,
+                http::Request<tonic::body::Body>,
+                Response = http::Response<
+                    <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
                 >,
-            <T as tonic::codegen::Service<http::Request<tonic::body::Body>>>::Error:
-                Into<StdError> + std::marker::Send + std::marker::Sync,
+            >,
+            <T as tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+            >>::Error: Into<StdError> + std::marker::Send + std::marker::Sync,
         {
             GroupServiceClient::new(InterceptedService::new(inner, interceptor))
         }
@@ -5769,14 +6717,22 @@ pub mod group_service_client {
         pub async fn find_coordinator(
             &mut self,
             request: impl tonic::IntoRequest<super::FindCoordinatorRequest>,
-        ) -> std::result::Result<tonic::Response<super::FindCoordinatorResponse>, tonic::Status>
-        {
-            self.inner.ready().await.map_err(|e| {
-                tonic::Status::unknown(format!("Service was not ready: {}", e.into()))
-            })?;
+        ) -> std::result::Result<
+            tonic::Response<super::FindCoordinatorResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path =
-                http::uri::PathAndQuery::from_static("/ottla.v1.GroupService/FindCoordinator");
+            let path = http::uri::PathAndQuery::from_static(
+                "/ottla.v1.GroupService/FindCoordinator",
+            );
             let mut req = request.into_request();
             req.extensions_mut()
                 .insert(GrpcMethod::new("ottla.v1.GroupService", "FindCoordinator"));
@@ -5786,73 +6742,124 @@ pub mod group_service_client {
         pub async fn heartbeat(
             &mut self,
             request: impl tonic::IntoRequest<super::HeartbeatRequest>,
-        ) -> std::result::Result<tonic::Response<super::HeartbeatResponse>, tonic::Status> {
-            self.inner.ready().await.map_err(|e| {
-                tonic::Status::unknown(format!("Service was not ready: {}", e.into()))
-            })?;
+        ) -> std::result::Result<
+            tonic::Response<super::HeartbeatResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/ottla.v1.GroupService/Heartbeat");
+            let path = http::uri::PathAndQuery::from_static(
+                "/ottla.v1.GroupService/Heartbeat",
+            );
             let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("ottla.v1.GroupService", "Heartbeat"));
+            req.extensions_mut()
+                .insert(GrpcMethod::new("ottla.v1.GroupService", "Heartbeat"));
             self.inner.unary(req, path, codec).await
         }
         /// Remembers how far a group is. All partitions of a request, or none.
         pub async fn commit_offsets(
             &mut self,
             request: impl tonic::IntoRequest<super::CommitOffsetsRequest>,
-        ) -> std::result::Result<tonic::Response<super::CommitOffsetsResponse>, tonic::Status>
-        {
-            self.inner.ready().await.map_err(|e| {
-                tonic::Status::unknown(format!("Service was not ready: {}", e.into()))
-            })?;
+        ) -> std::result::Result<
+            tonic::Response<super::CommitOffsetsResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/ottla.v1.GroupService/CommitOffsets");
+            let path = http::uri::PathAndQuery::from_static(
+                "/ottla.v1.GroupService/CommitOffsets",
+            );
             let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("ottla.v1.GroupService", "CommitOffsets"));
+            req.extensions_mut()
+                .insert(GrpcMethod::new("ottla.v1.GroupService", "CommitOffsets"));
             self.inner.unary(req, path, codec).await
         }
         /// How far a group is.
         pub async fn fetch_offsets(
             &mut self,
             request: impl tonic::IntoRequest<super::FetchOffsetsRequest>,
-        ) -> std::result::Result<tonic::Response<super::FetchOffsetsResponse>, tonic::Status>
-        {
-            self.inner.ready().await.map_err(|e| {
-                tonic::Status::unknown(format!("Service was not ready: {}", e.into()))
-            })?;
+        ) -> std::result::Result<
+            tonic::Response<super::FetchOffsetsResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/ottla.v1.GroupService/FetchOffsets");
+            let path = http::uri::PathAndQuery::from_static(
+                "/ottla.v1.GroupService/FetchOffsets",
+            );
             let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("ottla.v1.GroupService", "FetchOffsets"));
+            req.extensions_mut()
+                .insert(GrpcMethod::new("ottla.v1.GroupService", "FetchOffsets"));
             self.inner.unary(req, path, codec).await
         }
         /// Groups that this node coordinates. Ask every node for all of them.
         pub async fn list_groups(
             &mut self,
             request: impl tonic::IntoRequest<super::ListGroupsRequest>,
-        ) -> std::result::Result<tonic::Response<super::ListGroupsResponse>, tonic::Status>
-        {
-            self.inner.ready().await.map_err(|e| {
-                tonic::Status::unknown(format!("Service was not ready: {}", e.into()))
-            })?;
+        ) -> std::result::Result<
+            tonic::Response<super::ListGroupsResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/ottla.v1.GroupService/ListGroups");
+            let path = http::uri::PathAndQuery::from_static(
+                "/ottla.v1.GroupService/ListGroups",
+            );
             let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("ottla.v1.GroupService", "ListGroups"));
+            req.extensions_mut()
+                .insert(GrpcMethod::new("ottla.v1.GroupService", "ListGroups"));
             self.inner.unary(req, path, codec).await
         }
         pub async fn describe_group(
             &mut self,
             request: impl tonic::IntoRequest<super::DescribeGroupRequest>,
-        ) -> std::result::Result<tonic::Response<super::DescribeGroupResponse>, tonic::Status>
-        {
-            self.inner.ready().await.map_err(|e| {
-                tonic::Status::unknown(format!("Service was not ready: {}", e.into()))
-            })?;
+        ) -> std::result::Result<
+            tonic::Response<super::DescribeGroupResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/ottla.v1.GroupService/DescribeGroup");
+            let path = http::uri::PathAndQuery::from_static(
+                "/ottla.v1.GroupService/DescribeGroup",
+            );
             let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("ottla.v1.GroupService", "DescribeGroup"));
+            req.extensions_mut()
+                .insert(GrpcMethod::new("ottla.v1.GroupService", "DescribeGroup"));
             self.inner.unary(req, path, codec).await
         }
         /// How far the groups that this node coordinates are behind, and how that went. Ask every node for
@@ -5860,30 +6867,50 @@ pub mod group_service_client {
         pub async fn describe_lag(
             &mut self,
             request: impl tonic::IntoRequest<super::DescribeLagRequest>,
-        ) -> std::result::Result<tonic::Response<super::DescribeLagResponse>, tonic::Status>
-        {
-            self.inner.ready().await.map_err(|e| {
-                tonic::Status::unknown(format!("Service was not ready: {}", e.into()))
-            })?;
+        ) -> std::result::Result<
+            tonic::Response<super::DescribeLagResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/ottla.v1.GroupService/DescribeLag");
+            let path = http::uri::PathAndQuery::from_static(
+                "/ottla.v1.GroupService/DescribeLag",
+            );
             let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("ottla.v1.GroupService", "DescribeLag"));
+            req.extensions_mut()
+                .insert(GrpcMethod::new("ottla.v1.GroupService", "DescribeLag"));
             self.inner.unary(req, path, codec).await
         }
         /// Deletes a group without members, and its offsets.
         pub async fn delete_group(
             &mut self,
             request: impl tonic::IntoRequest<super::DeleteGroupRequest>,
-        ) -> std::result::Result<tonic::Response<super::DeleteGroupResponse>, tonic::Status>
-        {
-            self.inner.ready().await.map_err(|e| {
-                tonic::Status::unknown(format!("Service was not ready: {}", e.into()))
-            })?;
+        ) -> std::result::Result<
+            tonic::Response<super::DeleteGroupResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/ottla.v1.GroupService/DeleteGroup");
+            let path = http::uri::PathAndQuery::from_static(
+                "/ottla.v1.GroupService/DeleteGroup",
+            );
             let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("ottla.v1.GroupService", "DeleteGroup"));
+            req.extensions_mut()
+                .insert(GrpcMethod::new("ottla.v1.GroupService", "DeleteGroup"));
             self.inner.unary(req, path, codec).await
         }
     }
@@ -5895,7 +6922,7 @@ pub mod group_service_server {
         dead_code,
         missing_docs,
         clippy::wildcard_imports,
-        clippy::let_unit_value
+        clippy::let_unit_value,
     )]
     use tonic::codegen::*;
     /// Generated trait containing gRPC methods that should be implemented for use with GroupServiceServer.
@@ -5905,42 +6932,66 @@ pub mod group_service_server {
         async fn find_coordinator(
             &self,
             request: tonic::Request<super::FindCoordinatorRequest>,
-        ) -> std::result::Result<tonic::Response<super::FindCoordinatorResponse>, tonic::Status>;
+        ) -> std::result::Result<
+            tonic::Response<super::FindCoordinatorResponse>,
+            tonic::Status,
+        >;
         /// Joins a group, stays in it, takes and gives back partitions, leaves.
         async fn heartbeat(
             &self,
             request: tonic::Request<super::HeartbeatRequest>,
-        ) -> std::result::Result<tonic::Response<super::HeartbeatResponse>, tonic::Status>;
+        ) -> std::result::Result<
+            tonic::Response<super::HeartbeatResponse>,
+            tonic::Status,
+        >;
         /// Remembers how far a group is. All partitions of a request, or none.
         async fn commit_offsets(
             &self,
             request: tonic::Request<super::CommitOffsetsRequest>,
-        ) -> std::result::Result<tonic::Response<super::CommitOffsetsResponse>, tonic::Status>;
+        ) -> std::result::Result<
+            tonic::Response<super::CommitOffsetsResponse>,
+            tonic::Status,
+        >;
         /// How far a group is.
         async fn fetch_offsets(
             &self,
             request: tonic::Request<super::FetchOffsetsRequest>,
-        ) -> std::result::Result<tonic::Response<super::FetchOffsetsResponse>, tonic::Status>;
+        ) -> std::result::Result<
+            tonic::Response<super::FetchOffsetsResponse>,
+            tonic::Status,
+        >;
         /// Groups that this node coordinates. Ask every node for all of them.
         async fn list_groups(
             &self,
             request: tonic::Request<super::ListGroupsRequest>,
-        ) -> std::result::Result<tonic::Response<super::ListGroupsResponse>, tonic::Status>;
+        ) -> std::result::Result<
+            tonic::Response<super::ListGroupsResponse>,
+            tonic::Status,
+        >;
         async fn describe_group(
             &self,
             request: tonic::Request<super::DescribeGroupRequest>,
-        ) -> std::result::Result<tonic::Response<super::DescribeGroupResponse>, tonic::Status>;
+        ) -> std::result::Result<
+            tonic::Response<super::DescribeGroupResponse>,
+            tonic::Status,
+        >;
         /// How far the groups that this node coordinates are behind, and how that went. Ask every node for
         /// all of them.
         async fn describe_lag(
             &self,
             request: tonic::Request<super::DescribeLagRequest>,
-        ) -> std::result::Result<tonic::Response<super::DescribeLagResponse>, tonic::Status>;
+        ) -> std::result::Result<
+            tonic::Response<super::DescribeLagResponse>,
+            tonic::Status,
+        >;
         /// Deletes a group without members, and its offsets.
         async fn delete_group(
             &self,
             request: tonic::Request<super::DeleteGroupRequest>,
-        ) -> std::result::Result<tonic::Response<super::DeleteGroupResponse>, tonic::Status>;
+        ) -> std::result::Result<
+            tonic::Response<super::DeleteGroupResponse>,
+            tonic::Status,
+        >;
     }
     /// Consumer groups: members share the partitions of the topics that they subscribe to,
     /// and remember how far they are. The coordinator of a group decides who has which
@@ -5967,7 +7018,10 @@ pub mod group_service_server {
                 max_encoding_message_size: None,
             }
         }
-        pub fn with_interceptor<F>(inner: T, interceptor: F) -> InterceptedService<Self, F>
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> InterceptedService<Self, F>
         where
             F: tonic::service::Interceptor,
         {
@@ -6022,11 +7076,15 @@ pub mod group_service_server {
                 "/ottla.v1.GroupService/FindCoordinator" => {
                     #[allow(non_camel_case_types)]
                     struct FindCoordinatorSvc<T: GroupService>(pub Arc<T>);
-                    impl<T: GroupService> tonic::server::UnaryService<super::FindCoordinatorRequest>
-                        for FindCoordinatorSvc<T>
-                    {
+                    impl<
+                        T: GroupService,
+                    > tonic::server::UnaryService<super::FindCoordinatorRequest>
+                    for FindCoordinatorSvc<T> {
                         type Response = super::FindCoordinatorResponse;
-                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
                         fn call(
                             &mut self,
                             request: tonic::Request<super::FindCoordinatorRequest>,
@@ -6063,9 +7121,15 @@ pub mod group_service_server {
                 "/ottla.v1.GroupService/Heartbeat" => {
                     #[allow(non_camel_case_types)]
                     struct HeartbeatSvc<T: GroupService>(pub Arc<T>);
-                    impl<T: GroupService> tonic::server::UnaryService<super::HeartbeatRequest> for HeartbeatSvc<T> {
+                    impl<
+                        T: GroupService,
+                    > tonic::server::UnaryService<super::HeartbeatRequest>
+                    for HeartbeatSvc<T> {
                         type Response = super::HeartbeatResponse;
-                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
                         fn call(
                             &mut self,
                             request: tonic::Request<super::HeartbeatRequest>,
@@ -6102,11 +7166,15 @@ pub mod group_service_server {
                 "/ottla.v1.GroupService/CommitOffsets" => {
                     #[allow(non_camel_case_types)]
                     struct CommitOffsetsSvc<T: GroupService>(pub Arc<T>);
-                    impl<T: GroupService> tonic::server::UnaryService<super::CommitOffsetsRequest>
-                        for CommitOffsetsSvc<T>
-                    {
+                    impl<
+                        T: GroupService,
+                    > tonic::server::UnaryService<super::CommitOffsetsRequest>
+                    for CommitOffsetsSvc<T> {
                         type Response = super::CommitOffsetsResponse;
-                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
                         fn call(
                             &mut self,
                             request: tonic::Request<super::CommitOffsetsRequest>,
@@ -6143,11 +7211,15 @@ pub mod group_service_server {
                 "/ottla.v1.GroupService/FetchOffsets" => {
                     #[allow(non_camel_case_types)]
                     struct FetchOffsetsSvc<T: GroupService>(pub Arc<T>);
-                    impl<T: GroupService> tonic::server::UnaryService<super::FetchOffsetsRequest>
-                        for FetchOffsetsSvc<T>
-                    {
+                    impl<
+                        T: GroupService,
+                    > tonic::server::UnaryService<super::FetchOffsetsRequest>
+                    for FetchOffsetsSvc<T> {
                         type Response = super::FetchOffsetsResponse;
-                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
                         fn call(
                             &mut self,
                             request: tonic::Request<super::FetchOffsetsRequest>,
@@ -6184,9 +7256,15 @@ pub mod group_service_server {
                 "/ottla.v1.GroupService/ListGroups" => {
                     #[allow(non_camel_case_types)]
                     struct ListGroupsSvc<T: GroupService>(pub Arc<T>);
-                    impl<T: GroupService> tonic::server::UnaryService<super::ListGroupsRequest> for ListGroupsSvc<T> {
+                    impl<
+                        T: GroupService,
+                    > tonic::server::UnaryService<super::ListGroupsRequest>
+                    for ListGroupsSvc<T> {
                         type Response = super::ListGroupsResponse;
-                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
                         fn call(
                             &mut self,
                             request: tonic::Request<super::ListGroupsRequest>,
@@ -6223,11 +7301,15 @@ pub mod group_service_server {
                 "/ottla.v1.GroupService/DescribeGroup" => {
                     #[allow(non_camel_case_types)]
                     struct DescribeGroupSvc<T: GroupService>(pub Arc<T>);
-                    impl<T: GroupService> tonic::server::UnaryService<super::DescribeGroupRequest>
-                        for DescribeGroupSvc<T>
-                    {
+                    impl<
+                        T: GroupService,
+                    > tonic::server::UnaryService<super::DescribeGroupRequest>
+                    for DescribeGroupSvc<T> {
                         type Response = super::DescribeGroupResponse;
-                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
                         fn call(
                             &mut self,
                             request: tonic::Request<super::DescribeGroupRequest>,
@@ -6264,9 +7346,15 @@ pub mod group_service_server {
                 "/ottla.v1.GroupService/DescribeLag" => {
                     #[allow(non_camel_case_types)]
                     struct DescribeLagSvc<T: GroupService>(pub Arc<T>);
-                    impl<T: GroupService> tonic::server::UnaryService<super::DescribeLagRequest> for DescribeLagSvc<T> {
+                    impl<
+                        T: GroupService,
+                    > tonic::server::UnaryService<super::DescribeLagRequest>
+                    for DescribeLagSvc<T> {
                         type Response = super::DescribeLagResponse;
-                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
                         fn call(
                             &mut self,
                             request: tonic::Request<super::DescribeLagRequest>,
@@ -6303,9 +7391,15 @@ pub mod group_service_server {
                 "/ottla.v1.GroupService/DeleteGroup" => {
                     #[allow(non_camel_case_types)]
                     struct DeleteGroupSvc<T: GroupService>(pub Arc<T>);
-                    impl<T: GroupService> tonic::server::UnaryService<super::DeleteGroupRequest> for DeleteGroupSvc<T> {
+                    impl<
+                        T: GroupService,
+                    > tonic::server::UnaryService<super::DeleteGroupRequest>
+                    for DeleteGroupSvc<T> {
                         type Response = super::DeleteGroupResponse;
-                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
                         fn call(
                             &mut self,
                             request: tonic::Request<super::DeleteGroupRequest>,
@@ -6339,16 +7433,25 @@ pub mod group_service_server {
                     };
                     Box::pin(fut)
                 }
-                _ => Box::pin(async move {
-                    let mut response = http::Response::new(tonic::body::Body::default());
-                    let headers = response.headers_mut();
-                    headers.insert(
-                        tonic::Status::GRPC_STATUS,
-                        (tonic::Code::Unimplemented as i32).into(),
-                    );
-                    headers.insert(http::header::CONTENT_TYPE, tonic::metadata::GRPC_CONTENT_TYPE);
-                    Ok(response)
-                }),
+                _ => {
+                    Box::pin(async move {
+                        let mut response = http::Response::new(
+                            tonic::body::Body::default(),
+                        );
+                        let headers = response.headers_mut();
+                        headers
+                            .insert(
+                                tonic::Status::GRPC_STATUS,
+                                (tonic::Code::Unimplemented as i32).into(),
+                            );
+                        headers
+                            .insert(
+                                http::header::CONTENT_TYPE,
+                                tonic::metadata::GRPC_CONTENT_TYPE,
+                            );
+                        Ok(response)
+                    })
+                }
             }
         }
     }
@@ -6815,10 +7918,10 @@ pub mod log_service_client {
         dead_code,
         missing_docs,
         clippy::wildcard_imports,
-        clippy::let_unit_value
+        clippy::let_unit_value,
     )]
-    use tonic::codegen::http::Uri;
     use tonic::codegen::*;
+    use tonic::codegen::http::Uri;
     /// Writing to and reading from partitions. Calls go to the partition's leader;
     /// any other node answers NOT_LEADER with the leader's endpoint. Readers may ask
     /// an in-sync follower instead, such as one in their rack: see `allow_follower`.
@@ -6864,13 +7967,14 @@ pub mod log_service_client {
             F: tonic::service::Interceptor,
             T::ResponseBody: Default,
             T: tonic::codegen::Service<
-                    http::Request<tonic::body::Body>,
-                    Response = http::Response<
-                        <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
-                    >,
+                http::Request<tonic::body::Body>,
+                Response = http::Response<
+                    <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
                 >,
-            <T as tonic::codegen::Service<http::Request<tonic::body::Body>>>::Error:
-                Into<StdError> + std::marker::Send + std::marker::Sync,
+            >,
+            <T as tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+            >>::Error: Into<StdError> + std::marker::Send + std::marker::Sync,
         {
             LogServiceClient::new(InterceptedService::new(inner, interceptor))
         }
@@ -6909,32 +8013,53 @@ pub mod log_service_client {
         pub async fn produce(
             &mut self,
             request: impl tonic::IntoRequest<super::ProduceRequest>,
-        ) -> std::result::Result<tonic::Response<super::ProduceResponse>, tonic::Status> {
-            self.inner.ready().await.map_err(|e| {
-                tonic::Status::unknown(format!("Service was not ready: {}", e.into()))
-            })?;
+        ) -> std::result::Result<
+            tonic::Response<super::ProduceResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/ottla.v1.LogService/Produce");
+            let path = http::uri::PathAndQuery::from_static(
+                "/ottla.v1.LogService/Produce",
+            );
             let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("ottla.v1.LogService", "Produce"));
+            req.extensions_mut()
+                .insert(GrpcMethod::new("ottla.v1.LogService", "Produce"));
             self.inner.unary(req, path, codec).await
         }
         /// The same, pipelined: requests are appended in the order sent on the stream,
         /// answers come in any order and name their correlation id.
         pub async fn produce_stream(
             &mut self,
-            request: impl tonic::IntoStreamingRequest<Message = super::ProduceStreamRequest>,
+            request: impl tonic::IntoStreamingRequest<
+                Message = super::ProduceStreamRequest,
+            >,
         ) -> std::result::Result<
             tonic::Response<tonic::codec::Streaming<super::ProduceStreamResponse>>,
             tonic::Status,
         > {
-            self.inner.ready().await.map_err(|e| {
-                tonic::Status::unknown(format!("Service was not ready: {}", e.into()))
-            })?;
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/ottla.v1.LogService/ProduceStream");
+            let path = http::uri::PathAndQuery::from_static(
+                "/ottla.v1.LogService/ProduceStream",
+            );
             let mut req = request.into_streaming_request();
-            req.extensions_mut().insert(GrpcMethod::new("ottla.v1.LogService", "ProduceStream"));
+            req.extensions_mut()
+                .insert(GrpcMethod::new("ottla.v1.LogService", "ProduceStream"));
             self.inner.streaming(req, path, codec).await
         }
         /// Reads committed records once, waiting for the first if there are none.
@@ -6942,11 +8067,18 @@ pub mod log_service_client {
             &mut self,
             request: impl tonic::IntoRequest<super::FetchRequest>,
         ) -> std::result::Result<tonic::Response<super::FetchResponse>, tonic::Status> {
-            self.inner.ready().await.map_err(|e| {
-                tonic::Status::unknown(format!("Service was not ready: {}", e.into()))
-            })?;
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/ottla.v1.LogService/Fetch");
+            let path = http::uri::PathAndQuery::from_static(
+                "/ottla.v1.LogService/Fetch",
+            );
             let mut req = request.into_request();
             req.extensions_mut().insert(GrpcMethod::new("ottla.v1.LogService", "Fetch"));
             self.inner.unary(req, path, codec).await
@@ -6959,13 +8091,21 @@ pub mod log_service_client {
             tonic::Response<tonic::codec::Streaming<super::ConsumeResponse>>,
             tonic::Status,
         > {
-            self.inner.ready().await.map_err(|e| {
-                tonic::Status::unknown(format!("Service was not ready: {}", e.into()))
-            })?;
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/ottla.v1.LogService/Consume");
+            let path = http::uri::PathAndQuery::from_static(
+                "/ottla.v1.LogService/Consume",
+            );
             let mut req = request.into_streaming_request();
-            req.extensions_mut().insert(GrpcMethod::new("ottla.v1.LogService", "Consume"));
+            req.extensions_mut()
+                .insert(GrpcMethod::new("ottla.v1.LogService", "Consume"));
             self.inner.streaming(req, path, codec).await
         }
         /// Reads through a range of offsets, and returns the records that have a text in them. Any node
@@ -6977,27 +8117,45 @@ pub mod log_service_client {
             tonic::Response<tonic::codec::Streaming<super::SearchResponse>>,
             tonic::Status,
         > {
-            self.inner.ready().await.map_err(|e| {
-                tonic::Status::unknown(format!("Service was not ready: {}", e.into()))
-            })?;
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/ottla.v1.LogService/Search");
+            let path = http::uri::PathAndQuery::from_static(
+                "/ottla.v1.LogService/Search",
+            );
             let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("ottla.v1.LogService", "Search"));
+            req.extensions_mut()
+                .insert(GrpcMethod::new("ottla.v1.LogService", "Search"));
             self.inner.server_streaming(req, path, codec).await
         }
         pub async fn list_offsets(
             &mut self,
             request: impl tonic::IntoRequest<super::ListOffsetsRequest>,
-        ) -> std::result::Result<tonic::Response<super::ListOffsetsResponse>, tonic::Status>
-        {
-            self.inner.ready().await.map_err(|e| {
-                tonic::Status::unknown(format!("Service was not ready: {}", e.into()))
-            })?;
+        ) -> std::result::Result<
+            tonic::Response<super::ListOffsetsResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/ottla.v1.LogService/ListOffsets");
+            let path = http::uri::PathAndQuery::from_static(
+                "/ottla.v1.LogService/ListOffsets",
+            );
             let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("ottla.v1.LogService", "ListOffsets"));
+            req.extensions_mut()
+                .insert(GrpcMethod::new("ottla.v1.LogService", "ListOffsets"));
             self.inner.unary(req, path, codec).await
         }
         /// Deletes committed records from the start of a partition. Answered when
@@ -7005,15 +8163,25 @@ pub mod log_service_client {
         pub async fn delete_records(
             &mut self,
             request: impl tonic::IntoRequest<super::DeleteRecordsRequest>,
-        ) -> std::result::Result<tonic::Response<super::DeleteRecordsResponse>, tonic::Status>
-        {
-            self.inner.ready().await.map_err(|e| {
-                tonic::Status::unknown(format!("Service was not ready: {}", e.into()))
-            })?;
+        ) -> std::result::Result<
+            tonic::Response<super::DeleteRecordsResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/ottla.v1.LogService/DeleteRecords");
+            let path = http::uri::PathAndQuery::from_static(
+                "/ottla.v1.LogService/DeleteRecords",
+            );
             let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("ottla.v1.LogService", "DeleteRecords"));
+            req.extensions_mut()
+                .insert(GrpcMethod::new("ottla.v1.LogService", "DeleteRecords"));
             self.inner.unary(req, path, codec).await
         }
     }
@@ -7025,7 +8193,7 @@ pub mod log_service_server {
         dead_code,
         missing_docs,
         clippy::wildcard_imports,
-        clippy::let_unit_value
+        clippy::let_unit_value,
     )]
     use tonic::codegen::*;
     /// Generated trait containing gRPC methods that should be implemented for use with LogServiceServer.
@@ -7039,14 +8207,18 @@ pub mod log_service_server {
         /// Server streaming response type for the ProduceStream method.
         type ProduceStreamStream: tonic::codegen::tokio_stream::Stream<
                 Item = std::result::Result<super::ProduceStreamResponse, tonic::Status>,
-            > + std::marker::Send
+            >
+            + std::marker::Send
             + 'static;
         /// The same, pipelined: requests are appended in the order sent on the stream,
         /// answers come in any order and name their correlation id.
         async fn produce_stream(
             &self,
             request: tonic::Request<tonic::Streaming<super::ProduceStreamRequest>>,
-        ) -> std::result::Result<tonic::Response<Self::ProduceStreamStream>, tonic::Status>;
+        ) -> std::result::Result<
+            tonic::Response<Self::ProduceStreamStream>,
+            tonic::Status,
+        >;
         /// Reads committed records once, waiting for the first if there are none.
         async fn fetch(
             &self,
@@ -7055,7 +8227,8 @@ pub mod log_service_server {
         /// Server streaming response type for the Consume method.
         type ConsumeStream: tonic::codegen::tokio_stream::Stream<
                 Item = std::result::Result<super::ConsumeResponse, tonic::Status>,
-            > + std::marker::Send
+            >
+            + std::marker::Send
             + 'static;
         /// Reads committed records as they come, as far as the caller's credit goes.
         async fn consume(
@@ -7065,7 +8238,8 @@ pub mod log_service_server {
         /// Server streaming response type for the Search method.
         type SearchStream: tonic::codegen::tokio_stream::Stream<
                 Item = std::result::Result<super::SearchResponse, tonic::Status>,
-            > + std::marker::Send
+            >
+            + std::marker::Send
             + 'static;
         /// Reads through a range of offsets, and returns the records that have a text in them. Any node
         /// may be asked. The caller ends the call when it has seen enough.
@@ -7076,13 +8250,19 @@ pub mod log_service_server {
         async fn list_offsets(
             &self,
             request: tonic::Request<super::ListOffsetsRequest>,
-        ) -> std::result::Result<tonic::Response<super::ListOffsetsResponse>, tonic::Status>;
+        ) -> std::result::Result<
+            tonic::Response<super::ListOffsetsResponse>,
+            tonic::Status,
+        >;
         /// Deletes committed records from the start of a partition. Answered when
         /// they are gone, durably, from every in-sync replica.
         async fn delete_records(
             &self,
             request: tonic::Request<super::DeleteRecordsRequest>,
-        ) -> std::result::Result<tonic::Response<super::DeleteRecordsResponse>, tonic::Status>;
+        ) -> std::result::Result<
+            tonic::Response<super::DeleteRecordsResponse>,
+            tonic::Status,
+        >;
     }
     /// Writing to and reading from partitions. Calls go to the partition's leader;
     /// any other node answers NOT_LEADER with the leader's endpoint. Readers may ask
@@ -7112,7 +8292,10 @@ pub mod log_service_server {
                 max_encoding_message_size: None,
             }
         }
-        pub fn with_interceptor<F>(inner: T, interceptor: F) -> InterceptedService<Self, F>
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> InterceptedService<Self, F>
         where
             F: tonic::service::Interceptor,
         {
@@ -7167,16 +8350,23 @@ pub mod log_service_server {
                 "/ottla.v1.LogService/Produce" => {
                     #[allow(non_camel_case_types)]
                     struct ProduceSvc<T: LogService>(pub Arc<T>);
-                    impl<T: LogService> tonic::server::UnaryService<super::ProduceRequest> for ProduceSvc<T> {
+                    impl<
+                        T: LogService,
+                    > tonic::server::UnaryService<super::ProduceRequest>
+                    for ProduceSvc<T> {
                         type Response = super::ProduceResponse;
-                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
                         fn call(
                             &mut self,
                             request: tonic::Request<super::ProduceRequest>,
                         ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut =
-                                async move { <T as LogService>::produce(&inner, request).await };
+                            let fut = async move {
+                                <T as LogService>::produce(&inner, request).await
+                            };
                             Box::pin(fut)
                         }
                     }
@@ -7205,16 +8395,21 @@ pub mod log_service_server {
                 "/ottla.v1.LogService/ProduceStream" => {
                     #[allow(non_camel_case_types)]
                     struct ProduceStreamSvc<T: LogService>(pub Arc<T>);
-                    impl<T: LogService> tonic::server::StreamingService<super::ProduceStreamRequest>
-                        for ProduceStreamSvc<T>
-                    {
+                    impl<
+                        T: LogService,
+                    > tonic::server::StreamingService<super::ProduceStreamRequest>
+                    for ProduceStreamSvc<T> {
                         type Response = super::ProduceStreamResponse;
                         type ResponseStream = T::ProduceStreamStream;
-                        type Future =
-                            BoxFuture<tonic::Response<Self::ResponseStream>, tonic::Status>;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::ResponseStream>,
+                            tonic::Status,
+                        >;
                         fn call(
                             &mut self,
-                            request: tonic::Request<tonic::Streaming<super::ProduceStreamRequest>>,
+                            request: tonic::Request<
+                                tonic::Streaming<super::ProduceStreamRequest>,
+                            >,
                         ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
                             let fut = async move {
@@ -7248,16 +8443,21 @@ pub mod log_service_server {
                 "/ottla.v1.LogService/Fetch" => {
                     #[allow(non_camel_case_types)]
                     struct FetchSvc<T: LogService>(pub Arc<T>);
-                    impl<T: LogService> tonic::server::UnaryService<super::FetchRequest> for FetchSvc<T> {
+                    impl<T: LogService> tonic::server::UnaryService<super::FetchRequest>
+                    for FetchSvc<T> {
                         type Response = super::FetchResponse;
-                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
                         fn call(
                             &mut self,
                             request: tonic::Request<super::FetchRequest>,
                         ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut =
-                                async move { <T as LogService>::fetch(&inner, request).await };
+                            let fut = async move {
+                                <T as LogService>::fetch(&inner, request).await
+                            };
                             Box::pin(fut)
                         }
                     }
@@ -7286,18 +8486,26 @@ pub mod log_service_server {
                 "/ottla.v1.LogService/Consume" => {
                     #[allow(non_camel_case_types)]
                     struct ConsumeSvc<T: LogService>(pub Arc<T>);
-                    impl<T: LogService> tonic::server::StreamingService<super::ConsumeRequest> for ConsumeSvc<T> {
+                    impl<
+                        T: LogService,
+                    > tonic::server::StreamingService<super::ConsumeRequest>
+                    for ConsumeSvc<T> {
                         type Response = super::ConsumeResponse;
                         type ResponseStream = T::ConsumeStream;
-                        type Future =
-                            BoxFuture<tonic::Response<Self::ResponseStream>, tonic::Status>;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::ResponseStream>,
+                            tonic::Status,
+                        >;
                         fn call(
                             &mut self,
-                            request: tonic::Request<tonic::Streaming<super::ConsumeRequest>>,
+                            request: tonic::Request<
+                                tonic::Streaming<super::ConsumeRequest>,
+                            >,
                         ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut =
-                                async move { <T as LogService>::consume(&inner, request).await };
+                            let fut = async move {
+                                <T as LogService>::consume(&inner, request).await
+                            };
                             Box::pin(fut)
                         }
                     }
@@ -7326,18 +8534,24 @@ pub mod log_service_server {
                 "/ottla.v1.LogService/Search" => {
                     #[allow(non_camel_case_types)]
                     struct SearchSvc<T: LogService>(pub Arc<T>);
-                    impl<T: LogService> tonic::server::ServerStreamingService<super::SearchRequest> for SearchSvc<T> {
+                    impl<
+                        T: LogService,
+                    > tonic::server::ServerStreamingService<super::SearchRequest>
+                    for SearchSvc<T> {
                         type Response = super::SearchResponse;
                         type ResponseStream = T::SearchStream;
-                        type Future =
-                            BoxFuture<tonic::Response<Self::ResponseStream>, tonic::Status>;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::ResponseStream>,
+                            tonic::Status,
+                        >;
                         fn call(
                             &mut self,
                             request: tonic::Request<super::SearchRequest>,
                         ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
-                            let fut =
-                                async move { <T as LogService>::search(&inner, request).await };
+                            let fut = async move {
+                                <T as LogService>::search(&inner, request).await
+                            };
                             Box::pin(fut)
                         }
                     }
@@ -7366,9 +8580,15 @@ pub mod log_service_server {
                 "/ottla.v1.LogService/ListOffsets" => {
                     #[allow(non_camel_case_types)]
                     struct ListOffsetsSvc<T: LogService>(pub Arc<T>);
-                    impl<T: LogService> tonic::server::UnaryService<super::ListOffsetsRequest> for ListOffsetsSvc<T> {
+                    impl<
+                        T: LogService,
+                    > tonic::server::UnaryService<super::ListOffsetsRequest>
+                    for ListOffsetsSvc<T> {
                         type Response = super::ListOffsetsResponse;
-                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
                         fn call(
                             &mut self,
                             request: tonic::Request<super::ListOffsetsRequest>,
@@ -7405,11 +8625,15 @@ pub mod log_service_server {
                 "/ottla.v1.LogService/DeleteRecords" => {
                     #[allow(non_camel_case_types)]
                     struct DeleteRecordsSvc<T: LogService>(pub Arc<T>);
-                    impl<T: LogService> tonic::server::UnaryService<super::DeleteRecordsRequest>
-                        for DeleteRecordsSvc<T>
-                    {
+                    impl<
+                        T: LogService,
+                    > tonic::server::UnaryService<super::DeleteRecordsRequest>
+                    for DeleteRecordsSvc<T> {
                         type Response = super::DeleteRecordsResponse;
-                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
                         fn call(
                             &mut self,
                             request: tonic::Request<super::DeleteRecordsRequest>,
@@ -7443,16 +8667,25 @@ pub mod log_service_server {
                     };
                     Box::pin(fut)
                 }
-                _ => Box::pin(async move {
-                    let mut response = http::Response::new(tonic::body::Body::default());
-                    let headers = response.headers_mut();
-                    headers.insert(
-                        tonic::Status::GRPC_STATUS,
-                        (tonic::Code::Unimplemented as i32).into(),
-                    );
-                    headers.insert(http::header::CONTENT_TYPE, tonic::metadata::GRPC_CONTENT_TYPE);
-                    Ok(response)
-                }),
+                _ => {
+                    Box::pin(async move {
+                        let mut response = http::Response::new(
+                            tonic::body::Body::default(),
+                        );
+                        let headers = response.headers_mut();
+                        headers
+                            .insert(
+                                tonic::Status::GRPC_STATUS,
+                                (tonic::Code::Unimplemented as i32).into(),
+                            );
+                        headers
+                            .insert(
+                                http::header::CONTENT_TYPE,
+                                tonic::metadata::GRPC_CONTENT_TYPE,
+                            );
+                        Ok(response)
+                    })
+                }
             }
         }
     }
@@ -7494,10 +8727,10 @@ pub mod producer_service_client {
         dead_code,
         missing_docs,
         clippy::wildcard_imports,
-        clippy::let_unit_value
+        clippy::let_unit_value,
     )]
-    use tonic::codegen::http::Uri;
     use tonic::codegen::*;
+    use tonic::codegen::http::Uri;
     /// Identities of producers. Any node answers.
     ///
     /// A producer that puts an id, an epoch and sequence numbers into its batches may
@@ -7554,13 +8787,14 @@ pub mod producer_service_client {
             F: tonic::service::Interceptor,
             T::ResponseBody: Default,
             T: tonic::codegen::Service<
-                    http::Request<tonic::body::Body>,
-                    Response = http::Response<
-                        <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
-                    >,
+                http::Request<tonic::body::Body>,
+                Response = http::Response<
+                    <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
                 >,
-            <T as tonic::codegen::Service<http::Request<tonic::body::Body>>>::Error:
-                Into<StdError> + std::marker::Send + std::marker::Sync,
+            >,
+            <T as tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+            >>::Error: Into<StdError> + std::marker::Send + std::marker::Sync,
         {
             ProducerServiceClient::new(InterceptedService::new(inner, interceptor))
         }
@@ -7598,14 +8832,22 @@ pub mod producer_service_client {
         pub async fn init_producer_id(
             &mut self,
             request: impl tonic::IntoRequest<super::InitProducerIdRequest>,
-        ) -> std::result::Result<tonic::Response<super::InitProducerIdResponse>, tonic::Status>
-        {
-            self.inner.ready().await.map_err(|e| {
-                tonic::Status::unknown(format!("Service was not ready: {}", e.into()))
-            })?;
+        ) -> std::result::Result<
+            tonic::Response<super::InitProducerIdResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path =
-                http::uri::PathAndQuery::from_static("/ottla.v1.ProducerService/InitProducerId");
+            let path = http::uri::PathAndQuery::from_static(
+                "/ottla.v1.ProducerService/InitProducerId",
+            );
             let mut req = request.into_request();
             req.extensions_mut()
                 .insert(GrpcMethod::new("ottla.v1.ProducerService", "InitProducerId"));
@@ -7620,7 +8862,7 @@ pub mod producer_service_server {
         dead_code,
         missing_docs,
         clippy::wildcard_imports,
-        clippy::let_unit_value
+        clippy::let_unit_value,
     )]
     use tonic::codegen::*;
     /// Generated trait containing gRPC methods that should be implemented for use with ProducerServiceServer.
@@ -7629,7 +8871,10 @@ pub mod producer_service_server {
         async fn init_producer_id(
             &self,
             request: tonic::Request<super::InitProducerIdRequest>,
-        ) -> std::result::Result<tonic::Response<super::InitProducerIdResponse>, tonic::Status>;
+        ) -> std::result::Result<
+            tonic::Response<super::InitProducerIdResponse>,
+            tonic::Status,
+        >;
     }
     /// Identities of producers. Any node answers.
     ///
@@ -7670,7 +8915,10 @@ pub mod producer_service_server {
                 max_encoding_message_size: None,
             }
         }
-        pub fn with_interceptor<F>(inner: T, interceptor: F) -> InterceptedService<Self, F>
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> InterceptedService<Self, F>
         where
             F: tonic::service::Interceptor,
         {
@@ -7725,19 +8973,23 @@ pub mod producer_service_server {
                 "/ottla.v1.ProducerService/InitProducerId" => {
                     #[allow(non_camel_case_types)]
                     struct InitProducerIdSvc<T: ProducerService>(pub Arc<T>);
-                    impl<T: ProducerService>
-                        tonic::server::UnaryService<super::InitProducerIdRequest>
-                        for InitProducerIdSvc<T>
-                    {
+                    impl<
+                        T: ProducerService,
+                    > tonic::server::UnaryService<super::InitProducerIdRequest>
+                    for InitProducerIdSvc<T> {
                         type Response = super::InitProducerIdResponse;
-                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
                         fn call(
                             &mut self,
                             request: tonic::Request<super::InitProducerIdRequest>,
                         ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
                             let fut = async move {
-                                <T as ProducerService>::init_producer_id(&inner, request).await
+                                <T as ProducerService>::init_producer_id(&inner, request)
+                                    .await
                             };
                             Box::pin(fut)
                         }
@@ -7764,16 +9016,25 @@ pub mod producer_service_server {
                     };
                     Box::pin(fut)
                 }
-                _ => Box::pin(async move {
-                    let mut response = http::Response::new(tonic::body::Body::default());
-                    let headers = response.headers_mut();
-                    headers.insert(
-                        tonic::Status::GRPC_STATUS,
-                        (tonic::Code::Unimplemented as i32).into(),
-                    );
-                    headers.insert(http::header::CONTENT_TYPE, tonic::metadata::GRPC_CONTENT_TYPE);
-                    Ok(response)
-                }),
+                _ => {
+                    Box::pin(async move {
+                        let mut response = http::Response::new(
+                            tonic::body::Body::default(),
+                        );
+                        let headers = response.headers_mut();
+                        headers
+                            .insert(
+                                tonic::Status::GRPC_STATUS,
+                                (tonic::Code::Unimplemented as i32).into(),
+                            );
+                        headers
+                            .insert(
+                                http::header::CONTENT_TYPE,
+                                tonic::metadata::GRPC_CONTENT_TYPE,
+                            );
+                        Ok(response)
+                    })
+                }
             }
         }
     }
@@ -7978,10 +9239,10 @@ pub mod transaction_service_client {
         dead_code,
         missing_docs,
         clippy::wildcard_imports,
-        clippy::let_unit_value
+        clippy::let_unit_value,
     )]
-    use tonic::codegen::http::Uri;
     use tonic::codegen::*;
+    use tonic::codegen::http::Uri;
     /// Writes to several partitions, and commits of offsets, that count all or not at all. Any node
     /// answers.
     ///
@@ -8038,13 +9299,14 @@ pub mod transaction_service_client {
             F: tonic::service::Interceptor,
             T::ResponseBody: Default,
             T: tonic::codegen::Service<
-                    http::Request<tonic::body::Body>,
-                    Response = http::Response<
-                        <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
-                    >,
+                http::Request<tonic::body::Body>,
+                Response = http::Response<
+                    <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
                 >,
-            <T as tonic::codegen::Service<http::Request<tonic::body::Body>>>::Error:
-                Into<StdError> + std::marker::Send + std::marker::Sync,
+            >,
+            <T as tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+            >>::Error: Into<StdError> + std::marker::Send + std::marker::Sync,
         {
             TransactionServiceClient::new(InterceptedService::new(inner, interceptor))
         }
@@ -8082,87 +9344,133 @@ pub mod transaction_service_client {
         pub async fn init_transactions(
             &mut self,
             request: impl tonic::IntoRequest<super::InitTransactionsRequest>,
-        ) -> std::result::Result<tonic::Response<super::InitTransactionsResponse>, tonic::Status>
-        {
-            self.inner.ready().await.map_err(|e| {
-                tonic::Status::unknown(format!("Service was not ready: {}", e.into()))
-            })?;
+        ) -> std::result::Result<
+            tonic::Response<super::InitTransactionsResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
             let path = http::uri::PathAndQuery::from_static(
                 "/ottla.v1.TransactionService/InitTransactions",
             );
             let mut req = request.into_request();
             req.extensions_mut()
-                .insert(GrpcMethod::new("ottla.v1.TransactionService", "InitTransactions"));
+                .insert(
+                    GrpcMethod::new("ottla.v1.TransactionService", "InitTransactions"),
+                );
             self.inner.unary(req, path, codec).await
         }
         pub async fn end_transaction(
             &mut self,
             request: impl tonic::IntoRequest<super::EndTransactionRequest>,
-        ) -> std::result::Result<tonic::Response<super::EndTransactionResponse>, tonic::Status>
-        {
-            self.inner.ready().await.map_err(|e| {
-                tonic::Status::unknown(format!("Service was not ready: {}", e.into()))
-            })?;
+        ) -> std::result::Result<
+            tonic::Response<super::EndTransactionResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path =
-                http::uri::PathAndQuery::from_static("/ottla.v1.TransactionService/EndTransaction");
+            let path = http::uri::PathAndQuery::from_static(
+                "/ottla.v1.TransactionService/EndTransaction",
+            );
             let mut req = request.into_request();
             req.extensions_mut()
-                .insert(GrpcMethod::new("ottla.v1.TransactionService", "EndTransaction"));
+                .insert(
+                    GrpcMethod::new("ottla.v1.TransactionService", "EndTransaction"),
+                );
             self.inner.unary(req, path, codec).await
         }
         /// Transactional ids that this node coordinates. Ask every node for all of them.
         pub async fn list_transactions(
             &mut self,
             request: impl tonic::IntoRequest<super::ListTransactionsRequest>,
-        ) -> std::result::Result<tonic::Response<super::ListTransactionsResponse>, tonic::Status>
-        {
-            self.inner.ready().await.map_err(|e| {
-                tonic::Status::unknown(format!("Service was not ready: {}", e.into()))
-            })?;
+        ) -> std::result::Result<
+            tonic::Response<super::ListTransactionsResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
             let path = http::uri::PathAndQuery::from_static(
                 "/ottla.v1.TransactionService/ListTransactions",
             );
             let mut req = request.into_request();
             req.extensions_mut()
-                .insert(GrpcMethod::new("ottla.v1.TransactionService", "ListTransactions"));
+                .insert(
+                    GrpcMethod::new("ottla.v1.TransactionService", "ListTransactions"),
+                );
             self.inner.unary(req, path, codec).await
         }
         pub async fn describe_transaction(
             &mut self,
             request: impl tonic::IntoRequest<super::DescribeTransactionRequest>,
-        ) -> std::result::Result<tonic::Response<super::DescribeTransactionResponse>, tonic::Status>
-        {
-            self.inner.ready().await.map_err(|e| {
-                tonic::Status::unknown(format!("Service was not ready: {}", e.into()))
-            })?;
+        ) -> std::result::Result<
+            tonic::Response<super::DescribeTransactionResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
             let path = http::uri::PathAndQuery::from_static(
                 "/ottla.v1.TransactionService/DescribeTransaction",
             );
             let mut req = request.into_request();
             req.extensions_mut()
-                .insert(GrpcMethod::new("ottla.v1.TransactionService", "DescribeTransaction"));
+                .insert(
+                    GrpcMethod::new("ottla.v1.TransactionService", "DescribeTransaction"),
+                );
             self.inner.unary(req, path, codec).await
         }
         /// For an operator: aborts a transaction that hangs, and fences its producer.
         pub async fn abort_transaction(
             &mut self,
             request: impl tonic::IntoRequest<super::AbortTransactionRequest>,
-        ) -> std::result::Result<tonic::Response<super::AbortTransactionResponse>, tonic::Status>
-        {
-            self.inner.ready().await.map_err(|e| {
-                tonic::Status::unknown(format!("Service was not ready: {}", e.into()))
-            })?;
+        ) -> std::result::Result<
+            tonic::Response<super::AbortTransactionResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
             let path = http::uri::PathAndQuery::from_static(
                 "/ottla.v1.TransactionService/AbortTransaction",
             );
             let mut req = request.into_request();
             req.extensions_mut()
-                .insert(GrpcMethod::new("ottla.v1.TransactionService", "AbortTransaction"));
+                .insert(
+                    GrpcMethod::new("ottla.v1.TransactionService", "AbortTransaction"),
+                );
             self.inner.unary(req, path, codec).await
         }
         /// For backups: delays the end of the transactions that this node coordinates. Call it on every
@@ -8172,14 +9480,22 @@ pub mod transaction_service_client {
         pub async fn pause_commits(
             &mut self,
             request: impl tonic::IntoRequest<super::PauseCommitsRequest>,
-        ) -> std::result::Result<tonic::Response<super::PauseCommitsResponse>, tonic::Status>
-        {
-            self.inner.ready().await.map_err(|e| {
-                tonic::Status::unknown(format!("Service was not ready: {}", e.into()))
-            })?;
+        ) -> std::result::Result<
+            tonic::Response<super::PauseCommitsResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
             let codec = tonic_prost::ProstCodec::default();
-            let path =
-                http::uri::PathAndQuery::from_static("/ottla.v1.TransactionService/PauseCommits");
+            let path = http::uri::PathAndQuery::from_static(
+                "/ottla.v1.TransactionService/PauseCommits",
+            );
             let mut req = request.into_request();
             req.extensions_mut()
                 .insert(GrpcMethod::new("ottla.v1.TransactionService", "PauseCommits"));
@@ -8194,7 +9510,7 @@ pub mod transaction_service_server {
         dead_code,
         missing_docs,
         clippy::wildcard_imports,
-        clippy::let_unit_value
+        clippy::let_unit_value,
     )]
     use tonic::codegen::*;
     /// Generated trait containing gRPC methods that should be implemented for use with TransactionServiceServer.
@@ -8203,25 +9519,40 @@ pub mod transaction_service_server {
         async fn init_transactions(
             &self,
             request: tonic::Request<super::InitTransactionsRequest>,
-        ) -> std::result::Result<tonic::Response<super::InitTransactionsResponse>, tonic::Status>;
+        ) -> std::result::Result<
+            tonic::Response<super::InitTransactionsResponse>,
+            tonic::Status,
+        >;
         async fn end_transaction(
             &self,
             request: tonic::Request<super::EndTransactionRequest>,
-        ) -> std::result::Result<tonic::Response<super::EndTransactionResponse>, tonic::Status>;
+        ) -> std::result::Result<
+            tonic::Response<super::EndTransactionResponse>,
+            tonic::Status,
+        >;
         /// Transactional ids that this node coordinates. Ask every node for all of them.
         async fn list_transactions(
             &self,
             request: tonic::Request<super::ListTransactionsRequest>,
-        ) -> std::result::Result<tonic::Response<super::ListTransactionsResponse>, tonic::Status>;
+        ) -> std::result::Result<
+            tonic::Response<super::ListTransactionsResponse>,
+            tonic::Status,
+        >;
         async fn describe_transaction(
             &self,
             request: tonic::Request<super::DescribeTransactionRequest>,
-        ) -> std::result::Result<tonic::Response<super::DescribeTransactionResponse>, tonic::Status>;
+        ) -> std::result::Result<
+            tonic::Response<super::DescribeTransactionResponse>,
+            tonic::Status,
+        >;
         /// For an operator: aborts a transaction that hangs, and fences its producer.
         async fn abort_transaction(
             &self,
             request: tonic::Request<super::AbortTransactionRequest>,
-        ) -> std::result::Result<tonic::Response<super::AbortTransactionResponse>, tonic::Status>;
+        ) -> std::result::Result<
+            tonic::Response<super::AbortTransactionResponse>,
+            tonic::Status,
+        >;
         /// For backups: delays the end of the transactions that this node coordinates. Call it on every
         /// node. Data that is read between two calls contains each transaction entirely or not at all if,
         /// for every partition, the first call reports nothing `completing` and both report the same
@@ -8229,7 +9560,10 @@ pub mod transaction_service_server {
         async fn pause_commits(
             &self,
             request: tonic::Request<super::PauseCommitsRequest>,
-        ) -> std::result::Result<tonic::Response<super::PauseCommitsResponse>, tonic::Status>;
+        ) -> std::result::Result<
+            tonic::Response<super::PauseCommitsResponse>,
+            tonic::Status,
+        >;
     }
     /// Writes to several partitions, and commits of offsets, that count all or not at all. Any node
     /// answers.
@@ -8270,7 +9604,10 @@ pub mod transaction_service_server {
                 max_encoding_message_size: None,
             }
         }
-        pub fn with_interceptor<F>(inner: T, interceptor: F) -> InterceptedService<Self, F>
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> InterceptedService<Self, F>
         where
             F: tonic::service::Interceptor,
         {
@@ -8325,19 +9662,26 @@ pub mod transaction_service_server {
                 "/ottla.v1.TransactionService/InitTransactions" => {
                     #[allow(non_camel_case_types)]
                     struct InitTransactionsSvc<T: TransactionService>(pub Arc<T>);
-                    impl<T: TransactionService>
-                        tonic::server::UnaryService<super::InitTransactionsRequest>
-                        for InitTransactionsSvc<T>
-                    {
+                    impl<
+                        T: TransactionService,
+                    > tonic::server::UnaryService<super::InitTransactionsRequest>
+                    for InitTransactionsSvc<T> {
                         type Response = super::InitTransactionsResponse;
-                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
                         fn call(
                             &mut self,
                             request: tonic::Request<super::InitTransactionsRequest>,
                         ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
                             let fut = async move {
-                                <T as TransactionService>::init_transactions(&inner, request).await
+                                <T as TransactionService>::init_transactions(
+                                        &inner,
+                                        request,
+                                    )
+                                    .await
                             };
                             Box::pin(fut)
                         }
@@ -8367,19 +9711,23 @@ pub mod transaction_service_server {
                 "/ottla.v1.TransactionService/EndTransaction" => {
                     #[allow(non_camel_case_types)]
                     struct EndTransactionSvc<T: TransactionService>(pub Arc<T>);
-                    impl<T: TransactionService>
-                        tonic::server::UnaryService<super::EndTransactionRequest>
-                        for EndTransactionSvc<T>
-                    {
+                    impl<
+                        T: TransactionService,
+                    > tonic::server::UnaryService<super::EndTransactionRequest>
+                    for EndTransactionSvc<T> {
                         type Response = super::EndTransactionResponse;
-                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
                         fn call(
                             &mut self,
                             request: tonic::Request<super::EndTransactionRequest>,
                         ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
                             let fut = async move {
-                                <T as TransactionService>::end_transaction(&inner, request).await
+                                <T as TransactionService>::end_transaction(&inner, request)
+                                    .await
                             };
                             Box::pin(fut)
                         }
@@ -8409,19 +9757,26 @@ pub mod transaction_service_server {
                 "/ottla.v1.TransactionService/ListTransactions" => {
                     #[allow(non_camel_case_types)]
                     struct ListTransactionsSvc<T: TransactionService>(pub Arc<T>);
-                    impl<T: TransactionService>
-                        tonic::server::UnaryService<super::ListTransactionsRequest>
-                        for ListTransactionsSvc<T>
-                    {
+                    impl<
+                        T: TransactionService,
+                    > tonic::server::UnaryService<super::ListTransactionsRequest>
+                    for ListTransactionsSvc<T> {
                         type Response = super::ListTransactionsResponse;
-                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
                         fn call(
                             &mut self,
                             request: tonic::Request<super::ListTransactionsRequest>,
                         ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
                             let fut = async move {
-                                <T as TransactionService>::list_transactions(&inner, request).await
+                                <T as TransactionService>::list_transactions(
+                                        &inner,
+                                        request,
+                                    )
+                                    .await
                             };
                             Box::pin(fut)
                         }
@@ -8451,19 +9806,25 @@ pub mod transaction_service_server {
                 "/ottla.v1.TransactionService/DescribeTransaction" => {
                     #[allow(non_camel_case_types)]
                     struct DescribeTransactionSvc<T: TransactionService>(pub Arc<T>);
-                    impl<T: TransactionService>
-                        tonic::server::UnaryService<super::DescribeTransactionRequest>
-                        for DescribeTransactionSvc<T>
-                    {
+                    impl<
+                        T: TransactionService,
+                    > tonic::server::UnaryService<super::DescribeTransactionRequest>
+                    for DescribeTransactionSvc<T> {
                         type Response = super::DescribeTransactionResponse;
-                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
                         fn call(
                             &mut self,
                             request: tonic::Request<super::DescribeTransactionRequest>,
                         ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
                             let fut = async move {
-                                <T as TransactionService>::describe_transaction(&inner, request)
+                                <T as TransactionService>::describe_transaction(
+                                        &inner,
+                                        request,
+                                    )
                                     .await
                             };
                             Box::pin(fut)
@@ -8494,19 +9855,26 @@ pub mod transaction_service_server {
                 "/ottla.v1.TransactionService/AbortTransaction" => {
                     #[allow(non_camel_case_types)]
                     struct AbortTransactionSvc<T: TransactionService>(pub Arc<T>);
-                    impl<T: TransactionService>
-                        tonic::server::UnaryService<super::AbortTransactionRequest>
-                        for AbortTransactionSvc<T>
-                    {
+                    impl<
+                        T: TransactionService,
+                    > tonic::server::UnaryService<super::AbortTransactionRequest>
+                    for AbortTransactionSvc<T> {
                         type Response = super::AbortTransactionResponse;
-                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
                         fn call(
                             &mut self,
                             request: tonic::Request<super::AbortTransactionRequest>,
                         ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
                             let fut = async move {
-                                <T as TransactionService>::abort_transaction(&inner, request).await
+                                <T as TransactionService>::abort_transaction(
+                                        &inner,
+                                        request,
+                                    )
+                                    .await
                             };
                             Box::pin(fut)
                         }
@@ -8536,19 +9904,23 @@ pub mod transaction_service_server {
                 "/ottla.v1.TransactionService/PauseCommits" => {
                     #[allow(non_camel_case_types)]
                     struct PauseCommitsSvc<T: TransactionService>(pub Arc<T>);
-                    impl<T: TransactionService>
-                        tonic::server::UnaryService<super::PauseCommitsRequest>
-                        for PauseCommitsSvc<T>
-                    {
+                    impl<
+                        T: TransactionService,
+                    > tonic::server::UnaryService<super::PauseCommitsRequest>
+                    for PauseCommitsSvc<T> {
                         type Response = super::PauseCommitsResponse;
-                        type Future = BoxFuture<tonic::Response<Self::Response>, tonic::Status>;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
                         fn call(
                             &mut self,
                             request: tonic::Request<super::PauseCommitsRequest>,
                         ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
                             let fut = async move {
-                                <T as TransactionService>::pause_commits(&inner, request).await
+                                <T as TransactionService>::pause_commits(&inner, request)
+                                    .await
                             };
                             Box::pin(fut)
                         }
@@ -8575,16 +9947,25 @@ pub mod transaction_service_server {
                     };
                     Box::pin(fut)
                 }
-                _ => Box::pin(async move {
-                    let mut response = http::Response::new(tonic::body::Body::default());
-                    let headers = response.headers_mut();
-                    headers.insert(
-                        tonic::Status::GRPC_STATUS,
-                        (tonic::Code::Unimplemented as i32).into(),
-                    );
-                    headers.insert(http::header::CONTENT_TYPE, tonic::metadata::GRPC_CONTENT_TYPE);
-                    Ok(response)
-                }),
+                _ => {
+                    Box::pin(async move {
+                        let mut response = http::Response::new(
+                            tonic::body::Body::default(),
+                        );
+                        let headers = response.headers_mut();
+                        headers
+                            .insert(
+                                tonic::Status::GRPC_STATUS,
+                                (tonic::Code::Unimplemented as i32).into(),
+                            );
+                        headers
+                            .insert(
+                                http::header::CONTENT_TYPE,
+                                tonic::metadata::GRPC_CONTENT_TYPE,
+                            );
+                        Ok(response)
+                    })
+                }
             }
         }
     }

@@ -26,10 +26,9 @@ async fn deletions_are_audited_on_both_ports() -> anyhow::Result<()> {
         let audited = log.lines().filter(|line| line.contains("ottla_audit"));
         audited.filter(|line| parts.iter().all(|part| line.contains(part))).count()
     };
+    assert_eq!(entries(&["DeleteRecordsRequest", "done"]), 2, "one for each port in\n{log}");
     for parts in [
-        &["DeleteRecordsRequest", "before_offset: None", "done"][..],
-        &["DeleteRecordsRequest", "before_offset: Some(0)", "done"],
-        &["DeleteGroupRequest", "grpc", "UNKNOWN_GROUP"],
+        &["DeleteGroupRequest", "grpc", "UNKNOWN_GROUP"][..],
         &["DeleteGroupRequest", "kafka"],
         &["DeleteOffsets", "kafka"],
         // Once each: the request that only fetches a fencing token is not audited.

@@ -1,13 +1,17 @@
 //! Every call of every gRPC service.
 
 use super::Needs::{Nothing, Right, ToBeNode};
-use super::{Caller, Guarded, NAME, Needs, PASSWORD, local};
+use super::{Caller, Guarded, NAME, Needs, PASSWORD, acl, local};
+use crate::queues::redrive::letter;
 use crate::tls::channel;
 use anyhow::Context as _;
 use bytes::{Buf as _, BufMut as _, Bytes};
 use ottla_access::{Operation as O, ResourceKind as K};
+use ottla_chaos::process::wait_until;
+use ottla_client::processing::{ProcessingError, redrive};
+use ottla_client::{NewTopic, PartitionReader, ReaderOptions, StartPosition};
 use ottla_proto::v1::{self, ErrorReason as R};
-use ottla_proto::{ApiError, FILE_DESCRIPTOR_SET};
+use ottla_proto::{AUDIT_TOPIC, ApiError, FILE_DESCRIPTOR_SET};
 use prost::Message;
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -152,6 +156,7 @@ fn table() -> Vec<(&'static str, Bytes, Needs)> {
         ),
         ("ottla.v1.ClusterService/GetClusterInfo", nothing(), cluster(O::Describe)),
         ("ottla.v1.ClusterService/GetClusterHealth", nothing(), cluster(O::Describe)),
+        ("ottla.v1.ClusterService/CheckRestart", nothing(), cluster(O::Describe)),
         ("ottla.v1.ClusterService/DescribeQuorum", nothing(), cluster(O::Describe)),
         ("ottla.v1.ClusterService/AddVoter", nothing(), cluster(O::Alter)),
         ("ottla.v1.ClusterService/RemoveNode", nothing(), cluster(O::Alter)),
@@ -235,6 +240,12 @@ fn table() -> Vec<(&'static str, Bytes, Needs)> {
             "ottla.v1.ShareGroupService/DeleteShareGroup",
             body(v1::DeleteShareGroupRequest { group: name(), ..Default::default() }),
             group(O::Delete),
+        ),
+        (
+            // The queue no longer exists. `a_redrive_needs_every_permission` covers the rest.
+            "ottla.v1.ShareGroupService/RedriveDeadLetters",
+            body(v1::RedriveDeadLettersRequest { group: name(), ..Default::default() }),
+            group(O::Describe),
         ),
         ("ottla.v1.AccessService/AlterUser", nothing(), cluster(O::Alter)),
         ("ottla.v1.AccessService/DeleteUser", nothing(), cluster(O::Alter)),
@@ -373,4 +384,56 @@ async fn a_queue_is_no_way_around_the_rights_of_a_topic() -> anyhow::Result<()> 
     assert!(refused.is_err_and(|error| error.is(R::AccessDenied)));
     guarded.allow("alice", O::Read, K::Topic, NAME).await?;
     Ok(alice.subscribe_share_group(NAME, [NAME]).await?)
+}
+
+/// The node reads, writes and commits with its own certificate, so it must check for the caller.
+#[tokio::test]
+async fn a_redrive_needs_every_permission() -> anyhow::Result<()> {
+    const DEAD: &str = "t-dead";
+    let guarded = Guarded::start().await?;
+    let admin = &guarded.admin;
+    admin.create_topic(NewTopic::new(DEAD, 1)).await?;
+    admin.subscribe_share_group(NAME, [NAME]).await?;
+    let node = &guarded.client;
+    node.producer().send_and_wait(DEAD, letter(NAME, "key", "failed")).await?;
+    let needed = [
+        acl("alice", O::Describe, K::Group, NAME),
+        acl("alice", O::Read, K::Group, "t-redrive"),
+        acl("alice", O::Read, K::Topic, DEAD),
+        acl("alice", O::Write, K::Topic, NAME),
+    ];
+    // Describe is not enough for any of the last three.
+    let describe = [(K::Group, "t-redrive"), (K::Topic, DEAD), (K::Topic, NAME)]
+        .map(|(kind, name)| acl("alice", O::Describe, kind, name));
+    admin.alter_acls([&needed[..], &describe].concat(), vec![]).await?;
+    let alice = guarded.client_as("alice").await?;
+    let producer = alice.producer();
+    for missing in needed {
+        admin.alter_acls(vec![], vec![missing.clone()]).await?;
+        let result = redrive(&alice, &producer, NAME, DEAD, "").await;
+        let is_denied =
+            matches!(&result, Err(ProcessingError::Producer(error)) if error.is(R::AccessDenied));
+        assert!(is_denied, "without {missing:?}: {result:?}");
+        admin.alter_acls(vec![missing], vec![]).await?;
+    }
+    assert_eq!(node.offset_of(NAME, 0, StartPosition::End).await?, 0);
+    assert_eq!(redrive(&alice, &producer, NAME, DEAD, "").await?, 1);
+    wait_until("the redrive is in the audit log", async || {
+        let options = ReaderOptions::default();
+        let end = node.offset_of(AUDIT_TOPIC, 0, StartPosition::End).await?;
+        let reader = PartitionReader::open(node, AUDIT_TOPIC, 0, StartPosition::Start, options);
+        let mut reader = reader.await?.read_until(end);
+        while let Some(batch) = reader.next_batch().await? {
+            for record in &batch.records {
+                let event: serde_json::Value = record.json()?;
+                let action = event["action"].as_str().unwrap_or_default();
+                if action.contains("Redrive") && event["outcome"] == "done" {
+                    assert_eq!(event["user"], "alice");
+                    return Ok(());
+                }
+            }
+        }
+        anyhow::bail!("no such event")
+    })
+    .await
 }

@@ -64,6 +64,8 @@ impl Caller {
 /// One node with access control, and users.
 struct Guarded {
     cluster: Cluster,
+    /// Both use the certificate of a node.
+    client: Client,
     admin: Admin,
     /// With the certificate of a node, and without one.
     node: Arc<dyn Network>,
@@ -131,7 +133,7 @@ impl Guarded {
             let password = Some(PASSWORD.to_owned());
             admin.alter_user(user, UserChange { password, ..UserChange::default() }).await?;
         }
-        Ok(Self { cluster, admin, node, plain, ca })
+        Ok(Self { cluster, client, admin, node, plain, ca })
     }
 
     async fn allow(
@@ -147,11 +149,15 @@ impl Guarded {
     }
 
     async fn admin_as(&self, user: &str) -> anyhow::Result<Admin> {
+        Ok(self.client_as(user).await?.admin())
+    }
+
+    async fn client_as(&self, user: &str) -> anyhow::Result<Client> {
         let (login, files) =
             (Login::new(user, PASSWORD), TlsFiles { ca: self.ca.clone(), own: None });
         let bootstrap = HostPort::parse_list(&self.cluster.bootstrap().join(","))?;
         let options = ClientOptions::default();
-        Ok(Client::connect_as(&login, files, &bootstrap, options).await?.admin())
+        Ok(Client::connect_as(&login, files, &bootstrap, options).await?)
     }
 
     /// The topics that a user is shown.

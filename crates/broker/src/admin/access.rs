@@ -39,17 +39,18 @@ impl Operation for ListAcls {
     }
 }
 
-/// Deletes and returns the ACLs that match.
-pub struct DeleteAcls<'a>(pub &'a (dyn Fn(&Acl) -> bool + Sync));
+/// Deletes and returns the ACLs that match. An invalid filter is rejected only after authorization.
+pub struct DeleteAcls<'a>(pub Result<&'a (dyn Fn(&Acl) -> bool + Sync), ApiError>);
 
 impl Operation for DeleteAcls<'_> {
     type Response = Vec<Arc<Acl>>;
 
     async fn execute(self, call: Call<'_>) -> Result<Self::Response, ApiError> {
+        let matches = self.0?;
         // A stale image would miss ACLs, and leave revoked permissions in force.
         let image = call.broker.metadata.current_image(call.deadline).await?;
         let matching: Vec<_> =
-            image.access.acls().iter().filter(|acl| self.0(acl)).cloned().collect();
+            image.access.acls().iter().filter(|acl| matches(acl)).cloned().collect();
         let remove = matching.iter().map(|acl| acl_to_wire(acl)).collect();
         call.run(v1::AlterAclsRequest { remove, ..Default::default() }).await?;
         Ok(matching)

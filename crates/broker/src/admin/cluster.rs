@@ -1,12 +1,13 @@
 //! Describes the nodes, their disks and the health of the cluster.
 
+use super::metadata::describe;
 use crate::Broker;
 use crate::operation::{Call, Operation};
 use ottla_commitlog::data_dir::DirectoryState;
 use ottla_metadata::QuorumStatus;
 use ottla_metadata::controller::MAX_MEMBER_LAG;
 use ottla_metadata::image::{Image, Partition};
-use ottla_proto::{ApiError, NodeId, PartitionId, v1};
+use ottla_proto::{ApiError, NodeId, PartitionId, restart, v1};
 use ottla_replication::{DiskStatus, LocalLog, ReplicaCounts, Room};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -38,6 +39,25 @@ impl Operation for v1::GetClusterInfoRequest {
             open_ports: broker.settings.open_ports.clone(),
             local_replicas: Some(local_replicas(broker.replicas.counts())),
         })
+    }
+}
+
+impl Operation for v1::CheckRestartRequest {
+    type Response = v1::CheckRestartResponse;
+
+    async fn execute(
+        self,
+        Call { broker, deadline, .. }: Call<'_>,
+    ) -> Result<Self::Response, ApiError> {
+        let quorum = broker.metadata.administer(v1::DescribeQuorumRequest {}, deadline).await?;
+        // Read last: a node that has just started must not be judged by the ISRs from before.
+        let image = broker.metadata.current_image(deadline).await?;
+        let nodes = nodes(broker, &image, &members(&broker.metadata.quorum()));
+        let by_name = image.topic_ids.values().filter_map(|id| image.topics.get(id));
+        let topics = by_name
+            .map(|topic| (describe(&image, topic), topic.config.min_insync_replicas as usize));
+        let check = restart::check(self.node_id, &nodes, &quorum, topics)?;
+        Ok(v1::CheckRestartResponse { header: broker.header(), ..check })
     }
 }
 

@@ -2,7 +2,7 @@
 //! letters, so the same redrive works for both.
 
 use ottla_coordinator::share::DeadLetter;
-use ottla_proto::headers::{REPLAYED_FOR, failure};
+use ottla_proto::headers::{failure, is_failure_history};
 use ottla_proto::v1;
 
 /// Copies a record of `topic`, and adds headers that describe the failure.
@@ -11,12 +11,8 @@ pub(super) fn dead_letter(
     letter: &DeadLetter,
     topic: &str,
 ) -> v1::Record {
-    let previous = |name: &str| {
-        let found = record.headers.iter().rev().find(|header| header.name == name.as_bytes())?;
-        String::from_utf8(found.value.as_ref()?.to_vec()).ok()
-    };
-    let rounds =
-        previous(failure::ROUNDS).and_then(|rounds| rounds.parse::<u32>().ok()).unwrap_or(0);
+    let rounds = header_text(&record, failure::ROUNDS).and_then(|text| text.parse().ok());
+    let rounds: u32 = rounds.unwrap_or(0);
     // The origin never comes from the record's headers: its producer could name any topic there.
     let failure_headers = [
         (failure::TOPIC, topic.to_owned()),
@@ -33,11 +29,15 @@ pub(super) fn dead_letter(
         name: name.as_bytes().into(),
         value: Some(value.into()),
     });
-    let is_reserved = |header: &v1::Header| {
-        header.name.starts_with(failure::PREFIX.as_bytes()) || header.name == REPLAYED_FOR
-    };
-    let user_headers = record.headers.iter().filter(|header| !is_reserved(header)).cloned();
+    let user_headers =
+        record.headers.into_iter().filter(|header| !is_failure_history(&header.name));
     let headers = user_headers.chain(failure_headers).collect();
     // Retention uses the timestamp, so the dead letter gets the current time.
     v1::Record { key: record.key, value: record.value, headers, timestamp_ms: None }
+}
+
+/// The last header with this name, if it is text.
+pub(super) fn header_text<'a>(record: &'a v1::ConsumedRecord, name: &str) -> Option<&'a str> {
+    let header = record.headers.iter().rfind(|header| header.name == name)?;
+    str::from_utf8(header.value.as_ref()?).ok()
 }

@@ -7,6 +7,7 @@ mod leases;
 mod members;
 mod recent;
 mod records;
+mod redrive;
 pub(crate) mod retention;
 mod worker;
 
@@ -31,6 +32,7 @@ use std::collections::BTreeSet;
 pub(crate) struct Shares {
     pub(crate) router: Router<ShareCoordinator>,
     pub(crate) records: JobRecords,
+    pub(crate) redrives: redrive::RedriveLocks,
 }
 
 fn partition_of(image: &Image, topic: &str, index: u32) -> Result<PartitionId, ApiError> {

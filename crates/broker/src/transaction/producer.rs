@@ -45,7 +45,8 @@ impl Operation for InitTransactions {
 /// Commits or aborts. Returns the producer of the next transaction.
 pub struct EndTransaction {
     pub id: TransactionalId,
-    pub end: End,
+    /// An invalid request is rejected only after authorization.
+    pub end: Result<End, ApiError>,
     /// Must be `Local` if the producer keeps its epoch: a forwarded copy could arrive late and end
     /// the next transaction.
     pub routing: Routing,
@@ -55,7 +56,7 @@ impl Operation for EndTransaction {
     type Response = Producer;
 
     async fn execute(self, Call { broker, deadline, .. }: Call<'_>) -> Result<Producer, ApiError> {
-        broker.transactions.router.route(self.routing, &self.id, self.end, deadline).await
+        broker.transactions.router.route(self.routing, &self.id, self.end?, deadline).await
     }
 }
 

@@ -1,8 +1,7 @@
 //! Committed offsets of groups, and when they expire.
 //!
-//! That a commit is not beyond the end of its partition is checked by the node
-//! (`node/src/ends.rs`): a group's state is a function of its own records, which say nothing of
-//! other partitions.
+//! The broker checks that a commit is not beyond the end of its partition, because a group's state
+//! is a function of its own records.
 
 use super::error::GroupError;
 use super::group::Group;

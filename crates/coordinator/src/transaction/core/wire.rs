@@ -1,7 +1,8 @@
 //! Records as they stand in `__transaction_state`.
 
+use super::outcome::Outcome;
 use super::producer::Producer;
-use super::records::{Outcome, Prepared, Record, State, Transaction};
+use super::records::{Prepared, Record, State, Transaction};
 use crate::records::{EncodedRecord, UnreadableRecord, lists, partitions};
 use ottla_proto::internal::v1 as wire;
 use ottla_proto::internal::v1::transaction_value::State as WireState;

@@ -1,0 +1,104 @@
+//! `RedriveDeadLetters`: stored progress, cursors, and partitions that other nodes lead.
+
+use crate::queue_edges::{JOBS, one_node};
+use crate::queues::client;
+use ottla_chaos::process::Cluster;
+use ottla_client::processing::redrive;
+use ottla_client::{Client, ProducerRecord, StartPosition, partition_for_key, v1};
+use ottla_proto::headers::failure;
+use v1::share_group_service_client::ShareGroupServiceClient;
+
+const DEAD: &str = "jobs-dead";
+
+/// A dead letter of the queue with this name, which reads the topic with the same name.
+pub(crate) fn letter(queue: &str, key: &str, cause: &str) -> ProducerRecord {
+    ProducerRecord::keyed(key.to_owned(), "job")
+        .with_header(failure::GROUP, queue.to_owned())
+        .with_header(failure::TOPIC, queue.to_owned())
+        .with_header(failure::CAUSE, cause.to_owned())
+}
+
+async fn write_letters(client: &Client, causes: &[&str]) -> anyhow::Result<()> {
+    client.admin().subscribe_share_group(JOBS, [JOBS]).await?;
+    for cause in causes {
+        client.producer().send_and_wait(DEAD, letter(JOBS, "key", cause)).await?;
+    }
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn many_letters_return_once_to_the_partitions_of_their_keys() -> anyhow::Result<()> {
+    const LETTERS: u64 = 600;
+    let cluster = Cluster::start_patient(3).await?;
+    cluster.create_topic(JOBS, 3, &[]).await?;
+    cluster.create_topic(DEAD, 3, &[]).await?;
+    let client = client(&cluster).await?;
+    client.admin().subscribe_share_group(JOBS, [JOBS]).await?;
+    let producer = client.producer();
+    let dead = producer.topic(DEAD).await?;
+    let mut expected = [0; 3];
+    for key in (0..LETTERS).map(|number| number.to_string()) {
+        expected[partition_for_key(key.as_bytes(), 3) as usize] += 1;
+        drop(dead.send(letter(JOBS, &key, "failed")).await?);
+    }
+    producer.flush().await;
+    assert_eq!(redrive(&client, &producer, JOBS, DEAD, "").await?, LETTERS);
+    assert_eq!(redrive(&client, &producer, JOBS, DEAD, "").await?, 0);
+    for (partition, expected) in (0..).zip(expected) {
+        assert_eq!(client.offset_of(JOBS, partition, StartPosition::End).await?, expected);
+    }
+    Ok(())
+}
+
+#[tokio::test]
+async fn progress_of_an_earlier_release_is_kept() -> anyhow::Result<()> {
+    let (cluster, client) = one_node().await?;
+    cluster.create_topic(DEAD, 1, &[]).await?;
+    write_letters(&client, &["spam", "disk full", "spam", "disk full"]).await?;
+    let progress = v1::OffsetCommit {
+        topic: DEAD.to_owned(),
+        offset: 1,
+        metadata: "2 disk\n".to_owned(),
+        ..Default::default()
+    };
+    client.admin().commit_offsets("jobs-redrive", vec![progress]).await?;
+    assert_eq!(redrive(&client, &client.producer(), JOBS, DEAD, "").await?, 2);
+    Ok(())
+}
+
+#[tokio::test]
+async fn a_cursor_bounds_the_redrive_and_skips_no_later_letter() -> anyhow::Result<()> {
+    let (mut cluster, client) = one_node().await?;
+    cluster.create_topic(DEAD, 1, &[]).await?;
+    write_letters(&client, &["a", "b", "c"]).await?;
+    let mut service = ShareGroupServiceClient::new(cluster.node(1).channel()?);
+    // This also waits for the coordinator, which a plain gRPC call does not.
+    assert_eq!(redrive(&client, &client.producer(), JOBS, DEAD, "none").await?, 0);
+    for (end_offset, expected) in [(1, 1), (u64::MAX, 2)] {
+        let (group, topic) = (JOBS.to_owned(), DEAD.to_owned());
+        let cursor = Some(v1::RedriveCursor { partition: 0, end_offset: Some(end_offset) });
+        let mut request = v1::RedriveDeadLettersRequest { group, topic, cursor, cause: "".into() };
+        let mut sent = 0;
+        while request.cursor.is_some() {
+            let response = service.redrive_dead_letters(request.clone()).await?.into_inner();
+            sent += response.sent;
+            request.cursor = response.cursor;
+        }
+        assert_eq!(sent, expected);
+    }
+    write_letters(&client, &["d"]).await?;
+    assert_eq!(redrive(&client, &client.producer(), JOBS, DEAD, "").await?, 1);
+    Ok(())
+}
+
+/// Otherwise every attempt would send the letter again.
+#[tokio::test]
+async fn no_letter_is_sent_if_its_progress_cannot_be_stored() -> anyhow::Result<()> {
+    let (cluster, client) = one_node().await?;
+    cluster.create_topic(DEAD, 1, &[]).await?;
+    let cause = "x".repeat(5_000);
+    write_letters(&client, &[&cause]).await?;
+    assert!(redrive(&client, &client.producer(), JOBS, DEAD, &cause).await.is_err());
+    assert_eq!(client.offset_of(JOBS, 0, StartPosition::End).await?, 0);
+    Ok(())
+}
