@@ -1,7 +1,7 @@
 //! Users, and what they may do.
 
 use crate::ClientError;
-use crate::admin::{Admin, request_id};
+use crate::admin::{Admin, missing, request_id};
 use crate::channel::Connection;
 use crate::client::Asked;
 use ottla_access::scram::{DEFAULT_ITERATIONS, Mechanism, SALT_BYTES};
@@ -68,11 +68,9 @@ impl Admin {
         change: UserChange,
     ) -> Result<v1::User, ClientError> {
         let request = change.request(name);
-        let call = |connection: Connection, request| async move {
-            connection.access().alter_user(request).await
-        };
+        let call = async |to: Connection, request| to.access().alter_user(request).await;
         let answer = self.ask("changing the user", Asked::ToChange, request, call).await?;
-        answer.user.ok_or_else(|| ClientError::UnexpectedAnswer("no user in it".to_owned()))
+        answer.user.ok_or_else(|| missing("user"))
     }
 
     /// Deletes a user. Its ACLs stay.
@@ -82,9 +80,7 @@ impl Admin {
     /// Such as UNKNOWN_USER.
     pub async fn delete_user(&self, name: &str) -> Result<(), ClientError> {
         let request = v1::DeleteUserRequest { name: name.to_owned(), request_id: request_id() };
-        let call = |connection: Connection, request| async move {
-            connection.access().delete_user(request).await
-        };
+        let call = async |to: Connection, request| to.access().delete_user(request).await;
         self.ask("deleting the user", Asked::ToChange, request, call).await.map(drop)
     }
 
@@ -94,9 +90,7 @@ impl Admin {
     ///
     /// Such as ACCESS_DENIED, or no node answers.
     pub async fn list_users(&self) -> Result<Vec<v1::User>, ClientError> {
-        let call = |connection: Connection, request| async move {
-            connection.access().list_users(request).await
-        };
+        let call = async |to: Connection, request| to.access().list_users(request).await;
         let request = v1::ListUsersRequest {};
         Ok(self.ask("listing users", Asked::ToTell, request, call).await?.users)
     }
@@ -112,9 +106,7 @@ impl Admin {
         remove: Vec<v1::Acl>,
     ) -> Result<(u32, u32), ClientError> {
         let request = v1::AlterAclsRequest { add, remove, request_id: request_id() };
-        let call = |connection: Connection, request| async move {
-            connection.access().alter_acls(request).await
-        };
+        let call = async |to: Connection, request| to.access().alter_acls(request).await;
         let answer = self.ask("changing ACLs", Asked::ToChange, request, call).await?;
         Ok((answer.added, answer.removed))
     }
@@ -125,9 +117,7 @@ impl Admin {
     ///
     /// Such as ACCESS_DENIED, or no node answers.
     pub async fn list_acls(&self) -> Result<Vec<v1::Acl>, ClientError> {
-        let call = |connection: Connection, request| async move {
-            connection.access().list_acls(request).await
-        };
+        let call = async |to: Connection, request| to.access().list_acls(request).await;
         Ok(self.ask("listing ACLs", Asked::ToTell, v1::ListAclsRequest {}, call).await?.acls)
     }
 
@@ -140,9 +130,7 @@ impl Admin {
         &self,
         request: v1::CheckAccessRequest,
     ) -> Result<v1::CheckAccessResponse, ClientError> {
-        let call = |connection: Connection, request| async move {
-            connection.access().check_access(request).await
-        };
+        let call = async |to: Connection, request| to.access().check_access(request).await;
         self.ask("checking a right", Asked::ToTell, request, call).await
     }
 }

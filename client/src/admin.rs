@@ -98,6 +98,11 @@ pub(crate) fn request_id() -> Bytes {
     RequestId::random().to_wire().into()
 }
 
+/// The error for a response that lacks a required field.
+pub(crate) fn missing(field: &str) -> ClientError {
+    ClientError::UnexpectedAnswer(format!("no {field} in it"))
+}
+
 /// Administration of topics and the cluster. Every call takes at most
 /// `ClientOptions::request_timeout`.
 #[derive(Clone, Debug)]
@@ -130,11 +135,9 @@ impl Admin {
             request_id: request_id(),
             ..Default::default()
         };
-        let call = |connection: Connection, request| async move {
-            connection.topics().create_topic(request).await
-        };
+        let call = async |to: Connection, request| to.topics().create_topic(request).await;
         let answer = self.ask("creating the topic", Asked::ToChange, request, call).await?;
-        answer.topic.ok_or_else(|| ClientError::UnexpectedAnswer("no topic in it".to_owned()))
+        answer.topic.ok_or_else(|| missing("topic"))
     }
 
     /// Deletes a topic and all its records.
@@ -144,9 +147,7 @@ impl Admin {
     /// Such as UNKNOWN_TOPIC.
     pub async fn delete_topic(&self, name: &str) -> Result<(), ClientError> {
         let request = v1::DeleteTopicRequest { name: name.to_owned(), request_id: request_id() };
-        let call = |connection: Connection, request| async move {
-            connection.topics().delete_topic(request).await
-        };
+        let call = async |to: Connection, request| to.topics().delete_topic(request).await;
         self.ask("deleting the topic", Asked::ToChange, request, call).await.map(drop)
     }
 
@@ -168,11 +169,9 @@ impl Admin {
             validate_only: change.validate_only,
             request_id: request_id(),
         };
-        let call = |connection: Connection, request| async move {
-            connection.topics().alter_topic_config(request).await
-        };
+        let call = async |to: Connection, request| to.topics().alter_topic_config(request).await;
         let answer = self.ask("altering the topic", Asked::ToChange, request, call).await?;
-        answer.topic.ok_or_else(|| ClientError::UnexpectedAnswer("no topic in it".to_owned()))
+        answer.topic.ok_or_else(|| missing("topic"))
     }
 
     /// Adds partitions to a topic, up to `partitions` in all. Running producers and
@@ -198,13 +197,9 @@ impl Admin {
             request_id,
             ..Default::default()
         };
-        let call = |connection: Connection, request| async move {
-            connection.topics().create_partitions(request).await
-        };
+        let call = async |to: Connection, request| to.topics().create_partitions(request).await;
         let answer = self.ask("adding partitions", Asked::ToChange, request, call).await?;
-        let topic = answer
-            .topic
-            .ok_or_else(|| ClientError::UnexpectedAnswer("no topic in it".to_owned()))?;
+        let topic = answer.topic.ok_or_else(|| missing("topic"))?;
         Ok(Grown { topic, added: answer.added })
     }
 
@@ -227,13 +222,9 @@ impl Admin {
         let (topic, election) = (topic.to_owned(), election.into());
         let request_id = request_id();
         let request = v1::ElectLeaderRequest { topic, partition, election, request_id };
-        let call = |connection: Connection, request| async move {
-            connection.topics().elect_leader(request).await
-        };
+        let call = async |to: Connection, request| to.topics().elect_leader(request).await;
         let answer = self.ask("electing the leader", Asked::ToChange, request, call).await?;
-        let partition = answer
-            .partition
-            .ok_or_else(|| ClientError::UnexpectedAnswer("no partition in it".to_owned()))?;
+        let partition = answer.partition.ok_or_else(|| missing("partition"))?;
         Ok(Elected { partition, changed: answer.changed })
     }
 
@@ -274,9 +265,7 @@ impl Admin {
         &self,
         request: v1::ListTopicsRequest,
     ) -> Result<Vec<v1::TopicSummary>, ClientError> {
-        let call = |connection: Connection, request| async move {
-            connection.topics().list_topics(request).await
-        };
+        let call = async |to: Connection, request| to.topics().list_topics(request).await;
         let mut topics = self.ask("listing topics", Asked::ToTell, request, call).await?.topics;
         topics.sort_by(|a, b| a.name.cmp(&b.name));
         Ok(topics)
@@ -303,13 +292,9 @@ impl Admin {
         &self,
         request: v1::DescribeTopicRequest,
     ) -> Result<TopicDescription, ClientError> {
-        let call = |connection: Connection, request| async move {
-            connection.topics().describe_topic(request).await
-        };
+        let call = async |to: Connection, request| to.topics().describe_topic(request).await;
         let answer = self.ask("describing the topic", Asked::ToTell, request, call).await?;
-        let topic = answer
-            .topic
-            .ok_or_else(|| ClientError::UnexpectedAnswer("no topic in it".to_owned()))?;
+        let topic = answer.topic.ok_or_else(|| missing("topic"))?;
         Ok(TopicDescription { topic, options: answer.options })
     }
 
@@ -320,11 +305,9 @@ impl Admin {
     /// No node answers.
     pub async fn metadata(&self, topics: &[String]) -> Result<v1::ClusterMetadata, ClientError> {
         let request = v1::GetMetadataRequest { topics: topics.to_vec() };
-        let call = |connection: Connection, request| async move {
-            connection.metadata().get_metadata(request).await
-        };
+        let call = async |to: Connection, request| to.metadata().get_metadata(request).await;
         let answer = self.ask("reading metadata", Asked::ToTell, request, call).await?;
-        answer.metadata.ok_or_else(|| ClientError::UnexpectedAnswer("no metadata in it".to_owned()))
+        answer.metadata.ok_or_else(|| missing("metadata"))
     }
 
     /// The state of the cluster. This read is linearizable.
@@ -349,9 +332,7 @@ impl Admin {
         &self,
         request: v1::GetClusterInfoRequest,
     ) -> Result<v1::GetClusterInfoResponse, ClientError> {
-        let call = |connection: Connection, request| async move {
-            connection.cluster().get_cluster_info(request).await
-        };
+        let call = async |to: Connection, request| to.cluster().get_cluster_info(request).await;
         self.ask("reading the state of the cluster", Asked::ToTell, request, call).await
     }
 
@@ -361,9 +342,7 @@ impl Admin {
     ///
     /// No node answers that reaches a majority of the metadata quorum.
     pub async fn cluster_health(&self) -> Result<v1::GetClusterHealthResponse, ClientError> {
-        let call = |connection: Connection, request| async move {
-            connection.cluster().get_cluster_health(request).await
-        };
+        let call = async |to: Connection, request| to.cluster().get_cluster_health(request).await;
         let request = v1::GetClusterHealthRequest {};
         self.ask("reading the health of the cluster", Asked::ToTell, request, call).await
     }
@@ -374,9 +353,7 @@ impl Admin {
     ///
     /// The quorum has no leader.
     pub async fn describe_quorum(&self) -> Result<v1::DescribeQuorumResponse, ClientError> {
-        let call = |connection: Connection, request| async move {
-            connection.cluster().describe_quorum(request).await
-        };
+        let call = async |to: Connection, request| to.cluster().describe_quorum(request).await;
         let request = v1::DescribeQuorumRequest {};
         self.ask("reading the quorum", Asked::ToTell, request, call).await
     }
@@ -388,9 +365,7 @@ impl Admin {
     /// Such as UNKNOWN_NODE. LEARNER_BEHIND, TOO_FEW_VOTERS and MEMBERSHIP_CHANGE_RUNNING only
     /// if they lasted until the timeout.
     pub async fn add_voter(&self, node_id: u64) -> Result<v1::AddVoterResponse, ClientError> {
-        let call = |connection: Connection, request| async move {
-            connection.cluster().add_voter(request).await
-        };
+        let call = async |to: Connection, request| to.cluster().add_voter(request).await;
         // Idempotent, so it needs no request id.
         self.ask("adding the voter", Asked::ToChange, v1::AddVoterRequest { node_id }, call).await
     }
@@ -407,9 +382,7 @@ impl Admin {
         node_id: u64,
         force: bool,
     ) -> Result<v1::RemoveNodeResponse, ClientError> {
-        let call = |connection: Connection, request| async move {
-            connection.cluster().remove_node(request).await
-        };
+        let call = async |to: Connection, request| to.cluster().remove_node(request).await;
         let request = v1::RemoveNodeRequest { node_id, force };
         // Idempotent, so it needs no request id.
         self.ask("removing the node", Asked::ToChange, request, call).await
@@ -421,9 +394,7 @@ impl Admin {
     ///
     /// Such as NODE_IN_USE while it runs.
     pub async fn replace_disk(&self, node_id: u64) -> Result<v1::ReplaceDiskResponse, ClientError> {
-        let call = |connection: Connection, request| async move {
-            connection.cluster().replace_disk(request).await
-        };
+        let call = async |to: Connection, request| to.cluster().replace_disk(request).await;
         // Idempotent, so it needs no request id.
         let request = v1::ReplaceDiskRequest { node_id };
         self.ask("giving up the disk", Asked::ToChange, request, call).await
@@ -440,9 +411,7 @@ impl Admin {
         node_id: u64,
         cancel: bool,
     ) -> Result<v1::DrainNodeResponse, ClientError> {
-        let call = |connection: Connection, request| async move {
-            connection.cluster().drain_node(request).await
-        };
+        let call = async |to: Connection, request| to.cluster().drain_node(request).await;
         let request = v1::DrainNodeRequest { node_id, cancel, request_id: request_id() };
         self.ask("draining the node", Asked::ToChange, request, call).await
     }
@@ -457,9 +426,7 @@ impl Admin {
         &self,
         level: Option<u32>,
     ) -> Result<v1::UpgradeFeaturesResponse, ClientError> {
-        let call = |connection: Connection, request| async move {
-            connection.cluster().upgrade_features(request).await
-        };
+        let call = async |to: Connection, request| to.cluster().upgrade_features(request).await;
         let (level, request_id) = (level.unwrap_or(0), request_id());
         let request = v1::UpgradeFeaturesRequest { level, request_id };
         self.ask("raising the feature level", Asked::ToChange, request, call).await

@@ -1,6 +1,7 @@
 //! Administration of consumer groups. Any node may be asked: one that does not coordinate the
 //! group says so, and the next one is asked.
 
+use crate::admin::missing;
 use crate::channel::Connection;
 use crate::client::{Asked, with_timeout};
 use crate::{Admin, Client, ClientError, HostPort};
@@ -51,8 +52,7 @@ impl Client {
         };
         let v1::ListOffsetsResponse { high_watermark, offset: next, timestamp_ms, .. } =
             self.list_offsets("finding the lag", request).await?;
-        let end = high_watermark
-            .ok_or_else(|| ClientError::UnexpectedAnswer("no high watermark in it".to_owned()))?;
+        let end = high_watermark.ok_or_else(|| missing("high watermark"))?;
         let records = timestamp_ms.map_or(0, |_| end.saturating_sub(next));
         Ok(Lag { end, records, oldest_ms: timestamp_ms })
     }
@@ -108,37 +108,33 @@ impl Admin {
     }
 
     async fn groups_by_node(&self) -> Result<Vec<Answer<v1::ListGroupsResponse>>, ClientError> {
-        let call = |connection: Connection, timeout: Duration| async move {
-            let request = with_timeout(v1::ListGroupsRequest {}, timeout);
-            connection.groups().list_groups(request).await.map(Response::into_inner)
-        };
-        self.ask_every_node(call).await
+        let call = async |to: Connection, request| to.groups().list_groups(request).await;
+        self.ask_every_node(v1::ListGroupsRequest {}, call).await
     }
 
     /// Asks every node that coordinates anything.
-    pub(crate) async fn ask_every_node<T, F>(
+    pub(crate) async fn ask_every_node<Q: Clone, T, F>(
         &self,
-        call: impl Fn(Connection, Duration) -> F,
+        request: Q,
+        call: impl Fn(Connection, tonic::Request<Q>) -> F,
     ) -> Result<Vec<Answer<T>>, ClientError>
     where
-        F: Future<Output = Result<T, Status>>,
+        F: Future<Output = Result<Response<T>, Status>>,
     {
         // Everybody may ask for this. An empty name stands for no topic.
         let nodes = v1::GetMetadataRequest { topics: vec![String::new()] };
-        let metadata = |connection: Connection, request| async move {
-            connection.metadata().get_metadata(request).await
-        };
+        let metadata = async |to: Connection, request| to.metadata().get_metadata(request).await;
         let answer = self.ask("reading the nodes", Asked::ToTell, nodes, metadata).await?;
         let nodes = answer.metadata.unwrap_or_default().nodes;
         let endpoints =
             nodes.iter().filter(|node| !node.fenced).filter_map(|n| n.endpoint.as_ref());
         let endpoints: Vec<HostPort> = endpoints.filter_map(HostPort::from_wire).collect();
         let ask = |endpoint: HostPort| {
-            let call = &call;
+            let (call, request) = (&call, with_timeout(request.clone(), LIST_TIMEOUT));
             async move {
-                let call = |connection| call(connection, LIST_TIMEOUT);
+                let call = |connection| call(connection, request);
                 let answer = self.client().attempt(&endpoint, LIST_TIMEOUT, call).await;
-                (endpoint, answer)
+                (endpoint, answer.map(Response::into_inner))
             }
         };
         Ok(join_all(endpoints.into_iter().map(ask)).await)
@@ -154,9 +150,7 @@ impl Admin {
         group: &str,
     ) -> Result<v1::DescribeGroupResponse, ClientError> {
         let request = v1::DescribeGroupRequest { group: group.to_owned() };
-        let call = |connection: Connection, request| async move {
-            connection.groups().describe_group(request).await
-        };
+        let call = async |to: Connection, request| to.groups().describe_group(request).await;
         self.ask("describing the group", Asked::ToTell, request, call).await
     }
 
@@ -173,9 +167,7 @@ impl Admin {
     ) -> Result<(), ClientError> {
         let group = group.to_owned();
         let request = v1::CommitOffsetsRequest { group, offsets, ..Default::default() };
-        let call = |connection: Connection, request| async move {
-            connection.groups().commit_offsets(request).await
-        };
+        let call = async |to: Connection, request| to.groups().commit_offsets(request).await;
         // Idempotent, so it needs no request id.
         self.ask("committing offsets", Asked::ToChange, request, call).await.map(drop)
     }
@@ -187,9 +179,7 @@ impl Admin {
     /// Such as UNKNOWN_GROUP, GROUP_NOT_EMPTY.
     pub async fn delete_group(&self, group: &str) -> Result<(), ClientError> {
         let request = v1::DeleteGroupRequest { group: group.to_owned() };
-        let call = |connection: Connection, request| async move {
-            connection.groups().delete_group(request).await
-        };
+        let call = async |to: Connection, request| to.groups().delete_group(request).await;
         self.ask("deleting the group", Asked::ToChange, request, call).await.map(drop)
     }
 }

@@ -1,6 +1,6 @@
 //! Reassignment of partitions to other nodes: start, cancel, and progress.
 
-use crate::admin::{Admin, request_id};
+use crate::admin::{Admin, missing, request_id};
 use crate::channel::Connection;
 use crate::client::{Asked, with_timeout};
 use crate::{ClientError, HostPort};
@@ -46,11 +46,9 @@ impl Admin {
             validate_only,
             request_id: request_id(),
         };
-        let call = |connection: Connection, request| async move {
-            connection.topics().reassign_partitions(request).await
-        };
+        let call = async |to: Connection, request| to.topics().reassign_partitions(request).await;
         let answer = self.ask("reassigning partitions", Asked::ToChange, request, call).await?;
-        let topic = answer.topic.ok_or_else(no_topic)?;
+        let topic = answer.topic.ok_or_else(|| missing("topic"))?;
         Ok(Reassigned { topic, changed: answer.changed })
     }
 
@@ -68,11 +66,9 @@ impl Admin {
     ) -> Result<Reassigned, ClientError> {
         let (topic, request_id) = (topic.to_owned(), request_id());
         let request = v1::CancelReassignmentsRequest { topic, partitions, request_id };
-        let call = |connection: Connection, request| async move {
-            connection.topics().cancel_reassignments(request).await
-        };
+        let call = async |to: Connection, request| to.topics().cancel_reassignments(request).await;
         let answer = self.ask("cancelling reassignments", Asked::ToChange, request, call).await?;
-        let topic = answer.topic.ok_or_else(no_topic)?;
+        let topic = answer.topic.ok_or_else(|| missing("topic"))?;
         Ok(Reassigned { topic, changed: answer.cancelled })
     }
 
@@ -87,9 +83,7 @@ impl Admin {
         topic: Option<&str>,
     ) -> Result<Vec<v1::Reassignment>, ClientError> {
         let request = v1::ListReassignmentsRequest { topic: topic.map(str::to_owned) };
-        let call = |connection: Connection, request| async move {
-            connection.topics().list_reassignments(request).await
-        };
+        let call = async |to: Connection, request| to.topics().list_reassignments(request).await;
         let answer =
             self.ask("listing reassignments", Asked::ToTell, request.clone(), call).await?;
         let mut all = answer.reassignments;
@@ -128,8 +122,4 @@ fn fill_in(all: &mut [v1::Reassignment], view: Vec<v1::Reassignment>) {
             known.progress.clone_from(&seen.progress);
         }
     }
-}
-
-fn no_topic() -> ClientError {
-    ClientError::UnexpectedAnswer("no topic in it".to_owned())
 }

@@ -44,9 +44,7 @@ impl Admin {
         {
             return Ok(options);
         }
-        let call = |connection: Connection, request| async move {
-            connection.cluster().describe_config(request).await
-        };
+        let call = async |to: Connection, request| to.cluster().describe_config(request).await;
         Ok(self.ask("reading the options", Asked::ToTell, request, call).await?.options)
     }
 
@@ -86,9 +84,7 @@ impl Admin {
             validate_only: change.validate_only,
             request_id: request_id(),
         };
-        let call = |connection: Connection, request| async move {
-            connection.cluster().alter_config(request).await
-        };
+        let call = async |to: Connection, request| to.cluster().alter_config(request).await;
         let answer = self.ask("changing options", Asked::ToChange, request, call).await?;
         Ok(answer.options.into_iter().collect())
     }

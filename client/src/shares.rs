@@ -8,7 +8,6 @@ use crate::groups::{Answer, Reached, reached, whole};
 use crate::{Admin, ClientError, HostPort};
 use ottla_proto::redrive::progress_group;
 use ottla_proto::{ApiError, v1};
-use std::time::Duration;
 use tonic::{Request, Response, Status};
 
 fn by_name(groups: impl Iterator<Item = v1::ListedShareGroup>) -> Vec<v1::ListedShareGroup> {
@@ -61,11 +60,8 @@ impl Admin {
     async fn share_groups_by_node(
         &self,
     ) -> Result<Vec<Answer<v1::ListShareGroupsResponse>>, ClientError> {
-        let call = |connection: Connection, timeout: Duration| async move {
-            let request = with_timeout(v1::ListShareGroupsRequest {}, timeout);
-            connection.shares().list_share_groups(request).await.map(Response::into_inner)
-        };
-        self.ask_every_node(call).await
+        let call = async |to: Connection, request| to.shares().list_share_groups(request).await;
+        self.ask_every_node(v1::ListShareGroupsRequest {}, call).await
     }
 
     /// A share group with its options, its workers, and how far it is in each partition.
@@ -78,9 +74,7 @@ impl Admin {
         group: &str,
     ) -> Result<v1::DescribeShareGroupResponse, ClientError> {
         let request = v1::DescribeShareGroupRequest { group: group.to_owned() };
-        let call = |connection: Connection, request| async move {
-            connection.shares().describe_share_group(request).await
-        };
+        let call = async |to: Connection, request| to.shares().describe_share_group(request).await;
         self.ask("describing the share group", Asked::ToTell, request, call).await
     }
 
@@ -172,9 +166,7 @@ impl Admin {
     ) -> Result<v1::RedriveDeadLettersResponse, ClientError> {
         const WHAT: &str = "redriving dead letters";
         let lookup = v1::FindCoordinatorRequest { group: progress_group(&request.group) };
-        let find = |connection: Connection, request| async move {
-            connection.groups().find_coordinator(request).await
-        };
+        let find = async |to: Connection, request| to.groups().find_coordinator(request).await;
         let (deadline, mut backoff) = (self.client().deadline(), Backoff::default());
         let mut in_doubt = false;
         loop {

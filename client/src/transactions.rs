@@ -1,12 +1,11 @@
 //! Administration of transactions. Any node passes a question on to the coordinator.
 
 use crate::channel::Connection;
-use crate::client::{Asked, with_timeout};
+use crate::client::Asked;
 use crate::groups::whole;
 use crate::{Admin, ClientError};
 use ottla_proto::v1;
 use std::time::Duration;
-use tonic::Response;
 
 impl Admin {
     /// All transactional ids that are known, by name.
@@ -15,12 +14,9 @@ impl Admin {
     ///
     /// A node that is not fenced cannot be reached, so those that it coordinates are unknown.
     pub async fn list_transactions(&self) -> Result<Vec<v1::ListedTransaction>, ClientError> {
-        let call = |connection: Connection, timeout: Duration| async move {
-            let request = with_timeout(v1::ListTransactionsRequest {}, timeout);
-            let answer = connection.transactions().list_transactions(request).await;
-            answer.map(Response::into_inner)
-        };
-        let answers = whole(self.ask_every_node(call).await?)?;
+        let call =
+            async |to: Connection, request| to.transactions().list_transactions(request).await;
+        let answers = whole(self.ask_every_node(v1::ListTransactionsRequest {}, call).await?)?;
         let mut all: Vec<_> = answers.into_iter().flat_map(|answer| answer.transactions).collect();
         all.sort_by(|one, other| one.transactional_id.cmp(&other.transactional_id));
         Ok(all)
@@ -37,11 +33,8 @@ impl Admin {
         pause: Duration,
     ) -> Result<Vec<v1::PauseCommitsResponse>, ClientError> {
         let pause_ms = u32::try_from(pause.as_millis()).unwrap_or(u32::MAX);
-        let call = |connection: Connection, timeout: Duration| async move {
-            let request = with_timeout(v1::PauseCommitsRequest { pause_ms }, timeout);
-            connection.transactions().pause_commits(request).await.map(Response::into_inner)
-        };
-        whole(self.ask_every_node(call).await?)
+        let call = async |to: Connection, request| to.transactions().pause_commits(request).await;
+        whole(self.ask_every_node(v1::PauseCommitsRequest { pause_ms }, call).await?)
     }
 
     /// A transactional id with its producer and its last transaction.
@@ -55,9 +48,8 @@ impl Admin {
     ) -> Result<v1::DescribeTransactionResponse, ClientError> {
         let transactional_id = transactional_id.to_owned();
         let request = v1::DescribeTransactionRequest { transactional_id };
-        let call = |connection: Connection, request| async move {
-            connection.transactions().describe_transaction(request).await
-        };
+        let call =
+            async |to: Connection, request| to.transactions().describe_transaction(request).await;
         self.ask("describing the transaction", Asked::ToTell, request, call).await
     }
 
@@ -69,9 +61,8 @@ impl Admin {
     pub async fn abort_transaction(&self, transactional_id: &str) -> Result<(), ClientError> {
         let transactional_id = transactional_id.to_owned();
         let request = v1::AbortTransactionRequest { transactional_id };
-        let call = |connection: Connection, request| async move {
-            connection.transactions().abort_transaction(request).await
-        };
+        let call =
+            async |to: Connection, request| to.transactions().abort_transaction(request).await;
         self.ask("aborting the transaction", Asked::ToChange, request, call).await.map(drop)
     }
 }

@@ -17,15 +17,14 @@ use axum::serve::IncomingStream;
 use ottla_access::{Operation, Resource};
 use ottla_broker::BrokerRuntime;
 use ottla_broker::auth::{Authorizer, Permission, Session};
-use ottla_broker::connection::{ConnectionLimits, Connections, LimitedListener};
-use ottla_host::{Listener, Stream};
+use ottla_broker::connection::{ClientStream, ConnectionLimits, Connections, LimitedListener};
+use ottla_host::Listener;
 use ottla_proto::ApiError;
 use ottla_proto::v1::ErrorReason;
 use std::fmt;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::time::Duration;
 use tokio_util::sync::CancellationToken;
 
 /// Why this node is not ready; if it is ready, what an operator should still look at.
@@ -34,26 +33,15 @@ pub(crate) type Readiness = Arc<dyn Fn() -> Result<Vec<String>, String> + Send +
 /// Supervisors and Prometheus need only a few at a time.
 const MAX_CONNECTIONS: usize = 256;
 
-/// Pause after an accept failed, such as for want of file descriptors.
-const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
-
 /// A listener with axum's trait.
-struct Served(Listener);
+struct Served(LimitedListener);
 
 impl axum::serve::Listener for Served {
-    type Io = Stream;
+    type Io = ClientStream;
     type Addr = SocketAddr;
 
-    async fn accept(&mut self) -> (Stream, SocketAddr) {
-        loop {
-            match self.0.accept().await {
-                Ok(accepted) => return accepted,
-                Err(error) => {
-                    tracing::warn!(%error, "a connection to the HTTP port was not accepted");
-                    tokio::time::sleep(ACCEPT_PAUSE).await;
-                }
-            }
-        }
+    async fn accept(&mut self) -> (ClientStream, SocketAddr) {
+        self.0.accept().await
     }
 
     fn local_addr(&self) -> std::io::Result<SocketAddr> {
@@ -73,8 +61,7 @@ pub(crate) async fn serve(
     // HTTP requests are small, so only the connections are limited.
     let limits =
         ConnectionLimits { connections: MAX_CONNECTIONS, requests: usize::MAX, bytes: u32::MAX };
-    let address = listener.local_addr();
-    let listener = Listener::new(address, LimitedListener::new(listener, Connections::new(limits)));
+    let listener = LimitedListener::new(listener, Connections::new(limits));
     let authorizer = Arc::clone(runtime.broker.authorizer());
     let readyz = {
         let ready = Arc::clone(&ready);

@@ -38,6 +38,8 @@ pub(crate) const IMPURE: &[&str] = &[
     "Instant",
     "SystemTime",
     "UNIX_EPOCH",
+    "unix_time",
+    "wall_clock_ms",
     "std::fs",
     "std::net",
     "std::thread",

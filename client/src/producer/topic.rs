@@ -16,7 +16,6 @@ use parking_lot::RwLock;
 use std::pin::pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, AtomicU64, AtomicUsize, Ordering::Relaxed};
-use std::time::{SystemTime, UNIX_EPOCH};
 use tokio::sync::{OwnedSemaphorePermit, TryAcquireError};
 use tokio::time::timeout;
 
@@ -242,7 +241,7 @@ impl TopicProducer {
         let partition = record
             .partition
             .or_else(|| record.key.as_ref().map(|key| partition_for_key(key, shape.partitions)));
-        let timestamp_ms = record.timestamp_ms.unwrap_or_else(now_ms);
+        let timestamp_ms = record.timestamp_ms.unwrap_or_else(ottla_host::wall_clock_ms);
         let ProducerRecord { key, value, headers, .. } = record;
         let record = NewRecord { key, value, headers, timestamp_ms };
         let entry = Entry { record, encoded, memory };
@@ -298,9 +297,4 @@ impl TopicProducer {
 /// Most bytes that the record adds to a batch.
 fn encoded_len(record: &ProducerRecord) -> usize {
     encoded_len_of(record.key.as_ref(), record.value.as_ref(), &record.headers)
-}
-
-fn now_ms() -> i64 {
-    let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-    i64::try_from(since.as_millis()).unwrap_or(i64::MAX)
 }

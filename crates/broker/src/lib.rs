@@ -27,13 +27,12 @@ pub mod quotas;
 mod runtime;
 pub mod share;
 pub mod transaction;
-mod wall_clock;
 
 pub use broker::Broker;
 pub use catalog::{Catalog, CatalogWatch, NodeInfo, Partition, Topic};
 pub use context::RequestContext;
 pub use forward::Routing;
 pub use operation::{MAX_TIMEOUT, Operation};
+pub use ottla_host::wall_clock_ms as now_ms;
 pub use peers::{PeerResponse, Peers};
 pub use runtime::{BrokerOptions, BrokerRuntime};
-pub use wall_clock::now_ms;

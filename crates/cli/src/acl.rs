@@ -13,14 +13,8 @@ use std::process::ExitCode;
 /// With `access_control` on, what no ACL allows is refused, and an ACL that denies overrides all
 /// that allow. Operations and their meaning are those of Kafka: whoever may write, read, delete
 /// or alter something may also describe it.
-#[derive(clap::Args)]
-pub(crate) struct Args {
-    #[command(subcommand)]
-    command: Command,
-}
-
 #[derive(Subcommand)]
-enum Command {
+pub(crate) enum Command {
     /// Allow or deny operations to a user.
     #[command(after_help = "\
 Examples:
@@ -50,7 +44,7 @@ Examples:
 }
 
 #[derive(clap::Args)]
-struct Change {
+pub(crate) struct Change {
     /// The user; `*` for everybody.
     #[arg(value_name = "USER")]
     of_user: String,
@@ -100,7 +94,7 @@ struct Resources {
 }
 
 #[derive(clap::Args)]
-struct List {
+pub(crate) struct List {
     /// Only of this user.
     #[arg(long, value_name = "USER")]
     of: Option<String>,
@@ -110,7 +104,7 @@ struct List {
 }
 
 #[derive(clap::Args)]
-struct Check {
+pub(crate) struct Check {
     /// The user.
     #[arg(value_name = "USER")]
     of_user: String,
@@ -146,18 +140,8 @@ struct Resource {
     cluster: bool,
 }
 
-impl Args {
-    pub(crate) fn format(&self) -> Format {
-        match &self.command {
-            Command::Add(args) | Command::Remove(args) => args.connection.format,
-            Command::List(args) => args.connection.format,
-            Command::Check(args) => args.connection.format,
-        }
-    }
-}
-
-pub(crate) async fn run(args: Args) -> anyhow::Result<ExitCode> {
-    match args.command {
+pub(crate) async fn run(command: Command) -> anyhow::Result<ExitCode> {
+    match command {
         Command::Add(change) => {
             let (added, _) =
                 change.connection.client().await?.admin().alter_acls(change.acls(), vec![]).await?;
@@ -175,14 +159,8 @@ pub(crate) async fn run(args: Args) -> anyhow::Result<ExitCode> {
 }
 
 fn told(format: Format, what: &str, count: u32) -> anyhow::Result<()> {
-    match format {
-        Format::Text => {
-            let acls = if count == 1 { "ACL" } else { "ACLs" };
-            output::line(&format!("{what} {count} {acls}"))?;
-        }
-        Format::Json => output::json(&json!({ what: count }))?,
-    }
-    Ok(())
+    let acls = if count == 1 { "ACL" } else { "ACLs" };
+    Ok(format.print(|| format!("{what} {count} {acls}"), || json!({ what: count }))?)
 }
 
 impl Change {

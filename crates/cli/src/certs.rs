@@ -2,7 +2,7 @@
 
 use anyhow::{Context as _, bail, ensure};
 use clap::Subcommand;
-use ottla_cli::output::{self, Format};
+use ottla_cli::output::Format;
 use ottla_tls::{Authority, Issued};
 use serde_json::json;
 use std::fs;
@@ -27,14 +27,8 @@ const HERE: [&str; 3] = ["localhost", "127.0.0.1", "::1"];
 ///
 /// An authority signs the certificates of nodes and clients, and both trust what it has signed. All
 /// files are in one directory: NAME.pem is public, NAME.key is secret.
-#[derive(clap::Args)]
-pub(crate) struct Args {
-    #[command(subcommand)]
-    command: Command,
-}
-
 #[derive(Subcommand)]
-enum Command {
+pub(crate) enum Command {
     Ca(Ca),
     Node(Node),
     Client(Client),
@@ -48,7 +42,7 @@ enum Command {
 Examples:
   ottla certs ca
   ottla certs ca --dir /root/certs --days 7300")]
-struct Ca {
+pub(crate) struct Ca {
     #[command(flatten)]
     shared: Shared,
 
@@ -64,7 +58,7 @@ struct Ca {
 Examples:
   ottla certs node ottla-1 --host ottla-1.example.net
   ottla certs node ottla-1 --host ottla-1.example.net,10.0.0.1 --days 90")]
-struct Node {
+pub(crate) struct Node {
     /// Its name: letters, digits, `.`, `_` and `-`.
     name: String,
 
@@ -92,7 +86,7 @@ Examples:
   ottla certs client alice
   ottla topic list --tls-ca certs/ca.pem --tls-certificate certs/alice.pem \\
       --tls-key certs/alice.key")]
-struct Client {
+pub(crate) struct Client {
     /// Its name: letters, digits, `.`, `_` and `-`.
     name: String,
 
@@ -115,9 +109,9 @@ struct Shared {
     format: Format,
 }
 
-impl Args {
+impl Command {
     fn shared(&self) -> &Shared {
-        match &self.command {
+        match self {
             Command::Ca(args) => &args.shared,
             Command::Node(args) => &args.shared,
             Command::Client(args) => &args.shared,
@@ -129,9 +123,9 @@ impl Args {
     }
 }
 
-pub(crate) fn run(args: &Args) -> anyhow::Result<ExitCode> {
-    let dir = &args.shared().dir;
-    let (name, issued) = match &args.command {
+pub(crate) fn run(command: &Command) -> anyhow::Result<ExitCode> {
+    let dir = &command.shared().dir;
+    let (name, issued) = match command {
         Command::Ca(args) => {
             let made =
                 Authority::create("Ottla CA", holding(args.days)).map_err(anyhow::Error::msg)?;
@@ -161,10 +155,8 @@ pub(crate) fn run(args: &Args) -> anyhow::Result<ExitCode> {
     };
     let (certificate, key) = write(dir, name, &issued)?;
     let (certificate, key) = (certificate.display().to_string(), key.display().to_string());
-    match args.format() {
-        Format::Text => output::line(&format!("made {certificate} and {key}"))?,
-        Format::Json => output::json(&json!({ "certificate": certificate, "key": key }))?,
-    }
+    let text = || format!("made {certificate} and {key}");
+    command.format().print(text, || json!({ "certificate": certificate, "key": key }))?;
     Ok(ExitCode::SUCCESS)
 }
 
@@ -243,8 +235,8 @@ mod tests {
 
     #[derive(clap::Parser)]
     struct Line {
-        #[command(flatten)]
-        args: Args,
+        #[command(subcommand)]
+        args: Command,
     }
 
     fn certs(dir: &Path, line: &str) -> Result<(), String> {

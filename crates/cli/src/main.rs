@@ -46,53 +46,40 @@ struct Cli {
 enum Command {
     Dev(dev::Args),
     Node(Box<node::Args>),
-    Topic(topic::Args),
+    #[command(subcommand)]
+    Topic(topic::Command),
     Produce(produce::Args),
     Consume(consume::Args),
-    Group(group::Args),
-    Queue(queue::Args),
-    Transaction(transaction::Args),
-    Cluster(cluster::Args),
-    User(user::Args),
-    Acl(acl::Args),
-    Backup(backup::Args),
-    Log(log::Args),
+    #[command(subcommand)]
+    Group(group::Command),
+    #[command(subcommand)]
+    Queue(queue::Command),
+    #[command(subcommand)]
+    Transaction(transaction::Command),
+    #[command(subcommand)]
+    Cluster(cluster::Command),
+    #[command(subcommand)]
+    User(user::Command),
+    #[command(subcommand)]
+    Acl(acl::Command),
+    #[command(subcommand)]
+    Backup(backup::Command),
+    #[command(subcommand)]
+    Log(log::Command),
     Bench(bench::Args),
-    Profile(profile::Args),
-    Certs(certs::Args),
+    #[command(subcommand)]
+    Profile(profile::Command),
+    #[command(subcommand)]
+    Certs(certs::Command),
     Completion(completion::Args),
-}
-
-impl Command {
-    fn format(&self) -> Format {
-        match self {
-            Self::Dev(args) => args.format(),
-            Self::Node(args) => args.format(),
-            Self::Topic(args) => args.format(),
-            Self::Produce(args) => args.format(),
-            Self::Consume(args) => args.format(),
-            Self::Group(args) => args.format(),
-            Self::Queue(args) => args.format(),
-            Self::Transaction(args) => args.format(),
-            Self::Cluster(args) => args.format(),
-            Self::User(args) => args.format(),
-            Self::Acl(args) => args.format(),
-            Self::Backup(args) => args.format(),
-            Self::Log(args) => args.format(),
-            Self::Profile(args) => args.format(),
-            Self::Certs(args) => args.format(),
-            Self::Bench(_) | Self::Completion(_) => Format::Text,
-        }
-    }
 }
 
 fn main() -> ExitCode {
     allocator::configure();
-    let command = match parse() {
-        Ok(command) => command,
+    let (command, format) = match parse() {
+        Ok(parsed) => parsed,
         Err(error) => return failure::report(&error, Format::Text),
     };
-    let format = command.format();
     ottla_cli::run(format, async {
         match command {
             Command::Dev(args) => dev::run(args).await,
@@ -118,12 +105,13 @@ fn main() -> ExitCode {
 
 /// Parses the command line, with the defaults of the current profile if there is one. A wrong
 /// command line ends the process, as does `--help`.
-fn parse() -> anyhow::Result<Command> {
+fn parse() -> anyhow::Result<(Command, Format)> {
     let command = without_empty_variables(Cli::command());
     let args = leading::behind(&std::env::args_os().collect::<Vec<_>>(), &command);
     let matches = profile::defaults(command, &args)?.try_get_matches_from(args);
     let matches = matches.unwrap_or_else(|error| end(&hints::better(error)));
-    Ok(Cli::from_arg_matches(&matches).unwrap_or_else(|error| end(&error)).command)
+    let cli = Cli::from_arg_matches(&matches).unwrap_or_else(|error| end(&error));
+    Ok((cli.command, Format::of(&matches)))
 }
 
 /// Says what is wrong with the command line, or shows the help that was asked for.

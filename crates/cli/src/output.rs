@@ -39,6 +39,32 @@ pub enum Format {
     Json,
 }
 
+impl Format {
+    /// The `--format` of the innermost subcommand, or the default if it has no such flag.
+    #[must_use]
+    pub fn of(matches: &clap::ArgMatches) -> Self {
+        match matches.subcommand() {
+            Some((_, inner)) => Self::of(inner),
+            None => matches.try_get_one("format").ok().flatten().copied().unwrap_or_default(),
+        }
+    }
+
+    /// Writes a result to standard output. Only the chosen form is computed.
+    ///
+    /// # Errors
+    /// Writing to standard output failed.
+    pub fn print(
+        self,
+        text: impl FnOnce() -> String,
+        json: impl FnOnce() -> serde_json::Value,
+    ) -> io::Result<()> {
+        match self {
+            Self::Text => line(&text()),
+            Self::Json => self::json(&json()),
+        }
+    }
+}
+
 /// Writes one line and flushes standard output.
 ///
 /// # Errors

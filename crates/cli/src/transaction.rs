@@ -6,17 +6,10 @@ use ottla_cli::output::{self, Format, known, printable, table};
 use ottla_client::v1;
 use serde_json::{Value, json};
 use std::process::ExitCode;
-use std::time::{SystemTime, UNIX_EPOCH};
 
 /// Transactions: who writes in them, and which are open.
-#[derive(clap::Args)]
-pub(crate) struct Args {
-    #[command(subcommand)]
-    command: Command,
-}
-
 #[derive(Subcommand)]
-enum Command {
+pub(crate) enum Command {
     /// List all transactional ids, those with the oldest open transaction first.
     #[command(after_help = "\
 Examples:
@@ -39,7 +32,7 @@ Examples:
 }
 
 #[derive(clap::Args)]
-struct Named {
+pub(crate) struct Named {
     /// The transactional id.
     #[arg(value_name = "ID")]
     id: String,
@@ -48,27 +41,14 @@ struct Named {
     connection: Connection,
 }
 
-impl Args {
-    pub(crate) fn format(&self) -> Format {
-        match &self.command {
-            Command::List(connection) => connection.format,
-            Command::Describe(args) | Command::Abort(args) => args.connection.format,
-        }
-    }
-}
-
-pub(crate) async fn run(args: Args) -> anyhow::Result<ExitCode> {
-    match args.command {
+pub(crate) async fn run(command: Command) -> anyhow::Result<ExitCode> {
+    match command {
         Command::List(connection) => list(&connection).await?,
         Command::Describe(args) => describe(&args).await?,
         Command::Abort(args) => {
             args.connection.client().await?.admin().abort_transaction(&args.id).await?;
-            match args.connection.format {
-                Format::Text => {
-                    output::line(&format!("no transaction of {} is open", printable(&args.id)))?;
-                }
-                Format::Json => output::json(&json!({ "aborted": args.id }))?,
-            }
+            let text = || format!("no transaction of {} is open", printable(&args.id));
+            args.connection.format.print(text, || json!({ "aborted": args.id }))?;
         }
     }
     Ok(ExitCode::SUCCESS)
@@ -89,7 +69,7 @@ fn state(state: i32) -> &'static str {
 
 /// Since when its transaction is open, in seconds.
 fn open_seconds(one: &v1::ListedTransaction) -> Option<f64> {
-    let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_millis();
+    let now = ottla_host::unix_time().as_millis();
     let since = u128::from(one.since_ms?);
     Some(now.saturating_sub(since) as f64 / 1_000.0)
 }

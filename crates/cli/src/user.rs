@@ -18,14 +18,8 @@ const PASSWORD_BYTES: usize = 18;
 ///
 /// ACLs say what other users may do: see `ottla acl`. A user that is known by its certificate
 /// needs no entry here.
-#[derive(clap::Args)]
-pub(crate) struct Args {
-    #[command(subcommand)]
-    command: Command,
-}
-
 #[derive(Subcommand)]
-enum Command {
+pub(crate) enum Command {
     /// Create a user. Without --new-password-file it gets a random password, which is shown once.
     #[command(after_help = "\
 Examples:
@@ -53,7 +47,7 @@ Examples:
 }
 
 #[derive(clap::Args)]
-struct Create {
+pub(crate) struct Create {
     #[command(flatten)]
     user: Password,
 
@@ -63,7 +57,7 @@ struct Create {
 }
 
 #[derive(clap::Args)]
-struct Password {
+pub(crate) struct Password {
     /// The user.
     #[arg(value_name = "USER")]
     name: String,
@@ -77,7 +71,7 @@ struct Password {
 }
 
 #[derive(clap::Args)]
-struct Named {
+pub(crate) struct Named {
     /// The user.
     #[arg(value_name = "USER")]
     name: String,
@@ -86,19 +80,8 @@ struct Named {
     connection: Connection,
 }
 
-impl Args {
-    pub(crate) fn format(&self) -> Format {
-        match &self.command {
-            Command::Create(args) => args.user.connection.format,
-            Command::List(connection) => connection.format,
-            Command::Password(args) => args.connection.format,
-            Command::Delete(args) => args.connection.format,
-        }
-    }
-}
-
-pub(crate) async fn run(args: Args) -> anyhow::Result<ExitCode> {
-    match args.command {
+pub(crate) async fn run(command: Command) -> anyhow::Result<ExitCode> {
+    match command {
         Command::Create(Create { user, superuser }) => {
             let superuser = Some(superuser);
             let expected = v1::UserExpectation::New;
@@ -111,10 +94,8 @@ pub(crate) async fn run(args: Args) -> anyhow::Result<ExitCode> {
         Command::List(connection) => list(&connection).await?,
         Command::Delete(Named { name, connection }) => {
             connection.client().await?.admin().delete_user(&name).await?;
-            match connection.format {
-                Format::Text => output::line(&format!("deleted user {}", printable(&name)))?,
-                Format::Json => output::json(&json!({ "deleted": name }))?,
-            }
+            let text = || format!("deleted user {}", printable(&name));
+            connection.format.print(text, || json!({ "deleted": name }))?;
         }
     }
     Ok(ExitCode::SUCCESS)

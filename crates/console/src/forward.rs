@@ -14,7 +14,6 @@ use std::task::{Context, Poll};
 use tonic::body::Body;
 use tonic::transport::Channel;
 use tonic::{Code, Status};
-use tower_layer::Layer;
 use tower_service::Service;
 
 /// The id of the target node.
@@ -25,20 +24,13 @@ const FORWARDED_HEADERS: [HeaderName; 3] =
 const FORWARDED_GRPC_HEADERS: [&str; 2] = ["grpc-timeout", CLIENT_ID_HEADER];
 
 #[derive(Clone)]
-pub(super) struct ForwardLayer {
+pub(super) struct Forward<S> {
+    pub(super) inner: S,
     pub(super) broker: Arc<Broker>,
     pub(super) peers: Arc<GrpcPeers>,
 }
 
-impl<S> Layer<S> for ForwardLayer {
-    type Service = Forward<S>;
-
-    fn layer(&self, inner: S) -> Forward<S> {
-        Forward { inner, routing: self.clone() }
-    }
-}
-
-impl ForwardLayer {
+impl<S> Forward<S> {
     /// Returns the channel to the target node, or `None` if the call is local.
     fn target(&self, headers: &HeaderMap) -> Result<Option<Channel>, ApiError> {
         let Some(named) = headers.get(NODE_HEADER) else { return Ok(None) };
@@ -61,12 +53,6 @@ impl ForwardLayer {
     }
 }
 
-#[derive(Clone)]
-pub(super) struct Forward<S> {
-    inner: S,
-    routing: ForwardLayer,
-}
-
 impl<S> Service<http::Request<Body>> for Forward<S>
 where
     S: Service<http::Request<Body>, Response = http::Response<Body>>,
@@ -82,7 +68,7 @@ where
     }
 
     fn call(&mut self, request: http::Request<Body>) -> Self::Future {
-        match self.routing.target(request.headers()) {
+        match self.target(request.headers()) {
             Ok(None) => Box::pin(self.inner.call(request)),
             Ok(Some(channel)) => Box::pin(async move { Ok(forward(channel, request).await) }),
             Err(error) => Box::pin(std::future::ready(Ok(Status::from(error).into_http()))),

@@ -16,10 +16,10 @@ use axum::http::{StatusCode, header};
 use axum::middleware::{self, Next};
 use axum::response::{IntoResponse as _, Response};
 use axum::routing::get;
-use forward::ForwardLayer;
+use forward::Forward;
 use guard::Guard;
 use ottla_broker::Broker;
-use ottla_grpc_api::{GrpcPeers, IdentifyLayer, TimeLayer};
+use ottla_grpc_api::{GrpcPeers, Identified, Timed};
 use std::sync::Arc;
 use tonic::service::Routes;
 use tonic_web::GrpcWebLayer;
@@ -50,9 +50,9 @@ impl Console {
             "read_only": guard.is_read_only(),
         });
         let settings = settings.to_string();
-        let calls =
-            TimeLayer(Arc::clone(broker.metrics())).layer(IdentifyLayer(authorizer).layer(routes));
-        let calls = ForwardLayer { broker, peers }.layer(calls);
+        let calls = Identified { inner: routes, authorizer };
+        let calls = Timed { inner: calls, metrics: Arc::clone(broker.metrics()) };
+        let calls = Forward { inner: calls, broker, peers };
         let calls = GrpcWebLayer::new().layer(calls);
         Router::new()
             .route_service("/{service}/{method}", calls)

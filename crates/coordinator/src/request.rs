@@ -64,6 +64,24 @@ pub trait Request: Clone + Send + Sync + 'static {
     ) -> Result<Self::Response, ApiError>;
 }
 
+/// Implements the types and `execute` of a [`Request`]: the coordinator's method runs the handler.
+macro_rules! executed_by {
+    ($coordinator:ident::$method:ident($handler:expr) -> $response:ty) => {
+        type Coordinator = $coordinator;
+        type Response = $response;
+
+        async fn execute(
+            self,
+            coordinator: &$coordinator,
+            key: &std::sync::Arc<str>,
+            deadline: tokio::time::Instant,
+        ) -> std::result::Result<$response, ottla_proto::ApiError> {
+            coordinator.$method(key, deadline, self, $handler).await
+        }
+    };
+}
+pub(crate) use executed_by;
+
 pub(crate) fn malformed(error: UnreadableRecord) -> ApiError {
     ApiError::new(R::InvalidRequest, format!("incompatible message between nodes: {error}"))
 }

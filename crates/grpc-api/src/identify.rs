@@ -6,29 +6,16 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 use tonic::Status;
 use tonic::body::Body;
-use tower_layer::Layer;
 use tower_service::Service;
 
 /// The path prefix of the internal services.
 const INTERNAL_PREFIX: &str = "/ottla.internal.";
 
-/// Wraps a service in [`Identified`], for `tonic::transport::Server::layer`.
-#[derive(Clone)]
-pub struct IdentifyLayer(pub Arc<Authorizer>);
-
-impl<S> Layer<S> for IdentifyLayer {
-    type Service = Identified<S>;
-
-    fn layer(&self, inner: S) -> Identified<S> {
-        Identified { inner, authorizer: Arc::clone(&self.0) }
-    }
-}
-
 /// Adds the principal to each request's extensions.
 #[derive(Clone)]
 pub struct Identified<S> {
-    inner: S,
-    authorizer: Arc<Authorizer>,
+    pub inner: S,
+    pub authorizer: Arc<Authorizer>,
 }
 
 impl<S> Service<http::Request<Body>> for Identified<S>

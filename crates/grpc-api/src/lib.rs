@@ -19,7 +19,7 @@ mod timed;
 mod transactions;
 mod work;
 
-pub use identify::IdentifyLayer;
+pub use identify::Identified;
 pub use peers::GrpcPeers;
 pub use server::{routes, serve};
-pub use timed::TimeLayer;
+pub use timed::Timed;

@@ -1,9 +1,9 @@
 //! The gRPC server: its services, layers and HTTP/2 settings.
 
-use crate::identify::IdentifyLayer;
-use crate::limits::LimitLayer;
+use crate::identify::Identified;
+use crate::limits::Limited;
 use crate::service::Api;
-use crate::timed::TimeLayer;
+use crate::timed::Timed;
 use futures::TryStreamExt as _;
 use ottla_broker::Broker;
 use ottla_broker::connection::LimitedListener;
@@ -18,6 +18,7 @@ use std::time::Duration;
 use tokio_util::sync::CancellationToken;
 use tonic::service::Routes;
 use tonic::transport::Server;
+use tower_layer::layer_fn;
 
 /// How often an idle HTTP/2 connection is probed for a vanished peer.
 const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(10);
@@ -84,6 +85,7 @@ pub async fn serve(
         let connection = Arc::clone(stream.connection());
         CoalescingWriter::new(stream, connection)
     });
+    let (metrics, authorizer) = (Arc::clone(broker.metrics()), Arc::clone(broker.authorizer()));
     Server::builder()
         .max_frame_size(HTTP2_FRAME_BYTES)
         .initial_stream_window_size(HTTP2_STREAM_WINDOW_BYTES)
@@ -92,9 +94,9 @@ pub async fn serve(
         .http2_keepalive_timeout(Some(KEEPALIVE_TIMEOUT))
         .http2_max_header_list_size(MAX_HEADER_BYTES)
         .http2_max_pending_accept_reset_streams(Some(MAX_CANCELLED_CALLS))
-        .layer(TimeLayer(Arc::clone(broker.metrics())))
-        .layer(LimitLayer)
-        .layer(IdentifyLayer(Arc::clone(broker.authorizer())))
+        .layer(layer_fn(move |inner| Timed { inner, metrics: Arc::clone(&metrics) }))
+        .layer(layer_fn(Limited))
+        .layer(layer_fn(move |inner| Identified { inner, authorizer: Arc::clone(&authorizer) }))
         .layer(ServerLayer)
         .add_routes(routes)
         .serve_with_incoming_shutdown(incoming, stop.cancelled_owned())

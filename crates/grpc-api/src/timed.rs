@@ -1,33 +1,22 @@
 //! A layer that counts and times unary calls. Reads and writes mostly use streams, so their
 //! services count them instead.
 
+use futures::TryFutureExt as _;
+use futures::future::{BoxFuture, Either};
 use ottla_broker::metrics::{RequestKind, RequestMetrics};
 use ottla_proto::ApiError;
-use std::pin::Pin;
 use std::sync::Arc;
-use std::task::{Context, Poll, ready};
+use std::task::{Context, Poll};
 use tokio::time::Instant;
 use tonic::body::Body;
 use tonic::{Code, Status};
-use tower_layer::Layer;
 use tower_service::Service;
 
-/// Wraps a service in [`Timed`], for `tonic::transport::Server::layer`.
-#[derive(Clone)]
-pub struct TimeLayer(pub Arc<RequestMetrics>);
-
-impl<S> Layer<S> for TimeLayer {
-    type Service = Timed<S>;
-
-    fn layer(&self, service: S) -> Timed<S> {
-        Timed { service, metrics: Arc::clone(&self.0) }
-    }
-}
-
+/// Records the outcome and duration of each call in `metrics`.
 #[derive(Clone)]
 pub struct Timed<S> {
-    service: S,
-    metrics: Arc<RequestMetrics>,
+    pub inner: S,
+    pub metrics: Arc<RequestMetrics>,
 }
 
 /// Classifies a call. Returns `None` if it is not counted here, such as an internal call.
@@ -51,62 +40,30 @@ fn kind(path: &str) -> Option<RequestKind> {
 impl<S, E> Service<http::Request<Body>> for Timed<S>
 where
     S: Service<http::Request<Body>, Response = http::Response<Body>, Error = E>,
-    S::Future: Unpin,
+    S::Future: Send + 'static,
 {
     type Response = http::Response<Body>;
     type Error = E;
-    type Future = TimedResponse<S::Future>;
+    type Future = Either<S::Future, BoxFuture<'static, Result<Self::Response, E>>>;
 
     fn poll_ready(&mut self, context: &mut Context<'_>) -> Poll<Result<(), E>> {
-        self.service.poll_ready(context)
+        self.inner.poll_ready(context)
     }
 
     fn call(&mut self, request: http::Request<Body>) -> Self::Future {
-        let timer = kind(request.uri().path()).map(|kind| Timer {
-            kind,
-            started: Instant::now(),
-            metrics: self.metrics.clone(),
-        });
-        TimedResponse { inner: self.service.call(request), timer }
-    }
-}
-
-struct Timer {
-    kind: RequestKind,
-    started: Instant,
-    metrics: Arc<RequestMetrics>,
-}
-
-impl Timer {
-    /// Records the outcome. A failed unary call has its status in the headers.
-    fn record(&self, response: &http::Response<Body>) {
-        match Status::from_header_map(response.headers()) {
-            Some(status) if status.code() != Code::Ok => {
-                self.metrics.failed(self.kind, &ApiError::from_status(&status));
+        let Some(kind) = kind(request.uri().path()) else {
+            return Either::Left(self.inner.call(request));
+        };
+        let (started, metrics) = (Instant::now(), Arc::clone(&self.metrics));
+        Either::Right(Box::pin(self.inner.call(request).inspect_ok(move |response| {
+            // A failed unary call has its status in the headers.
+            match Status::from_header_map(response.headers()) {
+                Some(status) if status.code() != Code::Ok => {
+                    metrics.failed(kind, &ApiError::from_status(&status));
+                }
+                Some(_) | None => metrics.succeeded(kind, started.elapsed()),
             }
-            Some(_) | None => self.metrics.succeeded(self.kind, self.started.elapsed()),
-        }
-    }
-}
-
-/// A call in progress.
-pub struct TimedResponse<F> {
-    inner: F,
-    timer: Option<Timer>,
-}
-
-impl<F, E> Future for TimedResponse<F>
-where
-    F: Future<Output = Result<http::Response<Body>, E>> + Unpin,
-{
-    type Output = F::Output;
-
-    fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<F::Output> {
-        let result = ready!(Pin::new(&mut self.inner).poll(context));
-        if let (Some(timer), Ok(response)) = (self.timer.take(), &result) {
-            timer.record(response);
-        }
-        Poll::Ready(result)
+        })))
     }
 }
 

@@ -14,6 +14,7 @@
 //! - **Disks** have an interface of their own, `commitlog::vfs`.
 //! - **Time** needs none: all but a few metrics read tokio's clock, which the simulation
 //!   controls. Leases need a clock that goes on while the machine is suspended ([`boottime`]).
+//!   Timestamps come from the wall clock ([`unix_time`]).
 //!
 //! This is a crate because metadata, replication, node and client all need it, and none of
 //! them is below all others.
@@ -29,6 +30,7 @@ mod names;
 mod net;
 mod tcp;
 mod usage;
+mod wall_clock;
 mod work;
 
 pub use boottime::boottime;
@@ -43,4 +45,5 @@ pub use names::{Lookup, Names};
 pub use net::{Accept, Listener, Network, Peer, Socket, Stream};
 pub use tcp::Tcp;
 pub use usage::Usage;
+pub use wall_clock::{unix_time, wall_clock_ms};
 pub use work::{Blocking, WorkLost, blocking, delay_work};

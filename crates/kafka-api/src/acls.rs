@@ -1,7 +1,7 @@
 //! The ACL admin APIs.
 
 use super::Handler;
-use super::errors::code_and_message;
+use super::errors::{code_and_message, failed};
 use ottla_access::{ANYBODY, Acl, Operation, Pattern, Permission, ResourceKind};
 use ottla_broker::admin::{DeleteAcls, ListAcls, acl_to_wire};
 use ottla_kafka::messages::*;
@@ -17,26 +17,14 @@ const ANY: i8 = 1;
 const MATCH: i8 = 2;
 
 impl Handler {
-    pub(super) async fn describe_acls(&self, request: DescribeAclsRequest) -> DescribeAclsResponse {
-        let filter = AclsFilter {
-            resource_type: request.resource_type,
-            resource_name: request.resource_name,
-            pattern_type: request.pattern_type,
-            principal: request.principal,
-            host: request.host,
-            operation: request.operation,
-            permission_type: request.permission_type,
-        };
+    pub(super) async fn describe_acls(&self, filter: DescribeAclsRequest) -> DescribeAclsResponse {
         let found = match self
             .call(ListAcls { local: true })
             .await
             .and_then(|all| validate(&filter).map(|()| all))
         {
             Ok(all) => all.into_iter().filter(|acl| matches_filter(&filter, acl)),
-            Err(error) => {
-                let (error_code, error_message) = code_and_message(Some(error));
-                return DescribeAclsResponse { error_code, error_message, ..Default::default() };
-            }
+            Err(error) => return failed!(DescribeAclsResponse, error),
         };
         let mut resources: BTreeMap<(i8, String, i8), Vec<AclDescription>> = BTreeMap::new();
         for acl in found {

@@ -82,6 +82,15 @@ pub(super) fn code_and_message(error: Option<ApiError>) -> (E, Option<String>) {
     error.map_or((E::None, None), |error| (code(&error), Some(error.message)))
 }
 
+/// A response with the code and the message of an error, and defaults otherwise.
+macro_rules! failed {
+    ($response:ident, $error:expr) => {{
+        let (error_code, error_message) = $crate::errors::code_and_message(Some($error));
+        $response { error_code, error_message, ..Default::default() }
+    }};
+}
+pub(super) use failed;
+
 /// The code to send for `code` in this API and version: itself if clients handle it properly, or
 /// else the closest one that they do.
 pub(super) fn for_response(api_key: i16, version: i16, code: E) -> E {

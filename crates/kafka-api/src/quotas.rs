@@ -1,7 +1,7 @@
 //! The client quota APIs. All quotas are stored in one option, `client_quotas`.
 
 use super::Handler;
-use super::errors::code_and_message;
+use super::errors::{code_and_message, failed};
 use ottla_broker::admin::{AlterQuota, DescribeQuotas};
 use ottla_broker::quotas::{ClientQuotas, Quota};
 use ottla_kafka::messages::*;
@@ -28,14 +28,7 @@ impl Handler {
         }
         let quotas = match self.call(DescribeQuotas).await {
             Ok(quotas) => quotas,
-            Err(error) => {
-                let (error_code, error_message) = code_and_message(Some(error));
-                return DescribeClientQuotasResponse {
-                    error_code,
-                    error_message,
-                    ..Default::default()
-                };
-            }
+            Err(error) => return failed!(DescribeClientQuotasResponse, error),
         };
         let mut found: BTreeMap<&str, Vec<QuotaValue>> = BTreeMap::new();
         for (id, quota, number) in quotas.iter() {

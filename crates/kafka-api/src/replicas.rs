@@ -1,7 +1,7 @@
 //! Log directories, reassignments and elections. The controller validates changes, as it does for
 //! `ottla topic`.
 
-use super::errors::{code, code_and_message};
+use super::errors::{code, code_and_message, failed};
 use super::topics::partition_replicas;
 use super::{
     Handler, deadline, group_by_topic, int32, node_number, offset_number, partition_index,
@@ -179,14 +179,7 @@ impl Handler {
     ) -> ListPartitionReassignmentsResponse {
         let (catalog, all) = match self.call(ListAssignments).await {
             Ok(found) => found,
-            Err(error) => {
-                let (error_code, error_message) = code_and_message(Some(error));
-                return ListPartitionReassignmentsResponse {
-                    error_code,
-                    error_message,
-                    ..Default::default()
-                };
-            }
+            Err(error) => return failed!(ListPartitionReassignmentsResponse, error),
         };
         let moves = |partition: &Partition| partition.reassignment.is_some();
         let topics = request.topics.unwrap_or_else(|| matching(&catalog, &all, moves));

@@ -1,7 +1,7 @@
 //! CreateTopics, CreatePartitions and DeleteTopics. The controller validates the changes.
 
 use super::configs::topic_configs;
-use super::errors::code;
+use super::errors::{code, failed};
 use super::options::is_fixed;
 use super::{Handler, deadline, partition_index, repeated, split_duplicates};
 use ottla_broker::admin::DeleteTopicById;
@@ -15,12 +15,7 @@ use tokio::time::Instant;
 impl Handler {
     pub(super) async fn create_topics(&self, request: CreateTopicsRequest) -> CreateTopicsResponse {
         let deadline = deadline(request.timeout_ms);
-        let reject = |name, error: ApiError| CreatedTopic {
-            name,
-            error_code: code(&error),
-            error_message: Some(error.message),
-            ..CreatedTopic::default()
-        };
+        let reject = |name, error| CreatedTopic { name, ..failed!(CreatedTopic, error) };
         let (singles, duplicates) = split_duplicates(request.topics, |topic| topic.name.clone());
         let mut topics: Vec<_> =
             duplicates.into_iter().map(|name| reject(name, repeated())).collect();

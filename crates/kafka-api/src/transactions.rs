@@ -134,19 +134,10 @@ impl Handler {
             });
             OffsetCommitTopic { name: topic.name, partitions: partitions.collect() }
         });
-        let results = self
+        let topics = self
             .commit(request.group_id, committer, Some((producer, transaction)), topics.collect())
             .await;
-        let partition =
-            |PartitionError { index, error_code }| TxnCommittedPartition { index, error_code };
-        let topic = |CommittedTopic { name, partitions }| TxnCommittedTopic {
-            name,
-            partitions: partitions.into_iter().map(partition).collect(),
-        };
-        TxnOffsetCommitResponse {
-            throttle_time_ms: 0,
-            topics: results.into_iter().map(topic).collect(),
-        }
+        TxnOffsetCommitResponse { throttle_time_ms: 0, topics }
     }
 
     pub(super) async fn end_transaction(&self, request: EndTxnRequest) -> EndTxnResponse {

@@ -1,6 +1,6 @@
 //! The SCRAM credential admin APIs (KIP-554).
 
-use super::errors::code;
+use super::errors::{code, failed};
 use super::{Handler, int32};
 use ottla_access::scram::{MAX_ITERATIONS, MIN_ITERATIONS, Mechanism};
 use ottla_broker::admin::ListUsers;
@@ -16,13 +16,7 @@ impl Handler {
     ) -> DescribeUserScramCredentialsResponse {
         let known = match self.credentials().await {
             Ok(known) => known,
-            Err(error) => {
-                return DescribeUserScramCredentialsResponse {
-                    error_code: code(&error),
-                    error_message: Some(error.message),
-                    ..Default::default()
-                };
-            }
+            Err(error) => return failed!(DescribeUserScramCredentialsResponse, error),
         };
         // As in Kafka, an empty list selects all users.
         let mut requested: BTreeMap<String, usize> = BTreeMap::new();

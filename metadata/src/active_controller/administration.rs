@@ -19,7 +19,6 @@ use ottla_proto::internal::v1 as internal;
 use ottla_proto::v1::{self, ErrorReason};
 use ottla_proto::{ApiError, RequestId};
 use std::sync::Arc;
-use std::time::{SystemTime, UNIX_EPOCH};
 
 /// Any operator's call, as a wire message.
 pub type Call = internal::administer_request::Call;
@@ -143,16 +142,10 @@ fn requested(mut call: Call, precondition: Option<Precondition>) -> Result<Comma
     let id = wire::id(RequestId::from_wire(&id), "a request id")?;
     Ok(Command::Requested(Requested {
         id,
-        at_ms: unix_ms(),
+        at_ms: ottla_host::wall_clock_ms().unsigned_abs(),
         precondition,
         command: Box::new(command),
     }))
-}
-
-/// Milliseconds since the Unix epoch, by this node's clock.
-fn unix_ms() -> u64 {
-    let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-    u64::try_from(since.as_millis()).unwrap_or(u64::MAX)
 }
 
 fn command(call: Call) -> Result<Command, ApiError> {

@@ -4,26 +4,11 @@
 //! controller. So the sum over all nodes is right.
 
 use super::changes::Changes;
+use super::encoder::Encoder;
 use ottla_metadata::Metadata;
 use ottla_metadata::image::Image;
 use ottla_proto::NodeId;
-use prometheus_client::collector::Collector;
-use prometheus_client::encoding::{DescriptorEncoder, NoLabelSet};
-use prometheus_client::metrics::MetricType;
 use std::fmt;
-use std::sync::Arc;
-
-pub(super) struct Cluster {
-    pub(super) node_id: NodeId,
-    pub(super) metadata: Metadata,
-    pub(super) changes: Arc<Changes>,
-}
-
-impl fmt::Debug for Cluster {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("Cluster")
-    }
-}
 
 /// Partitions as one node counts them.
 #[derive(Debug, Default, PartialEq, Eq)]
@@ -52,65 +37,45 @@ fn count(image: &Image, node: NodeId, active: bool) -> Counts {
     counts
 }
 
-impl Collector for Cluster {
-    fn encode(&self, mut to: DescriptorEncoder<'_>) -> fmt::Result {
-        let (image, quorum) = (self.metadata.image(), self.metadata.quorum());
-        let active = quorum.active_here;
-        let counts = count(&image, self.node_id, active);
-        let fenced = self.metadata.broker().borrow().fenced;
-        let brokers = image.brokers.values().filter(|broker| active && !broker.fenced).count();
-        let away = image.brokers.values().filter(|broker| active && broker.fenced).count();
-        let gauges = [
-            ("partitions_hosted", "Partitions that this node has a replica of", counts.hosted),
-            ("partitions_led", "Partitions that this node leads", counts.led),
-            (
-                "partitions_under_replicated",
-                "Partitions led here with replicas that are not in sync",
-                counts.under_replicated,
-            ),
-            (
-                "partitions_under_min_isr",
-                "Partitions led here that refuse acks=all: fewer in sync than min.insync.replicas",
-                counts.under_min_isr,
-            ),
-            (
-                "partitions_leaderless",
-                "Partitions without a leader; told by the active controller",
-                counts.leaderless,
-            ),
-            ("controller_active", "1 if the active controller is here", u64::from(active)),
-            (
-                "controller_known",
-                "1 if this node knows of an active controller",
-                u64::from(quorum.leader.is_some()),
-            ),
-            ("broker_fenced", "1 if this node is fenced", u64::from(fenced)),
-            (
-                "brokers_active",
-                "Brokers that are not fenced; told by the active controller",
-                brokers as u64,
-            ),
-            ("brokers_fenced", "Fenced brokers; told by the active controller", away as u64),
-            ("raft_term", "Term of the metadata quorum", quorum.term),
-            ("raft_voters", "Voters of the metadata quorum", quorum.voters.len() as u64),
-            ("metadata_applied_offset", "Records of metadata applied here", image.offset.0),
-        ];
-        for (name, help, value) in gauges {
-            to.encode_descriptor(name, help, None, MetricType::Gauge)?.encode_gauge(&value)?;
-        }
-        let help = "Extension of failure detection timeouts because this node lacks CPU";
-        to.encode_descriptor("broker_grace_seconds", help, None, MetricType::Gauge)?
-            .encode_gauge(&self.metadata.grace().as_secs_f64())?;
-        let changes = self.changes.so_far();
-        let counters = [
-            ("isr_shrinks", "Replicas that left the ISR of partitions led here", changes.shrinks),
-            ("isr_expands", "Replicas that joined the ISR of partitions led here", changes.expands),
-            ("partition_elections", "Leaderships that came to this node", changes.elected),
-        ];
-        for (name, help, value) in counters {
-            to.encode_descriptor(name, help, None, MetricType::Counter)?
-                .encode_counter::<NoLabelSet, _, u64>(&value, None)?;
-        }
-        Ok(())
-    }
+pub(super) fn encode(
+    to: &mut Encoder<'_>,
+    node_id: NodeId,
+    metadata: &Metadata,
+    changes: &Changes,
+) -> fmt::Result {
+    let (image, quorum) = (metadata.image(), metadata.quorum());
+    let active = quorum.active_here;
+    let counts = count(&image, node_id, active);
+    let fenced = metadata.broker().borrow().fenced;
+    let brokers = image.brokers.values().filter(|broker| active && !broker.fenced).count();
+    let away = image.brokers.values().filter(|broker| active && broker.fenced).count();
+    let help = "Partitions that this node has a replica of";
+    to.gauge(("partitions_hosted", help, None), counts.hosted)?;
+    to.gauge(("partitions_led", "Partitions that this node leads", None), counts.led)?;
+    let help = "Partitions led here with replicas that are not in sync";
+    to.gauge(("partitions_under_replicated", help, None), counts.under_replicated)?;
+    let help = "Partitions led here that refuse acks=all: fewer in sync than min.insync.replicas";
+    to.gauge(("partitions_under_min_isr", help, None), counts.under_min_isr)?;
+    let help = "Partitions without a leader; told by the active controller";
+    to.gauge(("partitions_leaderless", help, None), counts.leaderless)?;
+    to.gauge(("controller_active", "1 if the active controller is here", None), u64::from(active))?;
+    let help = "1 if this node knows of an active controller";
+    to.gauge(("controller_known", help, None), u64::from(quorum.leader.is_some()))?;
+    to.gauge(("broker_fenced", "1 if this node is fenced", None), u64::from(fenced))?;
+    let help = "Brokers that are not fenced; told by the active controller";
+    to.gauge(("brokers_active", help, None), brokers as u64)?;
+    let help = "Fenced brokers; told by the active controller";
+    to.gauge(("brokers_fenced", help, None), away as u64)?;
+    to.gauge(("raft_term", "Term of the metadata quorum", None), quorum.term)?;
+    to.gauge(("raft_voters", "Voters of the metadata quorum", None), quorum.voters.len() as u64)?;
+    let help = "Records of metadata applied here";
+    to.gauge(("metadata_applied_offset", help, None), image.offset.0)?;
+    let help = "Extension of failure detection timeouts because this node lacks CPU";
+    to.gauge(("broker_grace_seconds", help, None), metadata.grace().as_secs_f64())?;
+    let changes = changes.so_far();
+    let help = "Replicas that left the ISR of partitions led here";
+    to.counter(("isr_shrinks", help, None), changes.shrinks)?;
+    let help = "Replicas that joined the ISR of partitions led here";
+    to.counter(("isr_expands", help, None), changes.expands)?;
+    to.counter(("partition_elections", "Leaderships that came to this node", None), changes.elected)
 }

@@ -1,20 +1,9 @@
 //! The disks that data directories are on.
 
+use super::encoder::{BYTES, Encoder};
 use ottla_commitlog::data_dir::DirectoryState;
 use ottla_replication::DiskStatus;
-use prometheus_client::collector::Collector;
-use prometheus_client::encoding::DescriptorEncoder;
-use prometheus_client::metrics::MetricType;
-use prometheus_client::registry::Unit;
 use std::fmt;
-
-pub(super) struct Disks<D>(pub(super) D);
-
-impl<D> fmt::Debug for Disks<D> {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("Disks")
-    }
-}
 
 /// A value of a disk; `None` where it is not known.
 type Pick = fn(&DiskStatus) -> Option<u64>;
@@ -35,7 +24,7 @@ const FLAGS: [(&str, &str, Pick); 4] = [
     }),
 ];
 
-const BYTES: [(&str, &str, Pick); 5] = [
+const SIZES: [(&str, &str, Pick); 5] = [
     ("disk_free", "Room on the file system of the data directory", |disk| {
         disk.space.map(|space| space.free)
     }),
@@ -51,20 +40,13 @@ const BYTES: [(&str, &str, Pick); 5] = [
     ("disk_logs", "Size of the open logs in the data directory", |disk| Some(disk.log_bytes)),
 ];
 
-impl<D: Fn() -> Vec<DiskStatus> + Send + Sync + 'static> Collector for Disks<D> {
-    fn encode(&self, mut to: DescriptorEncoder<'_>) -> fmt::Result {
-        let disks = (self.0)();
-        let flags = FLAGS.map(|figure| (figure, None));
-        let bytes = BYTES.map(|figure| (figure, Some(&Unit::Bytes)));
-        for ((name, help, pick), unit) in flags.into_iter().chain(bytes) {
-            let mut family = to.encode_descriptor(name, help, unit, MetricType::Gauge)?;
-            for disk in &disks {
-                let Some(value) = pick(disk) else { continue };
-                let directory = disk.directory.path.display().to_string();
-                let label = [("directory", directory.as_str())];
-                family.encode_family(&label)?.encode_gauge(&value)?;
-            }
-        }
-        Ok(())
+pub(super) fn encode(to: &mut Encoder<'_>, disks: &[DiskStatus]) -> fmt::Result {
+    let flags = FLAGS.map(|figure| (figure, None));
+    let sizes = SIZES.map(|figure| (figure, BYTES));
+    let label = |disk: &DiskStatus| [("directory", disk.directory.path.display().to_string())];
+    for ((name, help, pick), unit) in flags.into_iter().chain(sizes) {
+        let known = disks.iter().filter_map(|disk| Some((label(disk), pick(disk)?)));
+        to.gauges((name, help, unit), known)?;
     }
+    Ok(())
 }

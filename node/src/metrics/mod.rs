@@ -1,7 +1,7 @@
 //! The metrics of `/metrics` on the HTTP port, as OpenMetrics text or in Prometheus' older
 //! format (`plain`). Names are `ottla_<area>_<what>_<unit>`.
 //!
-//! Each part of the node keeps its own figures. A collector per area reads them at a scrape.
+//! Each part of the node keeps its own figures. A function per area reads them at a scrape.
 //!
 //! Not its job: measuring.
 
@@ -10,6 +10,7 @@ mod changes;
 mod cluster;
 mod connections;
 mod disks;
+mod encoder;
 mod groups;
 mod histogram;
 mod logs;
@@ -28,13 +29,13 @@ mod transactions;
 pub(crate) use changes::Changes;
 
 use crate::node::Node;
+use encoder::register;
 use ottla_broker::connection::Connections;
 use ottla_proto::NodeId;
 use prometheus_client::encoding::text::{encode_eof, encode_registry};
 use prometheus_client::registry::Registry;
 use std::fmt;
 use std::sync::Arc;
-use std::time::SystemTime;
 
 pub(crate) use plain::{Format, shown_as};
 
@@ -47,27 +48,37 @@ pub(crate) struct Metrics {
 
 impl Metrics {
     pub(crate) fn new(node: &Node, connections: Arc<Connections>, changes: Arc<Changes>) -> Self {
-        let Node { runtime, metadata, .. } = node;
-        let [for_disks, for_led, for_figures] = [(); 3].map(|()| node.replicas.clone());
-        let (node_id, metadata) = (NodeId(node.config.node_id), metadata.clone());
+        let runtime = &node.runtime;
         let mut few = Registry::with_prefix("ottla");
-        few.register_collector(Box::new(machine::Machine { started: SystemTime::now() }));
-        few.register_collector(Box::new(disks::Disks(move || for_disks.disks())));
+        let (started, node_id) = (ottla_host::unix_time(), NodeId(node.config.node_id));
+        let (broker, coordinator) = (Arc::clone(&runtime.broker), runtime.transactions());
+        let (quotas, shared) = (Arc::clone(&node.quotas), Arc::clone(&node.shared));
+        let (metadata, replicas, tls) =
+            (node.metadata.clone(), node.replicas.clone(), node.tls.clone());
+        register(&mut few, move |to| {
+            machine::encode(to, started)?;
+            disks::encode(to, &replicas.disks())?;
+            cluster::encode(to, node_id, &metadata, &changes)?;
+            requests::encode(to, broker.metrics())?;
+            quotas::encode(to, &quotas)?;
+            connections::encode(to, &connections)?;
+            tls::encode(to, tls.as_deref())?;
+            access::encode(to, broker.authorizer())?;
+            transactions::encode(to, &coordinator)?;
+            logs::encode(to, &shared)?;
+            replication::encode(to, &replicas.figures())
+        });
+
         let mut many = Registry::with_prefix("ottla");
-        let partitions =
-            partitions::Partitions { metadata: metadata.clone(), led: move || for_led.led() };
-        many.register_collector(Box::new(partitions));
-        few.register_collector(Box::new(cluster::Cluster { node_id, metadata, changes }));
-        few.register_collector(Box::new(requests::Shown(Arc::clone(runtime.broker.metrics()))));
-        few.register_collector(Box::new(quotas::Shown(Arc::clone(&node.quotas))));
-        few.register_collector(Box::new(connections::Shown(connections)));
-        few.register_collector(Box::new(tls::Shown(node.tls.clone())));
-        few.register_collector(Box::new(access::Shown(Arc::clone(runtime.broker.authorizer()))));
-        few.register_collector(Box::new(transactions::Shown(runtime.transactions())));
-        few.register_collector(Box::new(logs::Logs(Arc::clone(&node.shared))));
-        few.register_collector(Box::new(replication::Replication(move || for_figures.figures())));
-        many.register_collector(Box::new(groups::Groups(runtime.lags())));
-        many.register_collector(Box::new(shares::Shares(runtime.backlog())));
+        let (metadata, replicas) = (node.metadata.clone(), node.replicas.clone());
+        let (lags, backlog) = (runtime.lags(), runtime.backlog());
+        register(&mut many, move |to| {
+            partitions::encode(to, &metadata.image(), &replicas.led())?;
+            // Cloned, so that encoding does not hold the channels' locks.
+            let (lags, backlog) = (Arc::clone(&lags.borrow()), Arc::clone(&backlog.borrow()));
+            groups::encode(to, &lags)?;
+            shares::encode(to, &backlog)
+        });
         Self { few, many }
     }
 

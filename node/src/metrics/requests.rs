@@ -1,72 +1,45 @@
 //! Metrics of client requests: count, duration and outcome.
 
+use super::encoder::{BYTES, Encoder, SECONDS};
 use super::histogram::{self, MICROS};
 use ottla_broker::metrics::{RequestKind, RequestMetrics};
-use prometheus_client::collector::Collector;
-use prometheus_client::encoding::{DescriptorEncoder, NoLabelSet};
 use prometheus_client::metrics::MetricType;
-use prometheus_client::registry::Unit;
 use std::fmt;
-use std::sync::Arc;
-use std::sync::atomic::Ordering;
+use std::sync::atomic::Ordering::Relaxed;
 
-pub(super) struct Shown(pub(super) Arc<RequestMetrics>);
-
-impl fmt::Debug for Shown {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("Requests")
+pub(super) fn encode(to: &mut Encoder<'_>, metrics: &RequestMetrics) -> fmt::Result {
+    let RequestMetrics { took, fetched, fetched_bytes, fetched_records, .. } = metrics;
+    let help = "Time to answer: a write as its acks asks, a read once there is something";
+    let mut family = to.0.encode_descriptor("request", help, SECONDS, MetricType::Histogram)?;
+    for kind in RequestKind::ALL {
+        let label = [("kind", kind.name())];
+        histogram::encode(family.encode_family(&label)?, &took[kind as usize], MICROS)?;
     }
-}
-
-impl Collector for Shown {
-    fn encode(&self, mut to: DescriptorEncoder<'_>) -> fmt::Result {
-        let RequestMetrics { took, fetched, fetched_bytes, fetched_records, .. } = &*self.0;
-        let help = "Time to answer: a write as its acks asks, a read once there is something";
-        let mut family =
-            to.encode_descriptor("request", help, Some(&Unit::Seconds), MetricType::Histogram)?;
-        for kind in RequestKind::ALL {
-            let labelled = &[("kind", kind.name())];
-            let one = family.encode_family(labelled)?;
-            histogram::encode(one, &took[kind as usize], MICROS)?;
-        }
-        let counters = [
-            ("fetches", "Reads of clients that were answered", None, fetched),
-            ("fetched", "Bytes of records given to clients", Some(Unit::Bytes), fetched_bytes),
-            ("fetched_records", "Records given to clients", None, fetched_records),
-        ];
-        for (name, help, unit, value) in counters {
-            to.encode_descriptor(name, help, unit.as_ref(), MetricType::Counter)?
-                .encode_counter::<NoLabelSet, _, u64>(&value.load(Ordering::Relaxed), None)?;
-        }
-        let help = "Requests that were refused or could not be carried out";
-        let mut family = to.encode_descriptor("request_errors", help, None, MetricType::Counter)?;
-        for ((kind, reason), count) in &*self.0.failed.lock() {
-            family
-                .encode_family(&[("kind", kind.name()), ("reason", reason)])?
-                .encode_counter::<NoLabelSet, _, u64>(count, None)?;
-        }
-        let help = "Open streams of clients";
-        let mut family = to.encode_descriptor("client_streams", help, None, MetricType::Gauge)?;
-        let open = [
-            (RequestKind::Produce, &self.0.produce_streams),
-            (RequestKind::Fetch, &self.0.consume_streams),
-        ];
-        for (kind, open) in open {
-            family
-                .encode_family(&[("kind", kind.name())])?
-                .encode_gauge(&open.load(Ordering::Relaxed))?;
-        }
-        Ok(())
-    }
+    to.counter(("fetches", "Reads of clients that were answered", None), fetched.load(Relaxed))?;
+    let help = "Bytes of records given to clients";
+    to.counter(("fetched", help, BYTES), fetched_bytes.load(Relaxed))?;
+    let help = "Records given to clients";
+    to.counter(("fetched_records", help, None), fetched_records.load(Relaxed))?;
+    let help = "Requests that were refused or could not be carried out";
+    let failed = metrics.failed.lock().clone().into_iter();
+    let failed = failed.map(|((kind, reason), n)| ([("kind", kind.name()), ("reason", reason)], n));
+    to.counters(("request_errors", help, None), failed)?;
+    let open = [
+        ([("kind", RequestKind::Produce.name())], metrics.produce_streams.load(Relaxed)),
+        ([("kind", RequestKind::Fetch.name())], metrics.consume_streams.load(Relaxed)),
+    ];
+    to.gauges(("client_streams", "Open streams of clients", None), open)
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::metrics::encoder::register;
     use ottla_proto::ApiError;
     use ottla_proto::v1::ErrorReason;
     use prometheus_client::encoding::text::encode;
     use prometheus_client::registry::Registry;
+    use std::sync::Arc;
     use std::time::Duration;
 
     #[test]
@@ -80,7 +53,8 @@ mod tests {
         requests.succeeded(RequestKind::Group, Duration::from_secs(1));
         let stream = requests.open_produce_stream();
         let mut registry = Registry::with_prefix("ottla");
-        registry.register_collector(Box::new(Shown(Arc::clone(&requests))));
+        let shown = Arc::clone(&requests);
+        register(&mut registry, move |to| super::encode(to, &shown));
         let text = || {
             let mut text = String::new();
             encode(&mut text, &registry).expect("encodes");

@@ -1,10 +1,7 @@
 //! The text of the metrics.
 
-use super::disks::Disks;
-use super::encoded;
-use super::groups::Groups;
-use super::logs::Logs;
-use super::replication::Replication;
+use super::encoder::register;
+use super::{disks, encoded, groups, logs, replication};
 use ottla_broker::group::{Lag, Lags};
 use ottla_commitlog::Shared;
 use ottla_commitlog::data_dir::{DirectoryState, DirectoryStatus};
@@ -16,7 +13,6 @@ use ottla_replication::{DiskStatus, Levels, ReplicationFigures, Room, SentBytes}
 use prometheus_client::registry::Registry;
 use std::path::Path;
 use std::sync::Arc;
-use tokio::sync::watch;
 
 #[test]
 fn shows_what_the_node_did() {
@@ -43,7 +39,7 @@ fn shows_what_the_node_did() {
         records: 41,
         seconds: 1.5,
     };
-    let (_lags, shown) = watch::channel(Arc::new(Lags { known: vec![behind], left_out: 2 }));
+    let lags = Lags { known: vec![behind], left_out: 2 };
     let disks = || {
         let (path, partitions, state) = ("/d".into(), 1, DirectoryState::Online);
         let directory = DirectoryStatus { path, partitions, state };
@@ -52,10 +48,12 @@ fn shows_what_the_node_did() {
         vec![DiskStatus { directory, space, room: Room::NoWrites, levels, log_bytes: 900 }]
     };
     let mut registry = Registry::with_prefix("ottla");
-    registry.register_collector(Box::new(Disks(disks)));
-    registry.register_collector(Box::new(Logs(shared)));
-    registry.register_collector(Box::new(Replication(replication)));
-    registry.register_collector(Box::new(Groups(shown)));
+    register(&mut registry, move |to| {
+        disks::encode(to, &disks())?;
+        logs::encode(to, &shared)?;
+        replication::encode(to, &replication())?;
+        groups::encode(to, &lags)
+    });
     let text = encoded(&[&registry]).expect("encodes");
     let labels = r#"group="billing",topic="orders",partition="3""#;
     for line in [

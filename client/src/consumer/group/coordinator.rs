@@ -38,11 +38,8 @@ impl CoordinatorLink {
         request: v1::HeartbeatRequest,
     ) -> Result<v1::HeartbeatResponse, ClientError> {
         let deadline = Deadline::after(ATTEMPT_TIMEOUT);
-        let call = |connection: Connection, timeout| {
-            let request = with_timeout(request.clone(), timeout);
-            async move { connection.groups().heartbeat(request).await }
-        };
-        self.ask(deadline, call).await
+        let call = async |to: Connection, request| to.groups().heartbeat(request).await;
+        self.ask(deadline, request, call).await
     }
 
     /// Commits offsets, without retries.
@@ -51,11 +48,8 @@ impl CoordinatorLink {
         request: v1::CommitOffsetsRequest,
         deadline: Deadline,
     ) -> Result<(), ClientError> {
-        let call = |connection: Connection, timeout| {
-            let request = with_timeout(request.clone(), timeout);
-            async move { connection.groups().commit_offsets(request).await }
-        };
-        self.ask(deadline, call).await.map(drop)
+        let call = async |to: Connection, request| to.groups().commit_offsets(request).await;
+        self.ask(deadline, request, call).await.map(drop)
     }
 
     /// Fetches committed offsets, without retries.
@@ -65,11 +59,8 @@ impl CoordinatorLink {
         deadline: Deadline,
     ) -> Result<v1::FetchOffsetsResponse, ClientError> {
         let request = v1::FetchOffsetsRequest { group: self.group.to_string(), partitions };
-        let call = |connection: Connection, timeout| {
-            let request = with_timeout(request.clone(), timeout);
-            async move { connection.groups().fetch_offsets(request).await }
-        };
-        self.ask(deadline, call).await
+        let call = async |to: Connection, request| to.groups().fetch_offsets(request).await;
+        self.ask(deadline, request, call).await
     }
 
     /// Fetches all offsets that the group has committed. Retries until the deadline.
@@ -90,10 +81,11 @@ impl CoordinatorLink {
 
     /// Asks the coordinator, and follows redirects to another one. After any other retriable
     /// error it is looked up again.
-    async fn ask<T, F>(
+    async fn ask<Q: Clone, T, F>(
         &self,
         deadline: Deadline,
-        call: impl Fn(Connection, Duration) -> F,
+        request: Q,
+        call: impl Fn(Connection, tonic::Request<Q>) -> F,
     ) -> Result<T, ClientError>
     where
         F: Future<Output = Result<Response<T>, Status>>,
@@ -102,7 +94,8 @@ impl CoordinatorLink {
         loop {
             let endpoint = self.find(deadline).await?;
             let patience = deadline.remaining().min(ATTEMPT_TIMEOUT);
-            let answer = self.client.attempt(&endpoint, patience, |c| call(c, patience)).await;
+            let request = with_timeout(request.clone(), patience);
+            let answer = self.client.attempt(&endpoint, patience, |c| call(c, request)).await;
             let error = match answer {
                 Ok(answer) => return Ok(answer.into_inner()),
                 Err(error) => error,

@@ -2,7 +2,7 @@
 
 use super::registry::{Connection, Connections};
 use crate::auth::Session;
-use ottla_host::{Accept, Listener, Stream};
+use ottla_host::{Listener, Peer, Stream};
 use std::io;
 use std::net::SocketAddr;
 use std::pin::Pin;
@@ -26,6 +26,15 @@ pub struct LimitedListener {
 impl LimitedListener {
     pub fn new(listener: Listener, connections: Arc<Connections>) -> Self {
         Self { listener, connections, backoff: None }
+    }
+
+    /// The next connection, and its peer's address.
+    pub async fn accept(&mut self) -> (ClientStream, SocketAddr) {
+        std::future::poll_fn(|context| self.poll_admit(context)).await
+    }
+
+    pub fn local_addr(&self) -> SocketAddr {
+        self.listener.local_addr()
     }
 
     fn poll_admit(&mut self, context: &mut Context<'_>) -> Poll<(ClientStream, SocketAddr)> {
@@ -57,15 +66,6 @@ impl futures::Stream for LimitedListener {
     }
 }
 
-impl Accept for LimitedListener {
-    fn poll_accept(&mut self, context: &mut Context<'_>) -> Poll<io::Result<(Stream, SocketAddr)>> {
-        self.poll_admit(context).map(|(admitted, from)| {
-            let peer = admitted.stream.peer().clone();
-            Ok((Stream::with_peer(admitted, peer), from))
-        })
-    }
-}
-
 /// A registered connection. Its I/O fails once the node evicts it.
 pub struct ClientStream {
     stream: Stream,
@@ -75,6 +75,10 @@ pub struct ClientStream {
 impl ClientStream {
     pub fn connection(&self) -> &Arc<Connection> {
         &self.connection
+    }
+
+    pub fn peer(&self) -> &Peer {
+        self.stream.peer()
     }
 
     /// Fails if the node has closed the connection, and otherwise registers the waker. Writes check

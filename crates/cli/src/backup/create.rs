@@ -39,7 +39,7 @@ Examples:
   ottla backup create /backups/monday
   ottla backup create /backups/orders --topic orders --topic 'refunds-.*'
   ottla backup create /backups/billing --topic orders --group billing")]
-pub(super) struct Create {
+pub(crate) struct Create {
     /// Where to.
     #[arg(value_name = "DIR")]
     dir: PathBuf,

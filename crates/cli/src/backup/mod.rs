@@ -60,7 +60,7 @@ mod verify;
 use clap::Subcommand;
 use error::BackupError;
 use manifest::TopicEntry;
-use ottla_cli::output::{Format, count};
+use ottla_cli::output::count;
 use ottla_client::{Admin, v1};
 use regex::Regex;
 use serde_json::{Value, json};
@@ -68,31 +68,15 @@ use std::collections::BTreeMap;
 use std::process::ExitCode;
 
 /// Back up and restore topics, their options, and the offsets of groups.
-#[derive(clap::Args)]
-pub(crate) struct Args {
-    #[command(subcommand)]
-    command: Command,
-}
-
 #[derive(Subcommand)]
-enum Command {
+pub(crate) enum Command {
     Create(create::Create),
     Restore(restore::Restore),
     Verify(verify::Verify),
 }
 
-impl Args {
-    pub(crate) fn format(&self) -> Format {
-        match &self.command {
-            Command::Create(args) => args.connection.format,
-            Command::Restore(args) => args.connection.format,
-            Command::Verify(args) => args.format,
-        }
-    }
-}
-
-pub(crate) async fn run(args: Args) -> anyhow::Result<ExitCode> {
-    match args.command {
+pub(crate) async fn run(command: Command) -> anyhow::Result<ExitCode> {
+    match command {
         Command::Create(args) => create::run(&args).await,
         Command::Restore(args) => restore::run(args).await,
         Command::Verify(args) => tokio::task::block_in_place(|| verify::run(&args)),

@@ -44,7 +44,7 @@ Examples:
   ottla backup restore /backups/monday --topic orders --as orders-monday
   ottla backup restore /backups/monday --topic orders --replication-factor 1 \\
       --config retention.ms=-1")]
-pub(super) struct Restore {
+pub(crate) struct Restore {
     /// A backup.
     #[arg(value_name = "DIR")]
     dir: PathBuf,

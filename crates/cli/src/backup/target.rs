@@ -11,7 +11,6 @@ use ottla_client::{
     Client, ConfigChange, NewTopic, StartPosition, TopicChange, TopicDescription, v1,
 };
 use std::collections::{BTreeMap, BTreeSet, HashMap};
-use std::time::{SystemTime, UNIX_EPOCH};
 
 /// The feature level that brought idempotent producers.
 const IDEMPOTENCE: u32 = 2;
@@ -226,8 +225,7 @@ impl Target<'_> {
             async move { Ok(admin.describe_topic(&name).await?) }
         };
         let described = self.for_all(describe).await?;
-        let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-        let now_ms = i64::try_from(now.as_millis()).unwrap_or(i64::MAX);
+        let now_ms = ottla_host::wall_clock_ms();
         let pairs = self.topics.iter().zip(&described);
         Ok(pairs.filter_map(|(topic, described)| too_old(topic, described, now_ms)).collect())
     }

@@ -25,7 +25,7 @@ Examples:
 
 A partition's files are segments, which `ottla log dump` shows:
   ottla log dump /backups/monday/topics/orders/0")]
-pub(super) struct Verify {
+pub(crate) struct Verify {
     /// A backup.
     #[arg(value_name = "DIR")]
     dir: PathBuf,

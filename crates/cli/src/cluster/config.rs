@@ -2,7 +2,7 @@
 
 use crate::connection::Connection;
 use clap::ArgAction;
-use ottla_cli::output::{self, Format, setting, table};
+use ottla_cli::output::{setting, table};
 use ottla_client::{ConfigChange, v1};
 use serde_json::{Value, json};
 use std::collections::{BTreeMap, HashMap};
@@ -22,7 +22,7 @@ Examples:
   ottla cluster config --set replica_lag_max_ms=5000     for every node
   ottla cluster config --node 2 --set log_level=debug --unset replica_lag_max_ms
   ottla cluster config --set retention.ms=86400000       for every topic")]
-pub(super) struct Config {
+pub(crate) struct Config {
     /// The node; otherwise the cluster.
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u64).range(1..))]
     node: Option<u64>,
@@ -48,10 +48,7 @@ pub(super) async fn run(args: Config) -> anyhow::Result<ExitCode> {
     let (node, format) = (args.node, args.connection.format);
     if args.set.is_empty() && args.unset.is_empty() {
         let options = admin.describe_config(node).await?;
-        match format {
-            Format::Text => output::line(&shown_text(&options))?,
-            Format::Json => output::json(&shown_json(node, &options))?,
-        }
+        format.print(|| shown_text(&options), || shown_json(node, &options))?;
         return Ok(ExitCode::SUCCESS);
     }
     let mut set = HashMap::new();
@@ -62,10 +59,8 @@ pub(super) async fn run(args: Config) -> anyhow::Result<ExitCode> {
     }
     let change = ConfigChange { node, set, unset: args.unset, validate_only: args.dry_run };
     let options = admin.alter_config(change).await?;
-    match format {
-        Format::Text => output::line(&altered_text(node, &options, args.dry_run))?,
-        Format::Json => output::json(&json!({ "node": node, "set": options }))?,
-    }
+    let text = || altered_text(node, &options, args.dry_run);
+    format.print(text, || json!({ "node": node, "set": options }))?;
     Ok(ExitCode::SUCCESS)
 }
 

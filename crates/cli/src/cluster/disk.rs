@@ -2,7 +2,7 @@
 
 use super::directory_state;
 use crate::connection::Connection;
-use ottla_cli::output::{self, Format, known, table};
+use ottla_cli::output::{self, known, table};
 use ottla_client::{Probe, v1};
 use serde_json::{Value, json};
 use std::process::ExitCode;
@@ -15,7 +15,7 @@ Examples:
   ottla cluster disk
   ottla cluster disk --format json
   ottla cluster config --set disk_refuse_free_bytes=5368709120")]
-pub(super) struct Disk {
+pub(crate) struct Disk {
     #[command(flatten)]
     pub(super) connection: Connection,
 }
@@ -25,13 +25,11 @@ pub(super) async fn run(args: &Disk) -> anyhow::Result<ExitCode> {
     // Any node's view will do: disks must be visible without a majority, too.
     let nodes = admin.probe(admin.local_cluster_info().await?.nodes).await;
     let is_well = nodes.iter().all(is_well);
-    match args.connection.format {
-        Format::Text => output::line(&text(&nodes))?,
-        Format::Json => {
-            let nodes: Vec<Value> = nodes.iter().map(node_json).collect();
-            output::json(&json!({ "enough_room": is_well, "nodes": nodes }))?;
-        }
-    }
+    let json = || {
+        let nodes: Vec<Value> = nodes.iter().map(node_json).collect();
+        json!({ "enough_room": is_well, "nodes": nodes })
+    };
+    args.connection.format.print(|| text(&nodes), json)?;
     Ok(if is_well { ExitCode::SUCCESS } else { ExitCode::FAILURE })
 }
 

@@ -3,7 +3,7 @@
 use crate::connection::Connection;
 use anyhow::Context as _;
 use ottla_cli::failure::diagnose;
-use ottla_cli::output::{self, Format, count};
+use ottla_cli::output::count;
 use ottla_cli::progress::{Progress, Unit};
 use ottla_client::{Admin, ClientError, v1};
 use serde_json::{Value, json};
@@ -26,7 +26,7 @@ Examples:
   ottla cluster drain 4 --no-wait
   ottla cluster drain 4 --status
   ottla cluster drain 4 --cancel")]
-pub(super) struct Drain {
+pub(crate) struct Drain {
     /// The node's number.
     node: u64,
 
@@ -50,7 +50,8 @@ pub(super) async fn run(args: &Drain) -> anyhow::Result<ExitCode> {
     let admin = args.connection.client().await?.admin();
     if args.cancel {
         let answer = admin.drain_node(args.node, true).await?;
-        show(args.connection.format, &cancelled_text(args.node, &answer), || {
+        let text = || cancelled_text(args.node, &answer);
+        args.connection.format.print(text, || {
             json!({
                 "node": args.node, "changed": answer.changed, "draining": false,
                 "replicas": answer.replicas, "taken_back": answer.taken_back,
@@ -67,7 +68,7 @@ pub(super) async fn run(args: &Drain) -> anyhow::Result<ExitCode> {
     if waits {
         (node, done) = wait(&admin, node, args.connection.timeout).await?;
     }
-    show(args.connection.format, &status_text(&node), || status_json(&node))?;
+    args.connection.format.print(|| status_text(&node), || status_json(&node))?;
     if !done {
         let timeout = args.connection.timeout;
         diagnose(&format!(
@@ -78,13 +79,6 @@ pub(super) async fn run(args: &Drain) -> anyhow::Result<ExitCode> {
         return Ok(ExitCode::FAILURE);
     }
     Ok(ExitCode::SUCCESS)
-}
-
-fn show(format: Format, text: &str, json: impl FnOnce() -> Value) -> std::io::Result<()> {
-    match format {
-        Format::Text => output::line(text),
-        Format::Json => output::json(&json()),
-    }
 }
 
 async fn look(admin: &Admin, node: u64) -> anyhow::Result<v1::ClusterNode> {

@@ -2,7 +2,7 @@
 //! nodes were upgraded.
 
 use crate::connection::Connection;
-use ottla_cli::output::{self, Format, table};
+use ottla_cli::output::table;
 use ottla_client::{Probe, v1};
 use serde_json::{Value, json};
 use std::process::ExitCode;
@@ -18,7 +18,7 @@ Examples:
   ottla cluster features
   ottla cluster features --upgrade        # to the newest level
   ottla cluster features --upgrade 2")]
-pub(super) struct Features {
+pub(crate) struct Features {
     /// Raise the level, to the newest one if none is named. There is no way back.
     #[arg(long, value_name = "LEVEL", num_args = 0..=1, default_missing_value = "0")]
     upgrade: Option<u16>,
@@ -33,20 +33,15 @@ pub(super) async fn run(args: &Features) -> anyhow::Result<ExitCode> {
         let level = Some(u32::from(level)).filter(|level| *level > 0);
         let raised = admin.upgrade_features(level).await?;
         let now = if raised.changed { "is now" } else { "was already" };
-        match args.connection.format {
-            Format::Text => output::line(&format!("the feature level {now} {}", raised.level))?,
-            Format::Json => output::json(&json!({
-                "feature_level": raised.level, "changed": raised.changed,
-            }))?,
-        }
+        let text = || format!("the feature level {now} {}", raised.level);
+        let json = || json!({ "feature_level": raised.level, "changed": raised.changed });
+        args.connection.format.print(text, json)?;
         return Ok(ExitCode::SUCCESS);
     }
     let info = admin.cluster_info().await?;
     let nodes = admin.probe(info.nodes.clone()).await;
-    match args.connection.format {
-        Format::Text => output::line(&text(info.feature_level, &nodes))?,
-        Format::Json => output::json(&json(info.feature_level, &nodes))?,
-    }
+    let json = || json(info.feature_level, &nodes);
+    args.connection.format.print(|| text(info.feature_level, &nodes), json)?;
     Ok(ExitCode::SUCCESS)
 }
 

@@ -27,7 +27,7 @@ const LOOK_AGAIN: Duration = Duration::from_millis(200);
 Examples:
   ottla cluster add 4
   ottla cluster add 4 --timeout 5m        # wait for it to catch up")]
-pub(super) struct Add {
+pub(crate) struct Add {
     /// The node's number.
     node: u64,
 
@@ -45,7 +45,7 @@ pub(super) struct Add {
 Examples:
   ottla cluster remove 4
   ottla cluster remove 4 --force          # it is dead and had replicas")]
-pub(super) struct Remove {
+pub(crate) struct Remove {
     /// The node's number.
     node: u64,
 
@@ -70,7 +70,7 @@ pub(super) struct Remove {
 #[command(after_help = "\
 Examples:
   ottla cluster replace-disk 3 && ottla node format --config node-3.toml")]
-pub(super) struct ReplaceDisk {
+pub(crate) struct ReplaceDisk {
     /// The node's number.
     node: u64,
 
@@ -81,15 +81,10 @@ pub(super) struct ReplaceDisk {
 pub(super) async fn add(args: &Add) -> anyhow::Result<ExitCode> {
     let admin = args.connection.client().await?.admin();
     let added = admin.add_voter(args.node).await?;
-    match args.connection.format {
-        Format::Json => output::json(&json!({
-            "node": args.node, "changed": added.changed, "voters": added.voters,
-        }))?,
-        Format::Text => {
-            let how = if added.changed { "votes now" } else { "votes already" };
-            output::line(&format!("node {} {how}; voters {}", args.node, list(&added.voters)))?;
-        }
-    }
+    let how = if added.changed { "votes now" } else { "votes already" };
+    let text = || format!("node {} {how}; voters {}", args.node, list(&added.voters));
+    let json = || json!({ "node": args.node, "changed": added.changed, "voters": added.voters });
+    args.connection.format.print(text, json)?;
     if added.changed && added.voters.len() % 2 == 0 {
         let (now, fewer) = (added.voters.len(), added.voters.len() - 1);
         diagnose(&format!("ottla: {now} voters survive no more failures than {fewer}"));

@@ -33,14 +33,8 @@ const HEALTH_PATIENCE: Duration = Duration::from_secs(5);
 const PARTITIONS_SHOWN: usize = 8;
 
 /// Show the cluster's nodes and its health, change its members and its options.
-#[derive(clap::Args)]
-pub(crate) struct Args {
-    #[command(subcommand)]
-    command: Command,
-}
-
 #[derive(Subcommand)]
-enum Command {
+pub(crate) enum Command {
     Info(Info),
     Health(Health),
     Config(config::Config),
@@ -62,7 +56,7 @@ enum Command {
 Examples:
   ottla cluster info
   ottla cluster info --bootstrap ottla-1.example.net:7401 --format json")]
-struct Info {
+pub(crate) struct Info {
     #[command(flatten)]
     connection: Connection,
 }
@@ -74,7 +68,7 @@ Examples:
   ottla cluster health
   ottla cluster health --watch
   ottla cluster health --watch --exit-when-healthy --timeout 60s")]
-struct Health {
+pub(crate) struct Health {
     /// Look again every second and tell what has changed.
     #[arg(long)]
     watch: bool,
@@ -94,34 +88,14 @@ struct Health {
 Examples:
   ottla cluster new-id
   ottla node format --config node-1.toml --cluster-id $(ottla cluster new-id)")]
-struct NewId {
+pub(crate) struct NewId {
     /// How the result is written.
     #[arg(long, value_enum, default_value_t)]
     format: Format,
 }
 
-impl Args {
-    pub(crate) fn format(&self) -> Format {
-        match &self.command {
-            Command::Info(args) => args.connection.format,
-            Command::Health(args) => args.connection.format,
-            Command::Config(args) => args.connection.format,
-            Command::Disk(args) => args.connection.format,
-            Command::Add(args) => args.connection.format,
-            Command::Remove(args) => args.connection.format,
-            Command::ReplaceDisk(args) => args.connection.format,
-            Command::Drain(args) => args.connection.format,
-            Command::Rebalance(args) => args.connection.format,
-            Command::Features(args) => args.connection.format,
-            Command::RestartCheck(args) => args.connection.format,
-            Command::DebugBundle(args) => args.connection.format,
-            Command::NewId(args) => args.format,
-        }
-    }
-}
-
-pub(crate) async fn run(args: Args) -> anyhow::Result<ExitCode> {
-    match args.command {
+pub(crate) async fn run(command: Command) -> anyhow::Result<ExitCode> {
+    match command {
         Command::Info(args) => info::run(&args.connection).await,
         Command::Health(args) if args.watch => watch(&args).await,
         Command::Health(args) => {
@@ -141,10 +115,7 @@ pub(crate) async fn run(args: Args) -> anyhow::Result<ExitCode> {
         Command::DebugBundle(args) => bundle::run(&args).await,
         Command::NewId(args) => {
             let id = uuid::Uuid::new_v4().to_string();
-            match args.format {
-                Format::Text => output::line(&id)?,
-                Format::Json => output::json(&json!({ "cluster_id": id }))?,
-            }
+            args.format.print(|| id.clone(), || json!({ "cluster_id": id }))?;
             Ok(ExitCode::SUCCESS)
         }
     }
@@ -264,10 +235,7 @@ impl Status {
     }
 
     fn show(&self, format: Format) -> std::io::Result<()> {
-        match format {
-            Format::Text => output::line(&self.text()),
-            Format::Json => output::json(&self.json()),
-        }
+        format.print(|| self.text(), || self.json())
     }
 
     fn text(&self) -> String {

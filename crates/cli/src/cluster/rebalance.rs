@@ -20,7 +20,7 @@ Examples:
   ottla cluster rebalance
   ottla cluster rebalance --without 3    # it is lost: others take its replicas
   ottla cluster config --set reassignment_bytes_per_second=50000000")]
-pub(super) struct Rebalance {
+pub(crate) struct Rebalance {
     /// Leave this node without replicas. May be repeated.
     #[arg(long, value_name = "NODE")]
     without: Vec<u64>,

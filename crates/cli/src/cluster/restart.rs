@@ -27,7 +27,7 @@ Examples:
   ottla cluster restart-check 2 && systemctl restart ottla  # on its host
   ottla cluster restart-check 2 --after --wait --timeout 10m
   ottla cluster restart-check --wait    # of the node on this host")]
-pub(super) struct RestartCheck {
+pub(crate) struct RestartCheck {
     /// The node; by default the one that answers first at --bootstrap.
     #[arg(value_name = "NODE")]
     node: Option<u64>,

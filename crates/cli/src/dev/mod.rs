@@ -67,12 +67,6 @@ pub(crate) struct Args {
     format: Format,
 }
 
-impl Args {
-    pub(crate) fn format(&self) -> Format {
-        self.format
-    }
-}
-
 pub(crate) async fn run(args: Args) -> anyhow::Result<ExitCode> {
     // Handle signals before any node is started, so that none is left running.
     let mut stop = StopSignals::new()?;
@@ -160,12 +154,8 @@ impl Dev {
     fn announce(&self) -> anyhow::Result<()> {
         let dir = self.cluster.layout.dir().display().to_string();
         let cluster_id = &self.cluster.plan.cluster_id;
-        match self.args.format {
-            Format::Text => output::line(&format!("cluster {cluster_id} in {dir}"))?,
-            Format::Json => output::json(&json!({
-                "event": "cluster", "cluster_id": cluster_id, "dir": dir,
-            }))?,
-        }
+        let json = || json!({ "event": "cluster", "cluster_id": cluster_id, "dir": dir });
+        self.args.format.print(|| format!("cluster {cluster_id} in {dir}"), json)?;
         self.cluster.nodes.iter().try_for_each(|node| self.announce_node(node))
     }
 

@@ -2,7 +2,7 @@
 
 use super::lag::{self, Row};
 use super::{Named, state};
-use ottla_cli::output::{self, Format, count, known, printable, table};
+use ottla_cli::output::{count, known, printable, table};
 use ottla_client::{Client, ClientError, v1};
 use serde_json::{Value, json};
 
@@ -10,10 +10,7 @@ pub(super) async fn run(args: &Named) -> anyhow::Result<()> {
     let client = args.connection.client().await?;
     let group = client.admin().describe_group(&args.group).await?;
     let rows = lag::rows(&client, &group).await;
-    match args.connection.format {
-        Format::Text => output::line(&text(&group, &rows))?,
-        Format::Json => output::json(&to_json(&group, &rows))?,
-    }
+    args.connection.format.print(|| text(&group, &rows), || to_json(&group, &rows))?;
     Ok(())
 }
 

@@ -3,7 +3,7 @@
 use futures::stream::{self, StreamExt};
 use ottla_client::{Client, StartPosition, v1};
 use std::collections::BTreeMap;
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::time::Duration;
 
 /// Requests to partition leaders in flight.
 const LEADERS_AT_ONCE: usize = 64;
@@ -58,7 +58,7 @@ async fn behind(
     };
     let Ok(lag) = client.lag(topic, partition, committed).await else { return (None, None) };
     let written = lag.oldest_ms.and_then(|ms| u64::try_from(ms).ok()).map(Duration::from_millis);
-    let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
+    let now = ottla_host::unix_time();
     let age = written.map_or(Duration::ZERO, |written| now.saturating_sub(written));
     (Some(lag.end), Some((lag.records, age.as_secs_f64())))
 }

@@ -27,7 +27,7 @@ Examples:
   ottla group list --watch
   ottla group list --format json \\
       | jq -r '.groups[] | select(.members == 0).group'")]
-pub(super) struct List {
+pub(crate) struct List {
     /// Show it again every two seconds.
     #[arg(long)]
     watch: bool,

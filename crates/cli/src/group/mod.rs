@@ -11,20 +11,14 @@ pub(crate) use list::{json as list_json, names, warn_of_silent};
 use crate::connection::Connection;
 use anyhow::Context as _;
 use clap::Subcommand;
-use ottla_cli::output::{self, Format, printable};
+use ottla_cli::output::printable;
 use ottla_client::{Client, v1};
 use serde_json::json;
 use std::process::ExitCode;
 
 /// Consumer groups: who reads what, and how far.
-#[derive(clap::Args)]
-pub(crate) struct Args {
-    #[command(subcommand)]
-    command: Command,
-}
-
 #[derive(Subcommand)]
-enum Command {
+pub(crate) enum Command {
     List(list::List),
     /// Show a group's members, what they read, and how far it is behind.
     #[command(after_help = "\
@@ -42,7 +36,7 @@ Examples:
 }
 
 #[derive(clap::Args)]
-struct Named {
+pub(crate) struct Named {
     /// The group.
     #[arg(value_name = "GROUP")]
     group: String,
@@ -51,29 +45,15 @@ struct Named {
     connection: Connection,
 }
 
-impl Args {
-    pub(crate) fn format(&self) -> Format {
-        match &self.command {
-            Command::List(args) => args.connection.format,
-            Command::Describe(args) | Command::Delete(args) => args.connection.format,
-            Command::Seek(args) => args.connection.format,
-        }
-    }
-}
-
-pub(crate) async fn run(args: Args) -> anyhow::Result<ExitCode> {
-    match args.command {
+pub(crate) async fn run(command: Command) -> anyhow::Result<ExitCode> {
+    match command {
         Command::List(args) => list::run(&args).await?,
         Command::Describe(args) => describe::run(&args).await?,
         Command::Seek(args) => seek::run(&args).await?,
         Command::Delete(args) => {
             args.connection.client().await?.admin().delete_group(&args.group).await?;
-            match args.connection.format {
-                Format::Text => {
-                    output::line(&format!("deleted group {}", printable(&args.group)))?;
-                }
-                Format::Json => output::json(&json!({ "deleted": args.group }))?,
-            }
+            let text = || format!("deleted group {}", printable(&args.group));
+            args.connection.format.print(text, || json!({ "deleted": args.group }))?;
         }
     }
     Ok(ExitCode::SUCCESS)

@@ -5,7 +5,7 @@ use crate::connection::Connection;
 use crate::consume::{doubt, parse_from};
 use anyhow::ensure;
 use ottla_cli::failure::warn;
-use ottla_cli::output::{self, Format, table};
+use ottla_cli::output::table;
 use ottla_client::v1::ErrorReason;
 use ottla_client::{Client, StartPosition, v1};
 use serde_json::{Value, json};
@@ -20,7 +20,7 @@ Examples:
   ottla group seek billing orders --to start --dry-run
   ottla group seek billing orders --to @2026-01-31T12:00:00Z
   ottla group seek billing orders --to 1500 --partition 3")]
-pub(super) struct Seek {
+pub(crate) struct Seek {
     /// The group.
     #[arg(value_name = "GROUP")]
     group: String,
@@ -74,10 +74,7 @@ pub(super) async fn run(args: &Seek) -> anyhow::Result<()> {
     if !args.dry_run {
         client.admin().commit_offsets(&args.group, offsets).await?;
     }
-    match args.connection.format {
-        Format::Text => output::line(&text(&rows, args.dry_run))?,
-        Format::Json => output::json(&to_json(args, &rows))?,
-    }
+    args.connection.format.print(|| text(&rows, args.dry_run), || to_json(args, &rows))?;
     Ok(())
 }
 

@@ -48,7 +48,7 @@ With --format json, one object per line, by \"type\":
   epoch         epoch, start_offset
   text          text
   gone          path: the file was removed while the log was read")]
-pub(super) struct Args {
+pub(crate) struct Args {
     /// A file of a log, a log, a data directory, or a directory of several.
     path: PathBuf,
 

@@ -6,7 +6,7 @@ mod dump;
 mod render;
 mod verify;
 
-use clap::{Args as ClapArgs, Subcommand};
+use clap::Subcommand;
 use ottla_cli::failure;
 use ottla_cli::output::Format;
 use std::io::{self, BufWriter, StdoutLock};
@@ -19,21 +19,15 @@ const CANNOT_TELL: u8 = 2;
 const OUTPUT_BUFFER_BYTES: usize = 64 * 1024;
 
 /// Inspect log files on disk: read only, and safe while the node runs.
-#[derive(ClapArgs)]
-pub(crate) struct Args {
-    #[command(subcommand)]
-    command: Command,
-}
-
 #[derive(Subcommand)]
-enum Command {
+pub(crate) enum Command {
     Dump(dump::Args),
     Verify(verify::Args),
 }
 
-impl Args {
+impl Command {
     pub(crate) fn format(&self) -> Format {
-        match &self.command {
+        match self {
             Command::Dump(args) => args.format,
             Command::Verify(args) => args.format,
         }
@@ -41,9 +35,9 @@ impl Args {
 }
 
 /// Exit codes: 0 if nothing is wrong, 1 if something is, 2 if that cannot be determined.
-pub(crate) fn run(args: Args) -> ExitCode {
-    let format = args.format();
-    let outcome = match args.command {
+pub(crate) fn run(command: Command) -> ExitCode {
+    let format = command.format();
+    let outcome = match command {
         Command::Dump(args) => dump::run(&args),
         Command::Verify(args) => verify::run(&args),
     };

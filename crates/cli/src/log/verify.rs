@@ -38,7 +38,7 @@ for each log
 and at the end
   {\"type\":\"summary\",\"logs\",\"segments\",\"batches\",\"records\",\"bytes\",
    \"problems\":{\"damage\",\"torn\",\"derived\",\"leftover\"},\"clean\":true|false}")]
-pub(super) struct Args {
+pub(crate) struct Args {
     /// A segment file, a log, a data directory, or a directory of several.
     path: PathBuf,
 

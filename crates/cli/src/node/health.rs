@@ -6,7 +6,7 @@
 use anyhow::Context as _;
 use ottla_cli::flags::duration;
 use ottla_cli::http::HttpClient;
-use ottla_cli::output::{self, Format};
+use ottla_cli::output::Format;
 use ottla_cli::tls::TlsFlags;
 use ottla_client::HostPort;
 use serde_json::json;
@@ -60,10 +60,8 @@ pub(super) async fn run(args: &Args) -> anyhow::Result<ExitCode> {
     let response =
         client.get(&address, path).await.with_context(|| format!("asking {address}{path}"))?;
     let body = response.body.trim_end();
-    match args.format {
-        Format::Text => output::line(body)?,
-        Format::Json => output::json(&json!({ "healthy": response.is_ok, "answer": body }))?,
-    }
+    let json = || json!({ "healthy": response.is_ok, "answer": body });
+    args.format.print(|| body.to_owned(), json)?;
     Ok(if response.is_ok { ExitCode::SUCCESS } else { ExitCode::FAILURE })
 }
 

@@ -113,17 +113,6 @@ struct Options {
     set: Vec<String>,
 }
 
-impl Args {
-    pub(crate) fn format(&self) -> Format {
-        match &self.command {
-            Some(Command::Format(args)) => args.format,
-            Some(Command::Health(args)) => args.format,
-            Some(Command::Reference(args)) => args.format,
-            None => self.format,
-        }
-    }
-}
-
 impl Options {
     fn load(&self) -> anyhow::Result<NodeConfig> {
         let named = [

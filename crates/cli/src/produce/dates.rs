@@ -5,7 +5,6 @@
 use crate::topic::kept_ms;
 use ottla_cli::output;
 use ottla_client::Client;
-use std::time::{SystemTime, UNIX_EPOCH};
 
 const HOUR_MS: i64 = 60 * 60 * 1000;
 
@@ -25,8 +24,7 @@ impl Dates {
     /// A warning about a record with this timestamp, if there is reason for one.
     pub(super) fn doubt(&mut self, timestamp_ms: Option<i64>) -> Option<String> {
         let timestamp = timestamp_ms.filter(|_| !self.was_told)?;
-        let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-        let doubt = self.at(timestamp, i64::try_from(now.as_millis()).unwrap_or(i64::MAX))?;
+        let doubt = self.at(timestamp, ottla_host::wall_clock_ms())?;
         self.was_told = true;
         Some(doubt)
     }

@@ -24,14 +24,8 @@ use std::process::ExitCode;
 /// flag; the profile of --profile; a variable such as OTTLA_BOOTSTRAP; any other profile. Profiles
 /// are in ~/.config/ottla/profiles.toml (or in $XDG_CONFIG_HOME/ottla, or where OTTLA_PROFILES
 /// says), and may be edited by hand.
-#[derive(clap::Args)]
-pub(crate) struct Args {
-    #[command(subcommand)]
-    command: Command,
-}
-
 #[derive(Subcommand)]
-enum Command {
+pub(crate) enum Command {
     Set(Box<Set>),
     Use(Use),
     Unuse(Unuse),
@@ -46,7 +40,7 @@ Examples:
   ottla profile set prod --bootstrap ottla-1.example.net:7401
   ottla profile set prod --timeout 10s
   ottla topic list --profile prod")]
-struct Set {
+pub(crate) struct Set {
     /// Letters, digits, `.`, `_` and `-`.
     name: String,
 
@@ -96,7 +90,7 @@ struct Set {
 #[command(after_help = "\
 Examples:
   ottla profile use prod")]
-struct Use {
+pub(crate) struct Use {
     name: String,
 
     /// How the result is written.
@@ -109,7 +103,7 @@ struct Use {
 #[command(after_help = "\
 Examples:
   ottla profile unuse")]
-struct Unuse {
+pub(crate) struct Unuse {
     /// How the result is written.
     #[arg(long, value_enum, default_value_t)]
     format: Format,
@@ -121,7 +115,7 @@ struct Unuse {
 Examples:
   ottla profile list
   ottla profile list --format json")]
-struct List {
+pub(crate) struct List {
     /// How the result is written.
     #[arg(long, value_enum, default_value_t)]
     format: Format,
@@ -132,7 +126,7 @@ struct List {
 #[command(after_help = "\
 Examples:
   ottla profile delete prod")]
-struct Delete {
+pub(crate) struct Delete {
     name: String,
 
     /// How the result is written.
@@ -154,9 +148,9 @@ fn time(text: &str) -> Result<String, String> {
     duration(text).map(|_| text.to_owned())
 }
 
-impl Args {
+impl Command {
     pub(crate) fn format(&self) -> Format {
-        match &self.command {
+        match self {
             Command::Set(args) => args.format,
             Command::Use(args) => args.format,
             Command::Unuse(args) => args.format,
@@ -166,10 +160,10 @@ impl Args {
     }
 }
 
-pub(crate) fn run(args: Args) -> anyhow::Result<ExitCode> {
-    let format = args.format();
+pub(crate) fn run(command: Command) -> anyhow::Result<ExitCode> {
+    let format = command.format();
     let mut file = ProfileFile::open()?;
-    match args.command {
+    match command {
         Command::List(_) => match format {
             Format::Text => output::line(&list_text(&file)?)?,
             Format::Json => output::json(&list_json(&file)?)?,
@@ -212,10 +206,8 @@ pub(crate) fn run(args: Args) -> anyhow::Result<ExitCode> {
 fn changed(file: &ProfileFile, name: &str, what: &str, format: Format) -> anyhow::Result<()> {
     file.save()?;
     let path = file.path().display().to_string();
-    match format {
-        Format::Text => output::line(&format!("profile {name} is {what} ({path})"))?,
-        Format::Json => output::json(&json!({ "profile": name, "done": what, "file": path }))?,
-    }
+    let text = || format!("profile {name} is {what} ({path})");
+    format.print(text, || json!({ "profile": name, "done": what, "file": path }))?;
     Ok(())
 }
 

@@ -6,7 +6,7 @@ use crate::group::{names, warn_of_silent};
 use ottla_cli::output::{self, Format, count, known, printable, table};
 use ottla_client::{Reached, v1};
 use serde_json::{Value, json};
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::time::Duration;
 
 /// How often `--watch` looks again.
 const WATCH_INTERVAL: Duration = Duration::from_secs(2);
@@ -22,7 +22,7 @@ Examples:
   ottla queue list --format json \\
       | jq -r '.queues[] | select(.waiting > 1000).queue'"
 )]
-pub(super) struct List {
+pub(crate) struct List {
     /// Only this queue.
     #[arg(value_name = "QUEUE")]
     queue: Option<String>,
@@ -42,7 +42,7 @@ fn waiting(queue: &v1::ListedShareGroup) -> u64 {
 
 /// How long the next job has been waiting, in seconds.
 fn oldest_seconds(queue: &v1::ListedShareGroup) -> Option<f64> {
-    let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
+    let now = ottla_host::unix_time();
     let sent = Duration::from_millis(u64::try_from(queue.oldest_ms?).ok()?);
     Some(now.saturating_sub(sent).as_secs_f64())
 }
@@ -56,13 +56,11 @@ pub(super) async fn run(args: &List) -> anyhow::Result<()> {
             let Reached { found, silent } = admin.reachable_share_groups().await?;
             (found, silent)
         };
-        match args.connection.format {
-            Format::Json => {
-                let queues: Vec<Value> = queues.iter().map(to_json).collect();
-                output::json(&json!({ "queues": queues, "silent_nodes": names(&silent) }))?;
-            }
-            Format::Text => output::line(&text(&queues))?,
-        }
+        let json = || {
+            let queues: Vec<Value> = queues.iter().map(to_json).collect();
+            json!({ "queues": queues, "silent_nodes": names(&silent) })
+        };
+        args.connection.format.print(|| text(&queues), json)?;
         warn_of_silent(&silent, "queues", args.connection.format);
         if !args.watch {
             return Ok(());

@@ -7,7 +7,7 @@ mod set;
 
 use crate::connection::Connection;
 use clap::Subcommand;
-use ottla_cli::output::{self, Format, count, printable};
+use ottla_cli::output::{count, printable};
 use serde_json::json;
 use std::process::ExitCode;
 
@@ -15,14 +15,8 @@ use std::process::ExitCode;
 ///
 /// A queue is a share group: its workers take the records of topics one by one. Programs make one
 /// by taking jobs (`work_queue` in the Rust client, Kafka's KafkaShareConsumer).
-#[derive(clap::Args)]
-pub(crate) struct Args {
-    #[command(subcommand)]
-    command: Command,
-}
-
 #[derive(Subcommand)]
-enum Command {
+pub(crate) enum Command {
     List(list::List),
     /// Show a queue's options, its workers, and the jobs in each partition.
     #[command(after_help = "\
@@ -48,7 +42,7 @@ Examples:
 }
 
 #[derive(clap::Args)]
-struct Named {
+pub(crate) struct Named {
     /// The queue.
     #[arg(value_name = "QUEUE")]
     queue: String,
@@ -58,7 +52,7 @@ struct Named {
 }
 
 #[derive(clap::Args)]
-struct Purge {
+pub(crate) struct Purge {
     /// The queue.
     #[arg(value_name = "QUEUE")]
     queue: String,
@@ -76,7 +70,7 @@ struct Purge {
 #[command(after_help = "\
 Examples:
   ottla queue cancel mails --partition 2 --offset 1200")]
-struct Cancel {
+pub(crate) struct Cancel {
     /// The queue.
     #[arg(value_name = "QUEUE")]
     queue: String,
@@ -97,23 +91,8 @@ struct Cancel {
     connection: Connection,
 }
 
-impl Args {
-    pub(crate) fn format(&self) -> Format {
-        let connection = match &self.command {
-            Command::List(args) => &args.connection,
-            Command::Describe(args) | Command::Delete(args) => &args.connection,
-            Command::Peek(args) => &args.connection,
-            Command::Set(args) => &args.connection,
-            Command::Redrive(args) => &args.connection,
-            Command::Cancel(args) => &args.connection,
-            Command::Purge(args) => &args.connection,
-        };
-        connection.format
-    }
-}
-
-pub(crate) async fn run(args: Args) -> anyhow::Result<ExitCode> {
-    match args.command {
+pub(crate) async fn run(command: Command) -> anyhow::Result<ExitCode> {
+    match command {
         Command::List(args) => list::run(&args).await?,
         Command::Describe(args) => list::describe(&args).await?,
         Command::Peek(args) => peek::run(&args).await?,
@@ -130,12 +109,8 @@ pub(crate) async fn run(args: Args) -> anyhow::Result<ExitCode> {
         }
         Command::Delete(args) => {
             args.connection.client().await?.admin().delete_share_group(&args.queue).await?;
-            match args.connection.format {
-                Format::Text => {
-                    output::line(&format!("deleted queue {}", printable(&args.queue)))?;
-                }
-                Format::Json => output::json(&json!({ "deleted": args.queue }))?,
-            }
+            let text = || format!("deleted queue {}", printable(&args.queue));
+            args.connection.format.print(text, || json!({ "deleted": args.queue }))?;
         }
     }
     Ok(ExitCode::SUCCESS)
@@ -154,9 +129,7 @@ async fn cancel(
              this topic yet (`ottla queue set --topic`)"
         );
     }
-    match connection.format {
-        Format::Text => output::line(&format!("{} cancelled", count(cancelled, "job")))?,
-        Format::Json => output::json(&json!({ "cancelled": cancelled }))?,
-    }
+    let text = || format!("{} cancelled", count(cancelled, "job"));
+    connection.format.print(text, || json!({ "cancelled": cancelled }))?;
     Ok(())
 }

@@ -16,7 +16,7 @@ use std::io::{self, Write as _};
 Examples:
   ottla queue peek mails
   ottla queue peek mails --max 1 --format json")]
-pub(super) struct Peek {
+pub(crate) struct Peek {
     /// The queue.
     #[arg(value_name = "QUEUE")]
     queue: String,

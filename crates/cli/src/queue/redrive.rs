@@ -16,7 +16,7 @@ use std::collections::BTreeSet;
 Examples:
   ottla queue redrive mails
   ottla queue redrive mails --cause 'mailbox is full'")]
-pub(super) struct Redrive {
+pub(crate) struct Redrive {
     /// The queue.
     #[arg(value_name = "QUEUE")]
     queue: String,

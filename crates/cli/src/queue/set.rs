@@ -3,7 +3,7 @@
 use crate::connection::Connection;
 use clap::ValueEnum;
 use ottla_cli::flags::duration;
-use ottla_cli::output::{self, Format, printable};
+use ottla_cli::output::printable;
 use ottla_client::v1::{self, ErrorReason as R};
 use serde_json::json;
 use std::collections::BTreeMap;
@@ -19,7 +19,7 @@ Examples:
   ottla queue set payments --ordered true
   ottla queue set archive --topic mails
   ottla queue set mails --defaults")]
-pub(super) struct Set {
+pub(crate) struct Set {
     /// The queue.
     #[arg(value_name = "QUEUE")]
     queue: String,
@@ -127,16 +127,9 @@ pub(super) async fn run(args: Set) -> anyhow::Result<()> {
         }
     }
     let options = shown(&found.options.unwrap_or_default());
-    match args.connection.format {
-        Format::Json => {
-            output::json(&json!({ "queue": args.queue, "options": options }))?;
-        }
-        Format::Text => {
-            let options = options.into_iter().map(|(name, value)| format!("{name} {value}"));
-            let options = options.collect::<Vec<_>>().join(", ");
-            output::line(&format!("queue {}: {options}", printable(&args.queue)))?;
-        }
-    }
+    let shown: Vec<_> = options.iter().map(|(name, value)| format!("{name} {value}")).collect();
+    let text = || format!("queue {}: {}", printable(&args.queue), shown.join(", "));
+    args.connection.format.print(text, || json!({ "queue": args.queue, "options": options }))?;
     Ok(())
 }
 

@@ -23,7 +23,7 @@ Examples:
   ottla topic alter orders --partitions 12
   ottla topic alter orders --replication-factor 3"
 )]
-pub(super) struct Alter {
+pub(crate) struct Alter {
     name: String,
 
     /// An option to set. May be repeated.
@@ -76,10 +76,7 @@ pub(super) async fn run(admin: &Admin, args: Alter, format: Format) -> anyhow::R
         validate_only: args.dry_run,
     };
     let topic = admin.alter_topic(&args.name, change).await?;
-    match format {
-        Format::Json => output::json(&to_json(&topic))?,
-        Format::Text => output::line(&altered(&topic, args.dry_run))?,
-    }
+    format.print(|| altered(&topic, args.dry_run), || to_json(&topic))?;
     Ok(())
 }
 
@@ -116,14 +113,10 @@ async fn replicate(
     if !args.dry_run {
         moves::carry_out(admin, &moves, args.connection.timeout).await?;
     }
-    match format {
-        Format::Json => output::json(&json!({ "moves": moves::to_json(&moves) }))?,
-        Format::Text => {
-            let what = if args.dry_run { "would have" } else { "has" };
-            let each = count(replicas.into(), "replica");
-            output::line(&format!("topic {} {what} {each} of each partition", args.name))?;
-        }
-    }
+    let what = if args.dry_run { "would have" } else { "has" };
+    let each = count(replicas.into(), "replica");
+    let text = || format!("topic {} {what} {each} of each partition", args.name);
+    format.print(text, || json!({ "moves": moves::to_json(&moves) }))?;
     Ok(())
 }
 

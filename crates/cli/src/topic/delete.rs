@@ -11,7 +11,7 @@ use serde_json::json;
 Examples:
   ottla topic delete orders
   ottla topic delete orders refunds")]
-pub(super) struct Delete {
+pub(crate) struct Delete {
     #[arg(value_name = "NAME", required = true)]
     names: Vec<String>,
 

@@ -12,7 +12,7 @@ use std::str::FromStr;
 Examples:
   ottla topic delete-records orders refunds --before end
   ottla topic delete-records orders --partition 0 --before 1200")]
-pub(super) struct DeleteRecords {
+pub(crate) struct DeleteRecords {
     #[arg(value_name = "NAME", required = true)]
     names: Vec<String>,
 

@@ -4,7 +4,7 @@ use super::held::{self, Held, Partition};
 use super::{one_or_all, to_json, uuid};
 use crate::connection::Connection;
 use crate::unconfirmed::{Shown, or_known};
-use ottla_cli::output::{self, Format, count, known, list, setting, size, table};
+use ottla_cli::output::{Format, count, known, list, setting, size, table};
 use ottla_client::{Client, TopicDescription, v1};
 use serde_json::{Value, json};
 
@@ -15,7 +15,7 @@ Examples:
   ottla topic describe orders
   ottla topic describe orders refunds
   ottla topic describe orders --format json")]
-pub(super) struct Describe {
+pub(crate) struct Describe {
     #[arg(value_name = "NAME", required = true)]
     names: Vec<String>,
 
@@ -42,10 +42,7 @@ pub(super) async fn run(client: &Client, args: &Describe) -> anyhow::Result<()> 
             Format::Text => shown.push(text(&described, &held)),
         }
     }
-    match format {
-        Format::Json => output::json(&one_or_all(all))?,
-        Format::Text => output::line(&shown.join("\n\n"))?,
-    }
+    format.print(|| shown.join("\n\n"), || one_or_all(all))?;
     Ok(())
 }
 

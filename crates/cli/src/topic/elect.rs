@@ -12,7 +12,7 @@ use serde_json::json;
 Examples:
   ottla topic elect orders --partition 0
   ottla topic elect orders --partition 0 --unclean")]
-pub(super) struct Elect {
+pub(crate) struct Elect {
     name: String,
 
     /// The partition.

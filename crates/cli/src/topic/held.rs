@@ -4,7 +4,7 @@ use futures::stream::{self, StreamExt};
 use ottla_cli::output::{known, size};
 use ottla_client::{Client, ClientError, Extent, StartPosition};
 use serde_json::{Value, json};
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::time::Duration;
 use tokio::time::timeout;
 
 /// Partitions that are asked for at the same time.
@@ -55,7 +55,7 @@ pub(super) async fn partitions(client: &Client, topic: &str, count: u32) -> Vec<
 
 async fn held(client: &Client, topic: &str, partition: u32) -> Result<Partition, ClientError> {
     let extent = client.extent(topic, partition).await?;
-    let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
+    let now = ottla_host::unix_time();
     let since = i64::try_from(now.saturating_sub(RECENT).as_millis()).unwrap_or(i64::MAX);
     let since = client.offset_of(topic, partition, StartPosition::Timestamp(since)).await?;
     let recent = extent.end.saturating_sub(since);

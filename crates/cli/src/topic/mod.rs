@@ -27,14 +27,8 @@ use std::process::ExitCode;
 const TOPICS_AT_ONCE: usize = 8;
 
 /// Create, list, describe, alter and delete topics; elect leaders; move partitions.
-#[derive(clap::Args)]
-pub(crate) struct Args {
-    #[command(subcommand)]
-    command: Command,
-}
-
 #[derive(Subcommand)]
-enum Command {
+pub(crate) enum Command {
     Create(Create),
     List(List),
     #[command(alias = "info")]
@@ -56,7 +50,7 @@ Examples:
   ottla topic create refunds returns
   ottla topic create metrics --partitions 12 --replication-factor 3 \\
       --config min.insync.replicas=2 --config durability=memory")]
-struct Create {
+pub(crate) struct Create {
     /// 1 to 249 of [A-Za-z0-9._-].
     #[arg(value_name = "NAME", required = true)]
     names: Vec<String>,
@@ -89,7 +83,7 @@ Examples:
   ottla topic list
   ottla topic list --sizes
   ottla topic list --format json | jq -r '.topics[].name'")]
-struct List {
+pub(crate) struct List {
     /// With records, size and records a second of the last minute. Asks for every partition.
     #[arg(long)]
     sizes: bool,
@@ -98,9 +92,9 @@ struct List {
     connection: Connection,
 }
 
-impl Args {
+impl Command {
     fn connection(&self) -> &Connection {
-        match &self.command {
+        match self {
             Command::Create(args) => &args.connection,
             Command::List(args) => &args.connection,
             Command::Describe(args) => &args.connection,
@@ -117,11 +111,11 @@ impl Args {
     }
 }
 
-pub(crate) async fn run(args: Args) -> anyhow::Result<ExitCode> {
-    let format = args.format();
-    let client = args.connection().client().await?;
+pub(crate) async fn run(command: Command) -> anyhow::Result<ExitCode> {
+    let format = command.format();
+    let client = command.connection().client().await?;
     let admin = client.admin();
-    match args.command {
+    match command {
         Command::Create(args) => {
             let mut all = Vec::new();
             for topic in new_topics(&args)? {

@@ -23,7 +23,7 @@ Examples:
   ottla topic reassign orders --status
   ottla topic reassign orders --cancel --partition 0"
 )]
-pub(super) struct Reassign {
+pub(crate) struct Reassign {
     name: String,
 
     /// The partition to move; may be repeated. With --cancel: only these.
@@ -63,10 +63,7 @@ fn nodes(text: &str) -> Result<Nodes, String> {
 pub(super) async fn run(admin: &Admin, args: Reassign, format: Format) -> anyhow::Result<()> {
     if args.status {
         let under_way = admin.reassignments(Some(&args.name)).await?;
-        match format {
-            Format::Json => output::json(&status_json(&under_way))?,
-            Format::Text => output::line(&status_text(&args.name, &under_way))?,
-        }
+        format.print(|| status_text(&args.name, &under_way), || status_json(&under_way))?;
         return Ok(());
     }
     let (outcome, what) = if args.cancel {

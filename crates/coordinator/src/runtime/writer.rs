@@ -9,7 +9,7 @@ use ottla_replication::{
     Acks, FetchOptions, Isolation, LocalPartition, ProduceOptions, ProduceTicket, ReplicaStatus,
     Replicas,
 };
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::time::Duration;
 use tokio::sync::watch;
 use tokio::time::Instant;
 
@@ -143,6 +143,5 @@ fn encode(records: Vec<EncodedRecord>) -> Result<ValidBatch, FormatError> {
 
 /// Milliseconds since the Unix epoch, by this node's clock.
 pub(crate) fn wall_ms() -> u64 {
-    let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-    u64::try_from(since.as_millis()).unwrap_or(u64::MAX)
+    ottla_host::wall_clock_ms().unsigned_abs()
 }

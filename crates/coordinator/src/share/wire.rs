@@ -10,7 +10,7 @@ use super::requests::{
 use super::shard::ShareShard as Shard;
 use crate::group::consumer::GroupId;
 use crate::records::{UnreadableRecord, lists, partitions};
-use crate::request::{Coordinator, Request, malformed, unexpected};
+use crate::request::{Coordinator, Request, executed_by, malformed, unexpected};
 use ottla_proto::internal::v1 as wire;
 use ottla_proto::v1::{self, ErrorReason};
 use ottla_proto::{ApiError, PartitionId, SHARES_TOPIC};
@@ -102,12 +102,7 @@ fn request(group: &str, kind: Kind) -> wire::ShareRequest {
 }
 
 impl Request for Join {
-    type Coordinator = ShareCoordinator;
-    type Response = u32;
-
-    async fn execute(self, on: &ShareCoordinator, id: &GroupId, by: Instant) -> Result<u32> {
-        on.execute(id, by, self, Shard::join).await
-    }
+    executed_by!(ShareCoordinator::execute(Shard::join) -> u32);
 
     fn encode(self, id: &str, _: Instant) -> wire::ShareRequest {
         let Member { client_id, host, partitions } = self.member;
@@ -179,12 +174,7 @@ impl Request for Acknowledge {
 }
 
 impl Request for Leave {
-    type Coordinator = ShareCoordinator;
-    type Response = ();
-
-    async fn execute(self, on: &ShareCoordinator, id: &GroupId, by: Instant) -> Result<()> {
-        on.execute(id, by, self, Shard::leave).await
-    }
+    executed_by!(ShareCoordinator::execute(Shard::leave) -> ());
 
     fn encode(self, id: &str, _: Instant) -> wire::ShareRequest {
         let leave = Kind::Leave(self.member.to_string());
@@ -197,12 +187,7 @@ impl Request for Leave {
 }
 
 impl Request for Alter {
-    type Coordinator = ShareCoordinator;
-    type Response = ();
-
-    async fn execute(self, on: &ShareCoordinator, id: &GroupId, by: Instant) -> Result<()> {
-        on.execute(id, by, self, Shard::alter).await
-    }
+    executed_by!(ShareCoordinator::execute(Shard::alter) -> ());
 
     fn encode(self, id: &str, _: Instant) -> wire::ShareRequest {
         let (group, options, replace) = (id.to_owned(), Some(self.options), self.replace);
@@ -216,12 +201,7 @@ impl Request for Alter {
 }
 
 impl Request for Subscribe {
-    type Coordinator = ShareCoordinator;
-    type Response = ();
-
-    async fn execute(self, on: &ShareCoordinator, id: &GroupId, by: Instant) -> Result<()> {
-        on.execute(id, by, self, Shard::subscribe).await
-    }
+    executed_by!(ShareCoordinator::execute(Shard::subscribe) -> ());
 
     fn encode(self, id: &str, _: Instant) -> wire::ShareRequest {
         let offsets = |(id, Range { start, end })| wire::ShareOffsets {
@@ -239,12 +219,7 @@ impl Request for Subscribe {
 }
 
 impl Request for Cancel {
-    type Coordinator = ShareCoordinator;
-    type Response = u64;
-
-    async fn execute(self, on: &ShareCoordinator, id: &GroupId, by: Instant) -> Result<u64> {
-        on.execute(id, by, self, Shard::cancel).await
-    }
+    executed_by!(ShareCoordinator::execute(Shard::cancel) -> u64);
 
     fn encode(self, id: &str, _: Instant) -> wire::ShareRequest {
         let Self { offset, all_before, fencing_token, .. } = self;
@@ -261,17 +236,7 @@ impl Request for Cancel {
 }
 
 impl Request for Describe {
-    type Coordinator = ShareCoordinator;
-    type Response = v1::DescribeShareGroupResponse;
-
-    async fn execute(
-        self,
-        on: &ShareCoordinator,
-        id: &GroupId,
-        by: Instant,
-    ) -> Result<Self::Response> {
-        on.execute(id, by, self, Shard::describe).await
-    }
+    executed_by!(ShareCoordinator::execute(Shard::describe) -> v1::DescribeShareGroupResponse);
 
     fn encode(self, id: &str, _: Instant) -> wire::ShareRequest {
         request(id, Kind::Describe(v1::DescribeShareGroupRequest { group: id.to_owned() }))
@@ -286,12 +251,7 @@ impl Request for Describe {
 }
 
 impl Request for Delete {
-    type Coordinator = ShareCoordinator;
-    type Response = ();
-
-    async fn execute(self, on: &ShareCoordinator, id: &GroupId, by: Instant) -> Result<()> {
-        on.execute(id, by, self, Shard::delete).await
-    }
+    executed_by!(ShareCoordinator::execute(Shard::delete) -> ());
 
     fn encode(self, id: &str, _: Instant) -> wire::ShareRequest {
         let delete = v1::DeleteShareGroupRequest { group: id.to_owned(), fencing_token: None };

@@ -7,11 +7,10 @@ use super::markers::Marker;
 use super::requests::{Abort, AddPartitions, Added, Describe};
 use super::shard::TransactionShard as Shard;
 use crate::records::{UnreadableRecord, lists, partitions};
-use crate::request::{Coordinator, Request, malformed, unexpected};
+use crate::request::{Coordinator, Request, executed_by, malformed, unexpected};
 use ottla_proto::internal::v1 as wire;
 use ottla_proto::{ApiError, LeaderEpoch, PartitionId, TRANSACTIONS_TOPIC};
 use std::collections::BTreeSet;
-use std::sync::Arc;
 use tokio::time::Instant;
 use wire::coordinate_request::Request as Kind;
 use wire::coordinate_response::Answer;
@@ -71,12 +70,7 @@ fn decode_producer(response: wire::CoordinateResponse) -> Result<Producer> {
 }
 
 impl Request for Init {
-    type Coordinator = TransactionCoordinator;
-    type Response = Producer;
-
-    async fn execute(self, on: &Self::Coordinator, id: &Arc<str>, by: Instant) -> Result<Producer> {
-        on.call(id, by, self, Shard::init).await
-    }
+    executed_by!(TransactionCoordinator::call(Shard::init) -> Producer);
 
     fn encode(self, id: &str, _: Instant) -> wire::CoordinateRequest {
         let (timeout_ms, expected) = (self.timeout_ms, self.expected.map(producer));
@@ -89,12 +83,7 @@ impl Request for Init {
 }
 
 impl Request for AddPartitions {
-    type Coordinator = TransactionCoordinator;
-    type Response = Added;
-
-    async fn execute(self, on: &Self::Coordinator, id: &Arc<str>, by: Instant) -> Result<Added> {
-        on.call(id, by, self, Shard::add_partitions).await
-    }
+    executed_by!(TransactionCoordinator::call(Shard::add_partitions) -> Added);
 
     fn encode(self, id: &str, _: Instant) -> wire::CoordinateRequest {
         let (producer, partitions) = (Some(producer(self.producer)), lists(&self.partitions));
@@ -113,12 +102,7 @@ impl Request for AddPartitions {
 }
 
 impl Request for End {
-    type Coordinator = TransactionCoordinator;
-    type Response = Producer;
-
-    async fn execute(self, on: &Self::Coordinator, id: &Arc<str>, by: Instant) -> Result<Producer> {
-        on.call(id, by, self, Shard::end).await
-    }
+    executed_by!(TransactionCoordinator::call(Shard::end) -> Producer);
 
     fn encode(self, id: &str, _: Instant) -> wire::CoordinateRequest {
         let (producer, commit, bumps) = (Some(producer(self.producer)), self.commit, self.bumps);
@@ -131,12 +115,7 @@ impl Request for End {
 }
 
 impl Request for Abort {
-    type Coordinator = TransactionCoordinator;
-    type Response = ();
-
-    async fn execute(self, on: &Self::Coordinator, id: &Arc<str>, by: Instant) -> Result<()> {
-        on.call(id, by, self, Shard::abort).await
-    }
+    executed_by!(TransactionCoordinator::call(Shard::abort) -> ());
 
     fn encode(self, id: &str, _: Instant) -> wire::CoordinateRequest {
         request(id, Kind::Abort(wire::AbortTransaction {}))
@@ -148,17 +127,7 @@ impl Request for Abort {
 }
 
 impl Request for Describe {
-    type Coordinator = TransactionCoordinator;
-    type Response = Transaction;
-
-    async fn execute(
-        self,
-        on: &Self::Coordinator,
-        id: &Arc<str>,
-        by: Instant,
-    ) -> Result<Transaction> {
-        on.call(id, by, self, Shard::describe).await
-    }
+    executed_by!(TransactionCoordinator::call(Shard::describe) -> Transaction);
 
     fn encode(self, id: &str, _: Instant) -> wire::CoordinateRequest {
         request(id, Kind::Describe(wire::DescribeTransaction {}))

@@ -18,7 +18,6 @@ use std::time::Duration;
 use streaming::is_client_streaming;
 use tonic::Status;
 use tonic::body::Body;
-use tower_layer::Layer;
 use tower_service::Service;
 
 /// The backoff for a client with too many open requests.
@@ -36,21 +35,9 @@ pub(crate) fn with_reservation<T>(
     response
 }
 
-/// Wraps a service in [`Limited`], for `tonic::transport::Server::layer`.
-#[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct LimitLayer;
-
-impl<S> Layer<S> for LimitLayer {
-    type Service = Limited<S>;
-
-    fn layer(&self, inner: S) -> Limited<S> {
-        Limited(inner)
-    }
-}
-
 /// Enforces the limits. Requests on unregistered connections bypass them.
 #[derive(Clone, Debug)]
-pub(crate) struct Limited<S>(S);
+pub(crate) struct Limited<S>(pub(crate) S);
 
 fn too_many_requests(most: usize) -> Status {
     let message = format!("{most} requests of this connection are open already");

@@ -3,6 +3,9 @@
 use crate::ErrorCode;
 use bytes::Bytes;
 
+/// DeleteAcls selects ACLs with the same fields as DescribeAcls.
+pub type AclsFilter = DescribeAclsRequest;
+
 structures! {
     SaslHandshakeRequest {
         mechanism: String,
@@ -75,15 +78,6 @@ structures! {
 
     DeleteAclsRequest {
         filters: Vec<AclsFilter>,
-    }
-    AclsFilter {
-        resource_type: i8,
-        resource_name: Option<String>,
-        pattern_type: i8 = 3,
-        principal: Option<String>,
-        host: Option<String>,
-        operation: i8,
-        permission_type: i8,
     }
     DeleteAclsResponse {
         throttle_time_ms: i32,

@@ -1,5 +1,6 @@
 //! Transactions: begun, added to, ended and shown.
 
+use super::CommittedTopic;
 use crate::ErrorCode;
 
 structures! {
@@ -72,15 +73,7 @@ structures! {
     }
     TxnOffsetCommitResponse {
         throttle_time_ms: i32,
-        topics: Vec<TxnCommittedTopic>,
-    }
-    TxnCommittedTopic {
-        name: String,
-        partitions: Vec<TxnCommittedPartition>,
-    }
-    TxnCommittedPartition {
-        index: i32,
-        error_code: ErrorCode,
+        topics: Vec<CommittedTopic>,
     }
 
     DescribeTransactionsRequest {

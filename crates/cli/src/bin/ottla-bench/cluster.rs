@@ -3,7 +3,7 @@
 
 use anyhow::{Context, ensure};
 use ottla_cli::local::{Cluster, Layout, NodePlan, Plan, ports, until_healthy};
-use ottla_client::{Admin, Client, ClientOptions, Credentials, HostPort, v1};
+use ottla_client::{Admin, Client, ClientOptions, Credentials, HostPort, NewTopic, v1};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 use tempfile::TempDir;
@@ -97,6 +97,12 @@ impl LocalCluster {
         let options = ClientOptions { request_timeout: PATIENCE, ..ClientOptions::default() };
         let client = Credentials::from_env()?.connect(&bootstrap, options).await?;
         Ok(Self { cluster, client })
+    }
+
+    /// Creates a topic with three replicas.
+    pub(super) async fn create_topic(&self, name: &str, partitions: u32) -> anyhow::Result<()> {
+        let topic = NewTopic { replication_factor: 3, ..NewTopic::new(name, partitions) };
+        Ok(self.admin().create_topic(topic).await.map(drop)?)
     }
 
     pub(super) fn admin(&self) -> Admin {

@@ -8,7 +8,6 @@ use super::readers::{Followed, ReadBack, Ready};
 use super::setting::Figures;
 use super::target::{Bed, Processor, Target, memory_text};
 use clap::value_parser;
-use ottla_cli::output::Format;
 use ottla_client::StartPosition;
 use serde_json::{Value, json};
 use std::process::ExitCode;
@@ -58,12 +57,6 @@ enum Mode {
     CatchUp,
     /// New records.
     Live,
-}
-
-impl Args {
-    pub(crate) fn format(&self) -> Format {
-        self.target.setting.format
-    }
 }
 
 pub(crate) async fn run(args: Args) -> anyhow::Result<ExitCode> {

@@ -10,7 +10,6 @@ use super::setting::Figures;
 use super::target::{Bed, Target, memory_text};
 use anyhow::Context as _;
 use clap::value_parser;
-use ottla_cli::output::Format;
 use ottla_client::StartPosition;
 use parking_lot::Mutex;
 use serde_json::{Value, json};
@@ -46,12 +45,6 @@ pub(crate) struct Args {
 
     #[command(flatten)]
     target: Target,
-}
-
-impl Args {
-    pub(crate) fn format(&self) -> Format {
-        self.target.setting.format
-    }
 }
 
 pub(crate) async fn run(args: Args) -> anyhow::Result<ExitCode> {

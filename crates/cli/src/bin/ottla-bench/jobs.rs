@@ -8,7 +8,6 @@ use super::target::{Bed, Processor, Target, memory_text};
 use anyhow::Context as _;
 use clap::value_parser;
 use hdrhistogram::Histogram;
-use ottla_cli::output::Format;
 use ottla_client::{Client, Producer, ProducerOptions, ProducerRecord, TopicProducer, v1};
 use parking_lot::Mutex;
 use serde_json::{Value, json};
@@ -71,10 +70,6 @@ pub(crate) struct Args {
 }
 
 impl Args {
-    pub(crate) fn format(&self) -> Format {
-        self.target.setting.format
-    }
-
     /// A job that is sent now, and says when it is due.
     fn job(&self, now: u64) -> anyhow::Result<ProducerRecord> {
         let mut value = vec![b'x'; self.record_size as usize];

@@ -55,28 +55,11 @@ enum Command {
     Transactions(transactions::Args),
 }
 
-impl Command {
-    fn format(&self) -> Format {
-        match self {
-            Self::Produce(args) => args.format(),
-            Self::Consume(args) => args.format(),
-            Self::EndToEnd(args) => args.format(),
-            Self::Floor(args) => args.format(),
-            Self::CatchUp(args) => args.format(),
-            Self::Controller(args) => args.format(),
-            Self::Failover(args) => args.format(),
-            Self::Groups(args) => args.format(),
-            Self::Jobs(args) => args.format(),
-            Self::Transactions(args) => args.format(),
-        }
-    }
-}
-
 fn main() -> ExitCode {
     allocator::configure();
     let matches = without_empty_variables(Cli::command()).get_matches();
     let Cli { command } = Cli::from_arg_matches(&matches).unwrap_or_else(|error| error.exit());
-    ottla_cli::run(command.format(), async {
+    ottla_cli::run(Format::of(&matches), async {
         match command {
             Command::Produce(args) => produce::run(args).await,
             Command::Consume(args) => consume::run(args).await,

@@ -10,7 +10,6 @@ use super::readers::offsets;
 use super::setting::{Figures, Setting};
 use super::target::{Bed, Target, memory_text};
 use anyhow::{Context as _, ensure};
-use ottla_cli::output::Format;
 use ottla_client::StartPosition;
 use serde_json::{Value, json};
 use std::path::PathBuf;
@@ -50,10 +49,6 @@ pub(crate) struct Args {
 }
 
 impl Args {
-    pub(crate) fn format(&self) -> Format {
-        self.target.setting.format
-    }
-
     fn setting(&self) -> &Setting {
         &self.target.setting
     }

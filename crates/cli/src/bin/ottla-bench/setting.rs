@@ -2,7 +2,7 @@
 //! report.
 
 use super::cluster::{LocalCluster, Place};
-use ottla_cli::output::{self, Format};
+use ottla_cli::output::Format;
 use serde_json::Value;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
@@ -49,10 +49,7 @@ impl Setting {
     }
 
     pub(super) fn show(&self, figures: &impl Figures) -> anyhow::Result<ExitCode> {
-        match self.format {
-            Format::Text => output::line(&figures.text())?,
-            Format::Json => output::json(&figures.json())?,
-        }
+        self.format.print(|| figures.text(), || figures.json())?;
         Ok(ExitCode::SUCCESS)
     }
 }

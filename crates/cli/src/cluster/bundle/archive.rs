@@ -9,7 +9,6 @@ use std::fs::{self, File, OpenOptions};
 use std::io::{self, BufWriter, Write as _};
 use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::{Path, PathBuf};
-use std::time::{SystemTime, UNIX_EPOCH};
 
 /// Largest file in the bundle, in bytes. Longer text is cut at a line end.
 const MAX_FILE_BYTES: usize = 32 * 1024 * 1024;
@@ -53,7 +52,7 @@ impl Archive {
         let file = OpenOptions::new().write(true).create_new(true).mode(MODE).open(&temporary);
         let file = file.with_context(writing)?;
         let gzip = GzEncoder::new(BufWriter::new(file), Compression::default());
-        let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
+        let since = ottla_host::unix_time();
         Ok(Self {
             tar: tar::Builder::new(gzip),
             path: path.to_owned(),

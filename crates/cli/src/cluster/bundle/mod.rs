@@ -37,7 +37,7 @@ Examples:
   ottla cluster debug-bundle --output trouble.tar.gz
   ottla cluster debug-bundle --http 1=10.0.0.1:7501 --http 2=10.0.0.2:7501
   tar -xzf trouble.tar.gz                       look into it before it is sent")]
-pub(super) struct DebugBundle {
+pub(crate) struct DebugBundle {
     /// The file. Default: ottla-debug-TIME.tar.gz, here.
     #[arg(long, value_name = "FILE.tar.gz")]
     output: Option<PathBuf>,

@@ -14,9 +14,7 @@ use super::setting::Setting;
 use anyhow::ensure;
 use clap::value_parser;
 use load::{Load, Window, write_all};
-use ottla_cli::output::Format;
 use ottla_cli::progress::{Progress, Unit};
-use ottla_client::NewTopic;
 use report::Report;
 use std::path::Path;
 use std::process::ExitCode;
@@ -83,12 +81,6 @@ pub(crate) struct Args {
     setting: Setting,
 }
 
-impl Args {
-    pub(crate) fn format(&self) -> Format {
-        self.setting.format
-    }
-}
-
 pub(crate) async fn run(args: Args) -> anyhow::Result<ExitCode> {
     let measure = async |cluster: &mut LocalCluster, dir: &Path| {
         Bench { args: &args, cluster, dir }.measure().await
@@ -106,9 +98,7 @@ impl Bench<'_> {
     async fn measure(&mut self) -> anyhow::Result<Report> {
         let (partitions, bytes) = (self.args.partitions, self.args.megabytes * MEGABYTE);
         for name in [BULK, LIVE] {
-            let name = name.to_owned();
-            let topic = NewTopic { name, partitions, replication_factor: 3, ..NewTopic::default() };
-            self.cluster.admin().create_topic(topic).await?;
+            self.cluster.create_topic(name, partitions).await?;
         }
         self.cluster
             .until("leader of every partition", |seen| seen.accepting == 2 * partitions)

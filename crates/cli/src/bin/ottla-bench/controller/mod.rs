@@ -10,7 +10,6 @@ use super::cluster::{LocalCluster, Seen};
 use super::setting::Setting;
 use anyhow::{Context, ensure};
 use clap::value_parser;
-use ottla_cli::output::Format;
 use ottla_cli::progress::Progress;
 use ottla_client::{NewTopic, Producer, ProducerOptions, ProducerRecord, TopicChange};
 use ottla_host::Usage;
@@ -74,10 +73,6 @@ pub(crate) struct Args {
 }
 
 impl Args {
-    pub(crate) fn format(&self) -> Format {
-        self.setting.format
-    }
-
     fn per_topic(&self) -> anyhow::Result<Vec<u32>> {
         let least = self.partitions.div_ceil(PARTITIONS_PER_TOPIC);
         let topics = self.topics.unwrap_or(least);

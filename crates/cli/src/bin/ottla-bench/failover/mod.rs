@@ -13,9 +13,8 @@ use super::cluster::LocalCluster;
 use super::setting::Setting;
 use anyhow::Context as _;
 use clap::value_parser;
-use ottla_cli::output::Format;
 use ottla_cli::progress::Progress;
-use ottla_client::{Election, NewTopic};
+use ottla_client::Election;
 use report::{Planned, Report};
 use std::path::Path;
 use std::process::ExitCode;
@@ -73,12 +72,6 @@ pub(crate) struct Args {
     setting: Setting,
 }
 
-impl Args {
-    pub(crate) fn format(&self) -> Format {
-        self.setting.format
-    }
-}
-
 pub(crate) async fn run(args: Args) -> anyhow::Result<ExitCode> {
     let measure =
         async |cluster: &mut LocalCluster, _: &Path| Bench { args: &args, cluster }.measure().await;
@@ -92,9 +85,8 @@ struct Bench<'a> {
 
 impl Bench<'_> {
     async fn measure(&mut self) -> anyhow::Result<Report> {
-        let (name, partitions) = (TOPIC.to_owned(), self.args.partitions);
-        let topic = NewTopic { name, partitions, replication_factor: 3, ..NewTopic::default() };
-        self.cluster.admin().create_topic(topic).await?;
+        let partitions = self.args.partitions;
+        self.cluster.create_topic(TOPIC, partitions).await?;
         self.whole_again().await?;
         let writers =
             Writers::start(&self.cluster.client, TOPIC, partitions, self.args.interval).await?;

@@ -5,7 +5,6 @@ use super::super::setting::{Figures, Setting};
 use super::{Sync, Took, Work, work};
 use crate::cluster::Place;
 use clap::value_parser;
-use ottla_cli::output::Format;
 use ottla_cli::progress::{Progress, Unit};
 use serde_json::{Value, json};
 use std::process::ExitCode;
@@ -57,10 +56,6 @@ enum Durability {
 }
 
 impl Args {
-    pub(crate) fn format(&self) -> Format {
-        self.setting.format
-    }
-
     fn work(&self) -> Work {
         Work {
             bytes: self.megabytes * 1_000_000,

@@ -16,9 +16,7 @@ use anyhow::{Context as _, bail, ensure};
 use clap::value_parser;
 use commits::Commits;
 use members::Members;
-use ottla_cli::output::Format;
 use ottla_cli::progress::Progress;
-use ottla_client::NewTopic;
 use report::{Rebalance, Report, SlowRead};
 use std::path::Path;
 use std::process::ExitCode;
@@ -86,12 +84,6 @@ pub(crate) struct Args {
     setting: Setting,
 }
 
-impl Args {
-    pub(crate) fn format(&self) -> Format {
-        self.setting.format
-    }
-}
-
 pub(crate) async fn run(args: Args) -> anyhow::Result<ExitCode> {
     ensure!(args.crashes < args.members, "somebody has to be left");
     let run = async |cluster: &mut LocalCluster, _: &Path| measure(&args, cluster).await;
@@ -99,15 +91,8 @@ pub(crate) async fn run(args: Args) -> anyhow::Result<ExitCode> {
 }
 
 async fn measure(args: &Args, cluster: &LocalCluster) -> anyhow::Result<Report> {
-    for (name, partitions) in [(TOPIC, args.partitions), (ONE, 1)] {
-        let topic = NewTopic {
-            name: name.to_owned(),
-            partitions,
-            replication_factor: 3,
-            ..NewTopic::default()
-        };
-        cluster.admin().create_topic(topic).await?;
-    }
+    cluster.create_topic(TOPIC, args.partitions).await?;
+    cluster.create_topic(ONE, 1).await?;
     cluster.until_healthy().await?;
     let steps = Progress::of_steps(1 + args.crashes + if args.groups > 0 { 2 } else { 0 });
     let rebalance = rebalance(args, cluster, &steps).await?;

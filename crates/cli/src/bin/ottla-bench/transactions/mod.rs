@@ -13,9 +13,7 @@ use super::setting::Setting;
 use anyhow::ensure;
 use clap::value_parser;
 use futures::stream::{self, StreamExt as _, TryStreamExt as _};
-use ottla_cli::output::Format;
 use ottla_cli::progress::Progress;
-use ottla_client::NewTopic;
 use report::Report;
 use std::path::Path;
 use std::process::ExitCode;
@@ -68,25 +66,13 @@ pub(crate) struct Args {
     setting: Setting,
 }
 
-impl Args {
-    pub(crate) fn format(&self) -> Format {
-        self.setting.format
-    }
-}
-
 pub(crate) async fn run(args: Args) -> anyhow::Result<ExitCode> {
     let run = async |cluster: &mut LocalCluster, _: &Path| measure(&args, cluster).await;
     args.setting.show(&args.setting.on_nodes(3, run).await?)
 }
 
 async fn measure(args: &Args, cluster: &mut LocalCluster) -> anyhow::Result<Report> {
-    let topic = NewTopic {
-        name: TOPIC.to_owned(),
-        partitions: PARTITIONS,
-        replication_factor: 3,
-        ..NewTopic::default()
-    };
-    cluster.admin().create_topic(topic).await?;
+    cluster.create_topic(TOPIC, PARTITIONS).await?;
     cluster.until_healthy().await?;
     let steps = Progress::of_steps(4);
     begun(cluster, "known", args.known).await?;
