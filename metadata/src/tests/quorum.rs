@@ -190,7 +190,10 @@ async fn a_second_process_is_refused_while_the_first_lives() {
     use ottla_proto::internal::v1 as wire;
     use ottla_proto::internal::v1::controller_service_client::ControllerServiceClient;
     use ottla_proto::{ApiError, v1};
-    let cluster = Cluster::formed().await;
+    let mut cluster = Cluster::new().await;
+    // The first processes stay alive for the controller, however late their heartbeats are.
+    cluster.session_timeout = Duration::from_secs(3600);
+    cluster.start_all().await;
     let leader = cluster.leader().await;
     let (host, port) = &cluster.voters[&leader];
     let mut client =
