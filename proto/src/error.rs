@@ -61,6 +61,11 @@ impl ApiError {
         }
     }
 
+    /// Creates an `INVALID_REQUEST` error.
+    pub fn invalid(message: impl Into<String>) -> Self {
+        Self::new(R::InvalidRequest, message)
+    }
+
     /// The error of a call that outlived its token. It can be repeated with a new token.
     #[must_use]
     pub fn token_expired() -> Self {

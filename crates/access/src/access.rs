@@ -76,12 +76,6 @@ impl Access {
         self.decoy_key.as_ref()
     }
 
-    /// Whether anybody may do everything.
-    #[must_use]
-    pub fn has_superuser(&self) -> bool {
-        self.users.values().any(|user| user.superuser)
-    }
-
     /// Sets a user, or removes it.
     pub fn set_user(&mut self, name: &str, user: Option<User>) {
         match user {

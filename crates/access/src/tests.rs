@@ -57,9 +57,8 @@ fn nobody_may_do_anything_that_no_acl_allows() {
 #[test]
 fn a_superuser_may_do_everything() {
     let mut access = access([acl("*", Permission::Deny, Operation::All, "*")]);
-    assert!(!access.has_superuser());
     access.set_user("root", Some(User { superuser: true, ..User::default() }));
-    assert!(access.has_superuser() && access.allows(&ask("root", Operation::Write, "any")));
+    assert!(access.allows(&ask("root", Operation::Write, "any")));
     assert_eq!(access.because(&ask("root", Operation::Write, "any")), Because::Superuser);
     access.set_user("root", None);
     assert!(!access.allows(&ask("root", Operation::Write, "any")));

@@ -121,6 +121,12 @@ pub fn list<T: ToString>(items: impl IntoIterator<Item = T>) -> String {
     items.into_iter().map(|item| item.to_string()).collect::<Vec<_>>().join(",")
 }
 
+/// As [`list`], but `none` if there is no node.
+#[must_use]
+pub fn list_or_none(nodes: &[u64]) -> String {
+    if nodes.is_empty() { "none".to_owned() } else { list(nodes) }
+}
+
 /// A number of bytes for people, such as `1.5 GiB`.
 #[must_use]
 pub fn size(bytes: u64) -> String {

@@ -82,8 +82,23 @@ macro_rules! executed_by {
 }
 pub(crate) use executed_by;
 
+/// Implements [`Request::decode`] for the one answer that the request can have.
+macro_rules! answered_by {
+    ($answer:pat => $result:expr) => {
+        fn decode(
+            response: <Self::Coordinator as $crate::Coordinator>::WireResponse,
+        ) -> std::result::Result<Self::Response, ottla_proto::ApiError> {
+            match response.answer {
+                $answer => $result,
+                other => Err($crate::request::unexpected(&other)),
+            }
+        }
+    };
+}
+pub(crate) use answered_by;
+
 pub(crate) fn malformed(error: UnreadableRecord) -> ApiError {
-    ApiError::new(R::InvalidRequest, format!("incompatible message between nodes: {error}"))
+    ApiError::invalid(format!("incompatible message between nodes: {error}"))
 }
 
 pub(crate) fn unexpected(response: &impl std::fmt::Debug) -> ApiError {

@@ -9,7 +9,7 @@ use futures::FutureExt as _;
 use ottla_broker::quotas::Quota;
 use ottla_broker::share::{Settled, Worker};
 use ottla_broker::{Broker, RequestContext};
-use ottla_proto::v1::{self, ErrorReason as R};
+use ottla_proto::v1;
 use ottla_proto::{ApiError, MAX_BATCH_BYTES};
 use prost::Message as _;
 use std::pin::pin;
@@ -40,8 +40,7 @@ pub(crate) fn serve(
     tokio::spawn(async move {
         let started = async {
             let Some(mut first) = requests.message().await? else { return Ok(None) };
-            let missing =
-                || ApiError::new(R::InvalidRequest, "the first message must carry `start`");
+            let missing = || ApiError::invalid("the first message must carry `start`");
             let start = first.start.take().ok_or_else(missing)?;
             let worker = broker.call(&context, start, Instant::now() + DEFAULT_TIMEOUT).await?;
             Ok::<_, Status>(Some((first, Arc::new(worker))))

@@ -6,7 +6,7 @@ use ottla_access::{ANYBODY, Acl, Operation, Pattern, Permission, ResourceKind};
 use ottla_broker::admin::{DeleteAcls, ListAcls, acl_to_wire};
 use ottla_kafka::messages::*;
 use ottla_proto::ApiError;
-use ottla_proto::v1::{self, ErrorReason as R};
+use ottla_proto::v1;
 use std::collections::BTreeMap;
 
 /// The only supported principal type.
@@ -85,7 +85,7 @@ fn validate(filter: &AclsFilter) -> Result<(), ApiError> {
         || !matches!(filter.pattern_type, ANY..=4)
     {
         let message = "the filter has a number that is not known here";
-        return Err(ApiError::new(R::InvalidRequest, message));
+        return Err(ApiError::invalid(message));
     }
     Ok(())
 }
@@ -112,8 +112,7 @@ fn matches_filter(filter: &AclsFilter, acl: &Acl) -> bool {
 }
 
 fn created(creation: AclCreation) -> Result<Acl, ApiError> {
-    let unknown =
-        |what: &str| ApiError::new(R::InvalidRequest, format!("{what} is not known here"));
+    let unknown = |what: &str| ApiError::invalid(format!("{what} is not known here"));
     let user = creation.principal.strip_prefix(USER);
     Ok(Acl {
         kind: ResourceKind::of_code(creation.resource_type).ok_or_else(|| unknown("the type"))?,

@@ -11,7 +11,7 @@ use ottla_broker::admin::{
     DescribeTopicConfig, TopicSource,
 };
 use ottla_kafka::messages::*;
-use ottla_proto::v1::{self, ErrorReason as R};
+use ottla_proto::v1;
 use ottla_proto::{ApiError, NodeId};
 use std::collections::BTreeMap;
 
@@ -188,13 +188,13 @@ fn target(kind: i8, name: &str) -> Result<ConfigTarget, ApiError> {
     match kind {
         TOPIC => Ok(ConfigTarget::Topic(name.to_owned())),
         BROKER => node(name).map(ConfigTarget::Node),
-        _ => Err(ApiError::new(R::InvalidRequest, "only topics and brokers have options")),
+        _ => Err(ApiError::invalid("only topics and brokers have options")),
     }
 }
 
 /// `None` for the whole cluster.
 fn node(name: &str) -> Result<Option<NodeId>, ApiError> {
-    let wrong = || ApiError::new(R::InvalidRequest, format!("a broker has a number, not `{name}`"));
+    let wrong = || ApiError::invalid(format!("a broker has a number, not `{name}`"));
     let number = (!name.is_empty()).then(|| name.parse().map_err(|_| wrong()));
     Ok(number.transpose()?.map(NodeId))
 }
@@ -248,7 +248,7 @@ fn edits(
             (SUBTRACT, Some(item)) => ConfigEdit::Subtract(item),
             (operation, _) => {
                 let message = format!("operation {operation} on {name} without a value");
-                return Err(ApiError::new(R::InvalidRequest, message));
+                return Err(ApiError::invalid(message));
             }
         };
         match (target, &edit) {

@@ -35,7 +35,6 @@ use ottla_access::Resource;
 use ottla_broker::log::Isolation;
 use ottla_broker::{Broker, MAX_TIMEOUT, NodeInfo, Operation, RequestContext};
 use ottla_kafka::messages::NO_OPERATIONS;
-use ottla_proto::v1::ErrorReason;
 use ottla_proto::{ApiError, LeaderEpoch, NodeId};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -122,7 +121,7 @@ fn split_duplicates<T, N: Ord + Clone>(
 
 /// The error for a duplicated name.
 fn repeated() -> ApiError {
-    ApiError::new(ErrorReason::InvalidRequest, "the request names it more than once")
+    ApiError::invalid("the request names it more than once")
 }
 
 /// Converts a request's timeout to a deadline.

@@ -7,7 +7,6 @@ use ottla_broker::quotas::{ClientQuotas, Quota};
 use ottla_kafka::messages::*;
 use ottla_kafka::{Double, ErrorCode};
 use ottla_proto::ApiError;
-use ottla_proto::v1::ErrorReason as R;
 use std::collections::BTreeMap;
 
 /// The supported entity types.
@@ -64,7 +63,7 @@ impl Handler {
         ops: &[QuotaOperation],
         validate_only: bool,
     ) -> Result<(), ApiError> {
-        let invalid = |message: String| ApiError::new(R::InvalidRequest, message);
+        let invalid = |message: String| ApiError::invalid(message);
         let [QuotaEntity { entity_type, name }] = entity else {
             return Err(invalid("a quota is for one client id or one user".to_owned()));
         };

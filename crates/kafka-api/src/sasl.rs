@@ -67,7 +67,7 @@ impl Sasl {
         match (self.chosen, self.scram_login.take()) {
             (None, _) => {
                 let message = "a login begins with the choice of a mechanism";
-                Err(ApiError::new(ErrorReason::InvalidRequest, message))
+                Err(ApiError::invalid(message))
             }
             (Some(Mechanism::Plain), _) => {
                 let (name, password) = plain(message).ok_or_else(invalid_credentials)?;

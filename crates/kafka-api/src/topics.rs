@@ -36,7 +36,7 @@ impl Handler {
         let has_assignments = !topic.assignments.is_empty();
         if has_assignments && (topic.num_partitions, topic.replication_factor) != (-1, -1) {
             let message = "the assignments say how many partitions and replicas there are";
-            return Err(ApiError::new(R::InvalidRequest, message));
+            return Err(ApiError::invalid(message));
         }
         let assignment =
             |one: ReplicaAssignment| partition_replicas(one.partition_index, one.broker_ids);

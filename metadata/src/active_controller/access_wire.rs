@@ -5,18 +5,14 @@ use crate::controller::{AlterAcls, AlterUser, Command, Expected};
 use ottla_access::scram::{Credential, Mechanism};
 use ottla_access::{ANYBODY, Acl, Operation, Pattern, Permission, ResourceKind, User};
 use ottla_proto::ApiError;
-use ottla_proto::v1::{self, ErrorReason};
+use ottla_proto::v1;
 
 /// Length of the random key that the first user brings.
 const DECOY_KEY_BYTES: usize = 32;
 
-fn invalid(message: String) -> ApiError {
-    ApiError::new(ErrorReason::InvalidRequest, message)
-}
-
 fn known<T>(what: &str, code: i32, of_code: impl Fn(i8) -> Option<T>) -> Result<T, ApiError> {
     let found = i8::try_from(code).ok().and_then(of_code);
-    found.ok_or_else(|| invalid(format!("{code} is the number of no {what}")))
+    found.ok_or_else(|| ApiError::invalid(format!("{code} is the number of no {what}")))
 }
 
 fn mechanism(code: i32) -> Result<Mechanism, ApiError> {
@@ -44,7 +40,7 @@ pub(crate) fn alter_user(request: v1::AlterUserRequest) -> Result<Command, ApiEr
         let mechanism = mechanism(password.mechanism)?;
         let (salted, salt) = (&password.salted_password, &password.salt);
         let kept = Credential::of_salted(mechanism, salted, salt, password.iterations);
-        Ok((mechanism, kept.map_err(invalid)?))
+        Ok((mechanism, kept.map_err(ApiError::invalid)?))
     };
     let decoy_key: [u8; DECOY_KEY_BYTES] = rand::random();
     Ok(Command::AlterUser(AlterUser {

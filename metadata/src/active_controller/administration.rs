@@ -175,7 +175,7 @@ fn answer(context: &Context, submitted: Submitted) -> Result<Answer, ApiError> {
     let header = Some(context.header(submitted.offset));
     Ok(match submitted.reply {
         Reply::TopicCreated(planned) => {
-            let topic = Some(wire::topic_metadata(&planned));
+            let topic = Some(wire::planned_metadata(&planned));
             Answer::CreateTopic(v1::CreateTopicResponse { header, topic })
         }
         Reply::TopicDeleted { topic_id } => {
@@ -183,7 +183,7 @@ fn answer(context: &Context, submitted: Submitted) -> Result<Answer, ApiError> {
             Answer::DeleteTopic(v1::DeleteTopicResponse { header, topic_id })
         }
         Reply::TopicConfigAltered(planned) => {
-            let topic = Some(wire::topic_metadata(&planned));
+            let topic = Some(wire::planned_metadata(&planned));
             Answer::AlterTopicConfig(v1::AlterTopicConfigResponse { header, topic })
         }
         Reply::Elected { index, partition, changed } => {
@@ -191,15 +191,15 @@ fn answer(context: &Context, submitted: Submitted) -> Result<Answer, ApiError> {
             Answer::ElectLeader(v1::ElectLeaderResponse { header, partition, changed })
         }
         Reply::PartitionsCreated { planned, added } => {
-            let topic = Some(wire::topic_metadata(&planned));
+            let topic = Some(wire::planned_metadata(&planned));
             Answer::CreatePartitions(v1::CreatePartitionsResponse { header, topic, added })
         }
         Reply::Reassigned { planned, changed } => {
-            let topic = Some(wire::topic_metadata(&planned));
+            let topic = Some(wire::planned_metadata(&planned));
             Answer::ReassignPartitions(v1::ReassignPartitionsResponse { header, topic, changed })
         }
         Reply::ReassignmentCancelled { planned, cancelled } => {
-            let topic = Some(wire::topic_metadata(&planned));
+            let topic = Some(wire::planned_metadata(&planned));
             let response = v1::CancelReassignmentsResponse { header, topic, cancelled };
             Answer::CancelReassignments(response)
         }
@@ -233,7 +233,7 @@ fn answer(context: &Context, submitted: Submitted) -> Result<Answer, ApiError> {
 pub(crate) fn unknown_call() -> ApiError {
     let what = "the controller's release does not know this call: expected one of those in \
                 ottla.internal.v1.AdministerRequest";
-    ApiError::new(ErrorReason::InvalidRequest, what)
+    ApiError::invalid(what)
 }
 
 /// The answer is missing, or belongs to another call.

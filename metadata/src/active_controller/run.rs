@@ -19,7 +19,6 @@ use crate::quorum::types::{LeaderId, Outcome, Proposal, TypeConfig};
 use crate::records::MetadataRecord;
 use openraft::errors::ClientWriteError;
 use openraft::impls::ProgressResponder;
-use ottla_proto::v1::ErrorReason;
 use ottla_proto::{ApiError, MetadataOffset};
 use std::sync::Arc;
 use std::time::Duration;
@@ -320,7 +319,7 @@ fn too_large(bytes: usize) -> ApiError {
         "the change takes more than the {bytes} bytes that one entry of the metadata log may \
          have: ask for it in several steps, of fewer partitions each"
     );
-    ApiError::new(ErrorReason::InvalidRequest, what)
+    ApiError::invalid(what)
 }
 
 fn refuse(batch: Vec<Queued>, error: &ApiError) {

@@ -6,7 +6,7 @@ use crate::controller::{
     CreatePartitions, CreateTopic, ElectLeader, Election, Heartbeat, IsrProposal, PartitionOutcome,
     PartitionState, PlannedTopic, Precondition, Reassign, RegisterBroker, Reply, ReportOffline,
 };
-use crate::image::Partition;
+use crate::image::{Partition, Topic};
 use crate::records::{ConfigResource, FeatureLevel, FeatureLevels};
 use ottla_proto::internal::v1 as internal;
 use ottla_proto::internal::v1::administer_request::Precondition as WirePrecondition;
@@ -17,7 +17,7 @@ use ottla_proto::{
 };
 
 fn invalid(what: &str) -> ApiError {
-    ApiError::new(ErrorReason::InvalidRequest, what)
+    ApiError::invalid(what)
 }
 
 pub(crate) fn id<T>(parsed: Option<T>, what: &str) -> Result<T, ApiError> {
@@ -206,15 +206,21 @@ pub(crate) fn elect_leader(request: v1::ElectLeaderRequest) -> Result<Command, A
     Ok(Command::ElectLeader(ElectLeader { topic, partition, election }))
 }
 
-pub(crate) fn topic_metadata(planned: &PlannedTopic) -> v1::TopicMetadata {
-    let partitions = (0..).zip(&planned.partitions);
-    let partitions = partitions.map(|(index, partition)| partition_metadata(index, partition));
+pub(crate) fn planned_metadata(planned: &PlannedTopic) -> v1::TopicMetadata {
+    topic_metadata(&planned.topic, (0..).zip(&planned.partitions))
+}
+
+/// A topic as reported to clients.
+pub fn topic_metadata<'a>(
+    topic: &Topic,
+    partitions: impl Iterator<Item = (u32, &'a Partition)>,
+) -> v1::TopicMetadata {
     v1::TopicMetadata {
-        name: planned.topic.name.clone(),
-        topic_id: planned.topic.id.to_wire().into(),
-        partitions: partitions.collect(),
-        configs: planned.topic.config.set_options().into_iter().collect(),
-        max_message_bytes: planned.topic.config.max_message_bytes,
+        name: topic.name.clone(),
+        topic_id: topic.id.to_wire().into(),
+        partitions: partitions.map(|(index, one)| partition_metadata(index, one)).collect(),
+        configs: topic.config.set_options().into_iter().collect(),
+        max_message_bytes: topic.config.max_message_bytes,
     }
 }
 

@@ -19,10 +19,6 @@ pub const MAX_ACLS_AT_ONCE: usize = 1000;
 /// Longest name in an ACL, of a resource or a host.
 const MAX_ACL_NAME_BYTES: usize = 255;
 
-fn invalid(message: String) -> ApiError {
-    ApiError::new(ErrorReason::InvalidRequest, message)
-}
-
 /// Creates a user or changes it. One without a password and without rights of its own is
 /// nothing to remember, and is deleted.
 pub(super) fn alter_user(draft: &mut Draft, request: &AlterUser) -> Result<Reply, ApiError> {
@@ -36,9 +32,11 @@ pub(super) fn alter_user(draft: &mut Draft, request: &AlterUser) -> Result<Reply
         }
         (Expected::Known, None) => return Err(unknown_user(name)),
         (_, None) => {
-            check_user_name(name).map_err(invalid)?;
+            check_user_name(name).map_err(ApiError::invalid)?;
             if access.users().len() >= MAX_USERS {
-                return Err(invalid(format!("there are {MAX_USERS} users, which is the most")));
+                return Err(ApiError::invalid(format!(
+                    "there are {MAX_USERS} users, which is the most"
+                )));
             }
         }
         _ => {}
@@ -51,7 +49,7 @@ pub(super) fn alter_user(draft: &mut Draft, request: &AlterUser) -> Result<Reply
     let is_anything = user.is_anything();
     if !is_anything && !is_known {
         let message = format!("`{name}` has no password and is no superuser: nothing to remember");
-        return Err(invalid(message));
+        return Err(ApiError::invalid(message));
     }
     let draws = access.decoy_key().is_none() && is_anything;
     if draws {
@@ -82,9 +80,19 @@ pub(super) fn alter_acls(draft: &mut Draft, request: &AlterAcls) -> Result<Reply
     let AlterAcls { add, remove } = request;
     let asked = add.len() + remove.len();
     if asked > MAX_ACLS_AT_ONCE {
-        return Err(invalid(format!("{asked} ACLs, expected at most {MAX_ACLS_AT_ONCE} at once")));
+        return Err(ApiError::invalid(format!(
+            "{asked} ACLs, expected at most {MAX_ACLS_AT_ONCE} at once"
+        )));
     }
     add.iter().try_for_each(check)?;
+    let mut after = draft.image().access.acls().clone();
+    let before = after.len();
+    remove.iter().for_each(|acl| drop(after.remove(acl)));
+    after.extend(add.iter().cloned());
+    // Earlier releases did not enforce the limit, so a cluster may already exceed it.
+    if after.len() > before.max(MAX_ACLS) {
+        return Err(ApiError::invalid(format!("a cluster has at most {MAX_ACLS} ACLs")));
+    }
     let (mut added, mut removed) = (0, 0);
     for acl in remove {
         if draft.image().access.acls().contains(acl) {
@@ -105,11 +113,40 @@ fn check(acl: &Acl) -> Result<(), ApiError> {
     let fits = |name: &str| !name.is_empty() && name.len() <= MAX_ACL_NAME_BYTES;
     if ![&acl.name, &acl.host, &acl.user].into_iter().all(|name| fits(name)) {
         let message = format!("an ACL has names of 1 to {MAX_ACL_NAME_BYTES} bytes, or `*`");
-        return Err(invalid(message));
+        return Err(ApiError::invalid(message));
     }
     if acl.pattern == Pattern::Prefixed && acl.name == ANYBODY {
         let message = "no name begins with `*`: for all of a kind the pattern is literal";
-        return Err(invalid(message.to_owned()));
+        return Err(ApiError::invalid(message));
     }
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::image::Image;
+    use ottla_access::{Operation, Permission, ResourceKind};
+
+    #[test]
+    fn a_cluster_has_a_limited_number_of_acls() {
+        let acl = |number: usize| Acl {
+            kind: ResourceKind::Topic,
+            name: number.to_string(),
+            pattern: Pattern::Literal,
+            user: "alice".to_owned(),
+            host: ANYBODY.to_owned(),
+            operation: Operation::Read,
+            permission: Permission::Allow,
+        };
+        let mut image = Image::default();
+        for number in 0..MAX_ACLS {
+            image.access.add(acl(number));
+        }
+        let alter = |add, remove| alter_acls(&mut Draft::on(&image), &AlterAcls { add, remove });
+        let error = alter(vec![acl(MAX_ACLS)], vec![]).expect_err("one too many");
+        assert_eq!(error.reason, ErrorReason::InvalidRequest);
+        alter(vec![acl(0)], vec![]).expect("it exists already");
+        alter(vec![acl(MAX_ACLS)], vec![acl(0)]).expect("it replaces another");
+    }
 }

@@ -131,7 +131,7 @@ fn check_members(
         return Ok(());
     };
     let message = format!("an ISR of {name} {problem}");
-    Err(ApiError::new(ErrorReason::InvalidRequest, message))
+    Err(ApiError::invalid(message))
 }
 
 /// A member must be active and registered with the epoch under which it caught up (KIP-841,

@@ -74,7 +74,7 @@ impl Controller {
             check_supported(image.feature_level, request.node_id, request.levels)?;
             return check_directory(image, request);
         };
-        Err(ApiError::new(ErrorReason::InvalidRequest, problem))
+        Err(ApiError::invalid(problem))
     }
 
     fn still_lives(&self, broker: &Broker, request: &RegisterBroker, now_ms: u64) -> bool {

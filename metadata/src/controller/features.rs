@@ -87,7 +87,7 @@ pub(super) fn finalise(
             "the cluster is at feature level {finalised} and cannot go back to {level}: its \
              metadata may hold what only {finalised} allows"
         );
-        return Err(ApiError::new(ErrorReason::InvalidRequest, message));
+        return Err(ApiError::invalid(message));
     }
     check_all_support(image, levels, level)?;
     draft.push(FeatureLevelFinalised { level });

@@ -110,7 +110,7 @@ pub fn check_promotion(quorum: &Quorum, image: &Image, node: NodeId) -> Result<b
             "there are {} voters, and {MAX_VOTERS} at most: node {node} serves all the same",
             voters.len()
         );
-        return Err(ApiError::new(ErrorReason::InvalidRequest, message));
+        return Err(ApiError::invalid(message));
     }
     let lag = quorum.lag(node);
     if !member.up || lag > MAX_MEMBER_LAG {

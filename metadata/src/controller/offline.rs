@@ -9,7 +9,6 @@ use super::draft::Draft;
 use super::partitions::change_partitions_where;
 use super::{Reply, ReportOffline};
 use crate::records::ReplicasOffline;
-use ottla_proto::v1::ErrorReason;
 use ottla_proto::{ApiError, PartitionId};
 use std::collections::BTreeSet;
 
@@ -25,7 +24,7 @@ pub(super) fn report(draft: &mut Draft, request: &ReportOffline) -> Result<Reply
             "a report of {} offline replicas, at most {MAX_OFFLINE_REPLICAS} are taken",
             partitions.len()
         );
-        return Err(ApiError::new(ErrorReason::InvalidRequest, message));
+        return Err(ApiError::invalid(message));
     }
     let image = draft.image();
     let news: BTreeSet<PartitionId> = partitions

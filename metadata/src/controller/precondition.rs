@@ -34,7 +34,7 @@ impl Precondition {
             }
             Self::ClientQuotas(_) if *self != Self::client_quotas(image) => {
                 let message = "the quotas were changed concurrently";
-                Err(ApiError::new(ErrorReason::InvalidRequest, message))
+                Err(ApiError::invalid(message))
             }
             Self::TopicExists(_) | Self::ClientQuotas(_) => Ok(()),
         }

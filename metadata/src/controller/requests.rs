@@ -19,7 +19,6 @@ use super::{AlterAcls, AlterUser, Command, Controller, PlannedTopic, Reply, Requ
 use crate::image::{CarriedOut, Image, Topic};
 use crate::records::{RequestCarriedOut, TopicConfig};
 use ottla_access::User;
-use ottla_proto::v1::ErrorReason;
 use ottla_proto::{ApiError, MetadataOffset, RequestId, TopicId};
 
 /// Requests that are remembered; then the oldest is forgotten. Our client repeats a request
@@ -130,7 +129,7 @@ fn repeated(
              request takes an id of its own",
             done.what
         );
-        ApiError::new(ErrorReason::InvalidRequest, message)
+        ApiError::invalid(message)
     };
     if done.what != what {
         return Err(mismatch());

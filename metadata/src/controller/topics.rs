@@ -160,7 +160,7 @@ fn plan(image: &Image, request: &CreateTopic) -> Result<PlannedTopic, ApiError> 
     }
     if image.topics.contains_key(&request.topic_id) {
         let message = format!("the topic id {} is taken", request.topic_id);
-        return Err(ApiError::new(ErrorReason::InvalidRequest, message));
+        return Err(ApiError::invalid(message));
     }
     let places = u32::try_from(request.assignments.len()).unwrap_or(u32::MAX);
     let partitions = match request.partitions {

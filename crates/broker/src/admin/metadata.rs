@@ -5,7 +5,8 @@ use crate::connection::Reservation;
 use crate::operation::{Call, Operation};
 use crate::{Broker, RequestContext};
 use ottla_access::Resource;
-use ottla_metadata::image::{Image, Partition, Topic};
+use ottla_metadata::image::{Image, Topic};
+use ottla_metadata::topic_metadata;
 use ottla_proto::{ApiError, v1};
 use prost::Message as _;
 use std::sync::Arc;
@@ -126,29 +127,5 @@ async fn snapshot(
 }
 
 pub(super) fn describe(image: &Image, topic: &Topic) -> v1::TopicMetadata {
-    let partitions =
-        image.partitions_of(topic.id).map(|(id, found)| partition(id.index, found)).collect();
-    v1::TopicMetadata {
-        name: topic.name.clone(),
-        topic_id: topic.id.to_wire().into(),
-        partitions,
-        configs: topic.config.set_options().into_iter().collect(),
-        max_message_bytes: topic.config.max_message_bytes,
-    }
-}
-
-fn partition(index: u32, partition: &Partition) -> v1::PartitionMetadata {
-    v1::PartitionMetadata {
-        partition: index,
-        leader_id: partition.leader.map(|id| id.0),
-        leader_epoch: partition.leader_epoch.0,
-        partition_epoch: partition.partition_epoch.0,
-        replicas: partition.replicas.iter().map(|id| id.0).collect(),
-        isr: partition.isr.iter().map(|id| id.0).collect(),
-        elr: partition.elr.iter().map(|id| id.0).collect(),
-        last_known_elr: partition.last_known_elr.iter().map(|id| id.0).collect(),
-        recovering: partition.recovering,
-        adding_replicas: partition.adding().iter().map(|id| id.0).collect(),
-        removing_replicas: partition.removing().iter().map(|id| id.0).collect(),
-    }
+    topic_metadata(topic, image.partitions_of(topic.id).map(|(id, one)| (id.index, &**one)))
 }

@@ -17,21 +17,21 @@ pub(crate) fn check_group(name: &str) -> Result<(), ApiError> {
     check_name("the group's name", name)
 }
 
-fn invalid(message: String) -> ApiError {
-    ApiError::new(R::InvalidRequest, message)
-}
-
 fn check_name(what: &str, name: &str) -> Result<(), ApiError> {
     match name.len() {
         1..=MAX_NAME_BYTES => Ok(()),
-        length => {
-            Err(invalid(format!("{what} has {length} bytes, expected 1 to {MAX_NAME_BYTES}")))
-        }
+        length => Err(ApiError::invalid(format!(
+            "{what} has {length} bytes, expected 1 to {MAX_NAME_BYTES}"
+        ))),
     }
 }
 
 pub(super) fn check_bound(what: &str, count: usize, limit: usize) -> Result<(), ApiError> {
-    if count <= limit { Ok(()) } else { Err(invalid(format!("{count} {what}, at most {limit}"))) }
+    if count <= limit {
+        Ok(())
+    } else {
+        Err(ApiError::invalid(format!("{count} {what}, at most {limit}")))
+    }
 }
 
 pub(super) fn heartbeat(
@@ -48,7 +48,7 @@ pub(super) fn heartbeat(
     let assignor = |name: String| {
         Assignor::from_name(&name).ok_or_else(|| {
             let known = Assignor::ALL.map(Assignor::name).join(", ");
-            invalid(format!("there is no assignor `{name}`, expected one of {known}"))
+            ApiError::invalid(format!("there is no assignor `{name}`, expected one of {known}"))
         })
     };
     Ok(Heartbeat {
@@ -79,7 +79,9 @@ fn subscription(
     check_bound("topics subscribed to", requested.topics.len(), MAX_SUBSCRIBED_TOPICS)?;
     let pattern = requested.pattern.filter(|pattern| !pattern.is_empty());
     if requested.topics.is_empty() && pattern.is_none() {
-        return Err(invalid("a subscription names topics, or a pattern, or both".to_owned()));
+        return Err(ApiError::invalid(
+            "a subscription names topics, or a pattern, or both".to_owned(),
+        ));
     }
     for name in &requested.topics {
         check_name("a topic's name", name)?;
@@ -110,7 +112,8 @@ pub fn topic_id(bytes: &[u8]) -> Result<Option<TopicId>, ApiError> {
     if bytes.is_empty() {
         return Ok(None);
     }
-    let wrong_length = || invalid(format!("a topic id has 16 bytes, not {}", bytes.len()));
+    let wrong_length =
+        || ApiError::invalid(format!("a topic id has 16 bytes, not {}", bytes.len()));
     TopicId::from_wire(bytes).map(Some).ok_or_else(wrong_length)
 }
 
@@ -119,7 +122,7 @@ pub(super) fn partition_ids(
 ) -> Result<BTreeSet<PartitionId>, ApiError> {
     let mut all = BTreeSet::new();
     for listed in topics {
-        let missing = || invalid("a topic id has 16 bytes, not 0".to_owned());
+        let missing = || ApiError::invalid("a topic id has 16 bytes, not 0".to_owned());
         let topic = topic_id(&listed.topic_id)?.ok_or_else(missing)?;
         all.extend(listed.partitions.iter().map(|index| PartitionId { topic, index: *index }));
     }

@@ -23,10 +23,7 @@ impl Format {
         match PayloadFormat::try_from(number) {
             Ok(PayloadFormat::Unspecified | PayloadFormat::Records) => Ok(Self::Records),
             Ok(PayloadFormat::RecordBatches) => Ok(Self::Batches),
-            Err(_) => Err(ApiError::new(
-                ErrorReason::InvalidRequest,
-                format!("payload format {number} is unknown"),
-            )),
+            Err(_) => Err(ApiError::invalid(format!("payload format {number} is unknown"))),
         }
     }
 }
@@ -47,8 +44,7 @@ pub(crate) fn batch(
             encode(set, &options, now_ms)?
         }
         None => {
-            return Err(ApiError::new(
-                ErrorReason::InvalidRequest,
+            return Err(ApiError::invalid(
                 "the request has no payload: set `records` or `record_batch`",
             ));
         }
@@ -56,7 +52,7 @@ pub(crate) fn batch(
     let batch = ValidBatch::new(bytes, MAX_BATCH_BYTES).map_err(format_error)?;
     if batch.header().is_transactional() != in_transaction {
         let message = "a batch of a transaction comes with its transactional id, and no other does";
-        return Err(ApiError::new(ErrorReason::InvalidRequest, message));
+        return Err(ApiError::invalid(message));
     }
     Ok(batch)
 }
@@ -70,23 +66,20 @@ fn producer_sequence(given: v1::ProducerPlace) -> Result<ProducerSequence, ApiEr
         _ => {
             let message = "a producer's id, epoch and sequence are not negative, its epoch at most \
                         32767";
-            Err(ApiError::new(ErrorReason::InvalidRequest, message))
+            Err(ApiError::invalid(message))
         }
     }
 }
 
 fn encode(set: v1::RecordSet, options: &BatchOptions, now_ms: i64) -> Result<BytesMut, ApiError> {
     if set.records.is_empty() {
-        return Err(ApiError::new(ErrorReason::InvalidRequest, "`records` is empty"));
+        return Err(ApiError::invalid("`records` is empty"));
     }
     let mut records = Vec::with_capacity(set.records.len());
     for record in set.records {
         let timestamp_ms = record.timestamp_ms.unwrap_or(now_ms);
         if timestamp_ms < 0 {
-            return Err(ApiError::new(
-                ErrorReason::InvalidRequest,
-                format!("timestamp {timestamp_ms} is before 1970"),
-            ));
+            return Err(ApiError::invalid(format!("timestamp {timestamp_ms} is before 1970")));
         }
         records.push(NewRecord {
             key: record.key,

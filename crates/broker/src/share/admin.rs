@@ -108,7 +108,7 @@ impl Operation for v1::CancelJobsRequest {
             }
             _ => {
                 let message = "partition and offset name one job: give both, or none for all";
-                return Err(ApiError::new(R::InvalidRequest, message));
+                return Err(ApiError::invalid(message));
             }
         };
         let mut cancelled = 0;

@@ -38,7 +38,7 @@ impl Operation for v1::RedriveDeadLettersRequest {
 
     async fn execute(self, call: Call<'_>) -> Result<Self::Response, ApiError> {
         let Call { broker, context, deadline } = call;
-        check_filter(&self.cause).map_err(|why| ApiError::new(R::InvalidRequest, why))?;
+        check_filter(&self.cause).map_err(|why| ApiError::invalid(why))?;
         let queue = send(call, &self.group, Describe).await?;
         let group = progress_group(&self.group);
         context.authorize(

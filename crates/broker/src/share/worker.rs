@@ -66,7 +66,7 @@ impl Operation for v1::WorkStart {
         check_group(&self.group)?;
         if !(1..=MAX_TOPICS).contains(&self.topics.len()) {
             let message = format!("{} topics, expected 1 to {MAX_TOPICS}", self.topics.len());
-            return Err(ApiError::new(R::InvalidRequest, message));
+            return Err(ApiError::invalid(message));
         }
         Ok(Worker {
             broker: Arc::clone(broker),

@@ -73,7 +73,7 @@ impl Transactions {
     ) -> Result<ValidBatch, ApiError> {
         let Some(producer) = batch.header().producer() else {
             let message = "a batch in a transaction has a producer id";
-            return Err(ApiError::new(R::InvalidRequest, message));
+            return Err(ApiError::invalid(message));
         };
         let producer = Producer { id: producer.id, epoch: producer.epoch };
         let read_state = || {

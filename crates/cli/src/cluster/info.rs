@@ -5,7 +5,7 @@ use super::{address, members, node_json, state};
 use crate::cluster::members::Quorum;
 use crate::connection::Connection;
 use crate::unconfirmed::{Shown, or_known};
-use ottla_cli::output::{self, Format, list, table};
+use ottla_cli::output::{self, Format, list, list_or_none, table};
 use ottla_client::{Admin, Probe, v1};
 use serde_json::{Value, json};
 use std::process::ExitCode;
@@ -74,10 +74,6 @@ fn info_text(info: &v1::GetClusterInfoResponse, nodes: &[Probe], quorum: &Quorum
     text.push('\n');
     text.push_str(&members::quorum_text(quorum));
     text
-}
-
-fn list_or_none(nodes: &[u64]) -> String {
-    if nodes.is_empty() { "none".to_owned() } else { list(nodes) }
 }
 
 pub(super) fn info_json(

@@ -4,7 +4,7 @@ use super::held::{self, Held, Partition};
 use super::{one_or_all, to_json, uuid};
 use crate::connection::Connection;
 use crate::unconfirmed::{Shown, or_known};
-use ottla_cli::output::{Format, count, known, list, setting, size, table};
+use ottla_cli::output::{Format, count, known, list, list_or_none, setting, size, table};
 use ottla_client::{Client, TopicDescription, v1};
 use serde_json::{Value, json};
 
@@ -57,11 +57,6 @@ fn tell(held: &[Option<Partition>], topic: &mut Value) {
     }
 }
 
-/// A list of nodes, or `none`.
-fn or_none(nodes: &[u64]) -> String {
-    if nodes.is_empty() { "none".to_owned() } else { list(nodes) }
-}
-
 fn source(option: &v1::TopicOption) -> &'static str {
     match option.source() {
         v1::topic_option::Source::Topic => "topic",
@@ -105,8 +100,8 @@ fn text(described: &TopicDescription, held: &[Option<Partition>]) -> String {
             partition.leader_id.map_or_else(|| "none".to_owned(), |id| id.to_string()),
             partition.leader_epoch.to_string(),
             list(&partition.replicas),
-            or_none(&partition.isr),
-            or_none(&partition.elr),
+            list_or_none(&partition.isr),
+            list_or_none(&partition.elr),
         ]);
     }
     let mut options = vec![["OPTION", "VALUE", "SOURCE"].map(str::to_owned).to_vec()];

@@ -10,9 +10,9 @@ use super::requests::{
 use super::shard::ShareShard as Shard;
 use crate::group::consumer::GroupId;
 use crate::records::{UnreadableRecord, lists, partitions};
-use crate::request::{Coordinator, Request, executed_by, malformed, unexpected};
+use crate::request::{Coordinator, Request, answered_by, executed_by, malformed};
 use ottla_proto::internal::v1 as wire;
-use ottla_proto::v1::{self, ErrorReason};
+use ottla_proto::v1;
 use ottla_proto::{ApiError, PartitionId, SHARES_TOPIC};
 use std::ops::Range;
 use std::time::Duration;
@@ -110,12 +110,7 @@ impl Request for Join {
         request(id, Kind::Join(wire::ShareJoin { member_id, client_id, host, partitions }))
     }
 
-    fn decode(response: wire::ShareResponse) -> Result<u32> {
-        match response.answer {
-            Some(Answer::LeaseMs(lease_ms)) => Ok(lease_ms),
-            other => Err(unexpected(&other)),
-        }
-    }
+    answered_by!(Some(Answer::LeaseMs(lease_ms)) => Ok(lease_ms));
 }
 
 impl Request for Take {
@@ -139,14 +134,9 @@ impl Request for Take {
         request(id, Kind::Take(take))
     }
 
-    fn decode(response: wire::ShareResponse) -> Result<Acquired> {
-        match response.answer {
-            Some(Answer::Taken(wire::ShareTaken { leases, lease_ms })) => {
-                Ok(Acquired { held: Vec::new(), deliveries: read_leases(leases)?, lease_ms })
-            }
-            other => Err(unexpected(&other)),
-        }
-    }
+    answered_by!(Some(Answer::Taken(wire::ShareTaken { leases, lease_ms })) => {
+        Ok(Acquired { held: Vec::new(), deliveries: read_leases(leases)?, lease_ms })
+    });
 }
 
 impl Request for Acknowledge {
@@ -163,14 +153,9 @@ impl Request for Acknowledge {
         request(id, Kind::Settle(wire::ShareSettle { member_id, settlements, take }))
     }
 
-    fn decode(response: wire::ShareResponse) -> Result<Acquired> {
-        match response.answer {
-            Some(Answer::Settled(wire::ShareSettled { held, taken, lease_ms })) => {
-                Ok(Acquired { held, deliveries: read_leases(taken)?, lease_ms })
-            }
-            other => Err(unexpected(&other)),
-        }
-    }
+    answered_by!(Some(Answer::Settled(wire::ShareSettled { held, taken, lease_ms })) => {
+        Ok(Acquired { held, deliveries: read_leases(taken)?, lease_ms })
+    });
 }
 
 impl Request for Leave {
@@ -181,9 +166,7 @@ impl Request for Leave {
         wire::ShareRequest { keeps_leases: self.keep_leases, ..request(id, leave) }
     }
 
-    fn decode(_: wire::ShareResponse) -> Result<()> {
-        Ok(())
-    }
+    answered_by!(None => Ok(()));
 }
 
 impl Request for Alter {
@@ -195,9 +178,7 @@ impl Request for Alter {
         wire::ShareRequest { fencing_token: self.fencing_token, ..request(id, Kind::Alter(alter)) }
     }
 
-    fn decode(_: wire::ShareResponse) -> Result<()> {
-        Ok(())
-    }
+    answered_by!(None => Ok(()));
 }
 
 impl Request for Subscribe {
@@ -213,9 +194,7 @@ impl Request for Subscribe {
         request(id, Kind::Subscribe(wire::ShareSubscribe { partitions }))
     }
 
-    fn decode(_: wire::ShareResponse) -> Result<()> {
-        Ok(())
-    }
+    answered_by!(None => Ok(()));
 }
 
 impl Request for Cancel {
@@ -227,12 +206,7 @@ impl Request for Cancel {
         wire::ShareRequest { fencing_token, ..request(id, Kind::Cancel(cancel)) }
     }
 
-    fn decode(response: wire::ShareResponse) -> Result<u64> {
-        match response.answer {
-            Some(Answer::Cancelled(count)) => Ok(count),
-            other => Err(unexpected(&other)),
-        }
-    }
+    answered_by!(Some(Answer::Cancelled(count)) => Ok(count));
 }
 
 impl Request for Describe {
@@ -242,12 +216,7 @@ impl Request for Describe {
         request(id, Kind::Describe(v1::DescribeShareGroupRequest { group: id.to_owned() }))
     }
 
-    fn decode(response: wire::ShareResponse) -> Result<Self::Response> {
-        match response.answer {
-            Some(Answer::Described(group)) => Ok(group),
-            other => Err(unexpected(&other)),
-        }
-    }
+    answered_by!(Some(Answer::Described(group)) => Ok(group));
 }
 
 impl Request for Delete {
@@ -261,9 +230,7 @@ impl Request for Delete {
         }
     }
 
-    fn decode(_: wire::ShareResponse) -> Result<()> {
-        Ok(())
-    }
+    answered_by!(None => Ok(()));
 }
 
 fn verdict(of: Verdict) -> (v1::Verdict, Option<u64>) {
@@ -290,7 +257,7 @@ pub fn read_verdict(verdict: i32, pause_ms: Option<u64>) -> Result<Verdict> {
         Err(_) => {
             let what =
                 format!("verdict {verdict} is unknown: accept, release, reject, extend or return");
-            Err(ApiError::new(ErrorReason::InvalidRequest, what))
+            Err(ApiError::invalid(what))
         }
     }
 }

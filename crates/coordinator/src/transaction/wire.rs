@@ -7,7 +7,7 @@ use super::markers::Marker;
 use super::requests::{Abort, AddPartitions, Added, Describe};
 use super::shard::TransactionShard as Shard;
 use crate::records::{UnreadableRecord, lists, partitions};
-use crate::request::{Coordinator, Request, executed_by, malformed, unexpected};
+use crate::request::{Coordinator, Request, answered_by, executed_by, malformed};
 use ottla_proto::internal::v1 as wire;
 use ottla_proto::{ApiError, LeaderEpoch, PartitionId, TRANSACTIONS_TOPIC};
 use std::collections::BTreeSet;
@@ -62,13 +62,6 @@ fn request(id: &str, kind: Kind) -> wire::CoordinateRequest {
     wire::CoordinateRequest { transactional_id: id.to_owned(), request: Some(kind) }
 }
 
-fn decode_producer(response: wire::CoordinateResponse) -> Result<Producer> {
-    match response.answer {
-        Some(Answer::Producer(producer)) => read_producer(Some(producer)).map_err(malformed),
-        other => Err(unexpected(&other)),
-    }
-}
-
 impl Request for Init {
     executed_by!(TransactionCoordinator::call(Shard::init) -> Producer);
 
@@ -77,9 +70,7 @@ impl Request for Init {
         request(id, Kind::Init(wire::InitTransactions { timeout_ms, expected }))
     }
 
-    fn decode(response: wire::CoordinateResponse) -> Result<Producer> {
-        decode_producer(response)
-    }
+    answered_by!(Some(Answer::Producer(it)) => read_producer(Some(it)).map_err(malformed));
 }
 
 impl Request for AddPartitions {
@@ -91,14 +82,9 @@ impl Request for AddPartitions {
         request(id, kind(wire::AddPartitions { producer, partitions }))
     }
 
-    fn decode(response: wire::CoordinateResponse) -> Result<Added> {
-        match response.answer {
-            Some(Answer::Added(wire::PartitionsAdded { waited, coordinator_epoch })) => {
-                Ok(Added { waited, coordinator_epoch: LeaderEpoch(coordinator_epoch) })
-            }
-            other => Err(unexpected(&other)),
-        }
-    }
+    answered_by!(Some(Answer::Added(wire::PartitionsAdded { waited, coordinator_epoch })) => {
+        Ok(Added { waited, coordinator_epoch: LeaderEpoch(coordinator_epoch) })
+    });
 }
 
 impl Request for End {
@@ -109,9 +95,7 @@ impl Request for End {
         request(id, Kind::End(wire::EndTransaction { producer, commit, bumps }))
     }
 
-    fn decode(response: wire::CoordinateResponse) -> Result<Producer> {
-        decode_producer(response)
-    }
+    answered_by!(Some(Answer::Producer(it)) => read_producer(Some(it)).map_err(malformed));
 }
 
 impl Request for Abort {
@@ -121,9 +105,7 @@ impl Request for Abort {
         request(id, Kind::Abort(wire::AbortTransaction {}))
     }
 
-    fn decode(_: wire::CoordinateResponse) -> Result<()> {
-        Ok(())
-    }
+    answered_by!(None => Ok(()));
 }
 
 impl Request for Describe {
@@ -133,12 +115,7 @@ impl Request for Describe {
         request(id, Kind::Describe(wire::DescribeTransaction {}))
     }
 
-    fn decode(response: wire::CoordinateResponse) -> Result<Transaction> {
-        match response.answer {
-            Some(Answer::Transaction(found)) => read_transaction(found).map_err(malformed),
-            other => Err(unexpected(&other)),
-        }
-    }
+    answered_by!(Some(Answer::Transaction(found)) => read_transaction(found).map_err(malformed));
 }
 
 impl Marker {

@@ -8,7 +8,7 @@ use ottla_broker::log::{Consume, Consumer, FetchParams, Format};
 use ottla_broker::metrics::RequestKind;
 use ottla_broker::{Broker, RequestContext};
 use ottla_proto::ApiError;
-use ottla_proto::v1::{self, ErrorReason, consume_response, fetch_response};
+use ottla_proto::v1::{self, consume_response, fetch_response};
 use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
@@ -113,9 +113,8 @@ async fn deliver(
 }
 
 fn start(first: v1::ConsumeRequest) -> Result<Consume, ApiError> {
-    let start = first.start.ok_or_else(|| {
-        ApiError::new(ErrorReason::InvalidRequest, "the first message must carry `start`")
-    })?;
+    let start =
+        first.start.ok_or_else(|| ApiError::invalid("the first message must carry `start`"))?;
     let params = FetchParams {
         topic_id: topic_id(&start.topic_id)?,
         topic: start.topic,

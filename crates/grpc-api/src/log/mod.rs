@@ -12,7 +12,7 @@ use ottla_broker::log::{
 };
 use ottla_broker::metrics::RequestKind;
 use ottla_grpc::{Answers, Messages, answer};
-use ottla_proto::v1::{self, ErrorReason};
+use ottla_proto::v1;
 use ottla_proto::{ApiError, MAX_BATCH_BYTES, MAX_GRPC_MESSAGE_BYTES};
 use std::time::Duration;
 use tokio::time::Instant;
@@ -126,7 +126,7 @@ fn list_offset(request: v1::ListOffsetsRequest) -> Result<ListOffset, ApiError> 
             let position = request.position;
             let message =
                 format!("position {position} is unknown: earliest, latest, timestamp or offset");
-            return Err(ApiError::new(ErrorReason::InvalidRequest, message));
+            return Err(ApiError::invalid(message));
         }
     };
     let (partition, isolation) = (request.partition, isolation(request.isolation)?);
@@ -145,7 +145,7 @@ fn isolation(level: i32) -> Result<Isolation, ApiError> {
         Ok(v1::IsolationLevel::ReadCommitted) => Ok(Isolation::ReadCommitted),
         Err(_) => {
             let message = format!("isolation level {level} is unknown");
-            Err(ApiError::new(ErrorReason::InvalidRequest, message))
+            Err(ApiError::invalid(message))
         }
     }
 }

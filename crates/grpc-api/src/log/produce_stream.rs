@@ -133,9 +133,7 @@ async fn enqueue(
     context: &RequestContext,
     request: v1::ProduceStreamRequest,
 ) -> Result<PendingAppend, ApiError> {
-    let request = request
-        .request
-        .ok_or_else(|| ApiError::new(ErrorReason::InvalidRequest, "`request` is missing"))?;
+    let request = request.request.ok_or_else(|| ApiError::invalid("`request` is missing"))?;
     // The stream's own deadline, if any, is for the whole stream, not for each write.
     let deadline = deadline::of(&MetadataMap::new(), request.timeout_ms);
     broker.call(context, Produce::from(request), deadline).await

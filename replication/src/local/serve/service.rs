@@ -129,7 +129,7 @@ async fn greet(
 ) -> Result<Hello, Status> {
     let first = requests.message().await?;
     let Some(Body::Hello(hello)) = first.and_then(|request| request.message) else {
-        let error = ApiError::new(R::InvalidRequest, "a replication stream begins with a Hello");
+        let error = ApiError::invalid("a replication stream begins with a Hello");
         return Err(error.into());
     };
     if hello.cluster_id != context.cluster_id {
@@ -191,7 +191,7 @@ async fn on_follow(
     let id = wire::partition_id(message.partition.as_ref());
     let follow = wire::follow_from(message, peer, broker_epoch);
     let (Some(id), Some(follow)) = (id, follow) else {
-        return Err(ApiError::new(R::InvalidRequest, "a Follow that makes no sense").into());
+        return Err(ApiError::invalid("a Follow that makes no sense").into());
     };
     match context.partition(id) {
         Some(partition) => {
