@@ -15,6 +15,7 @@ use ottla_access::Operation::{
 use ottla_access::{Resource, ResourceKind};
 use ottla_proto::internal::v1 as internal;
 use ottla_proto::v1;
+use std::slice;
 
 /// A row is `operation: permission, audit;`, where `op` is the operation. The audit rule is
 /// `audited` (with its `Debug` text), `audited(format, ...)`, `not_audited`, or `audited_inside` for
@@ -154,7 +155,8 @@ policies! { op =>
     ListShareGroups: P::PerResource, not_audited;
     v1::DescribeShareGroupRequest: P::group(Describe, &op.group), not_audited;
     v1::AlterShareGroupRequest: alter_share_group(op), audited;
-    v1::CancelJobsRequest: P::group(Read, &op.group), audited;
+    v1::CancelJobsRequest: P::group(Read, &op.group).and(named_topics(slice::from_ref(&op.topic))),
+        audited;
     // It also needs Read on its progress group and dead-letter topic, and Write on each destination.
     v1::RedriveDeadLettersRequest: P::group(Describe, &op.group), audited;
     v1::DeleteShareGroupRequest: P::group(Delete, &op.group), audited;

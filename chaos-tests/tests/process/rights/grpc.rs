@@ -386,6 +386,21 @@ async fn a_queue_is_no_way_around_the_rights_of_a_topic() -> anyhow::Result<()> 
     Ok(alice.subscribe_share_group(NAME, [NAME]).await?)
 }
 
+#[tokio::test]
+async fn cancelling_jobs_does_not_reveal_which_topics_exist() -> anyhow::Result<()> {
+    let guarded = Guarded::start().await?;
+    guarded.admin.subscribe_share_group("queue", [NAME]).await?;
+    guarded.allow("alice", O::Read, K::Group, "queue").await?;
+    let alice = guarded.client_as("alice").await?.admin();
+    for topic in [NAME, "missing"] {
+        let error = alice.cancel_jobs("queue", topic, None).await.expect_err("it is hidden");
+        assert!(error.is(R::AccessDenied), "{topic}: {error}");
+    }
+    guarded.allow("alice", O::Describe, K::Topic, NAME).await?;
+    assert_eq!(alice.cancel_jobs("queue", NAME, None).await?, 0);
+    Ok(())
+}
+
 /// The node reads, writes and commits with its own certificate, so it must check for the caller.
 #[tokio::test]
 async fn a_redrive_needs_every_permission() -> anyhow::Result<()> {

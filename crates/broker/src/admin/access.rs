@@ -14,11 +14,8 @@ pub struct ListUsers {
 impl Operation for ListUsers {
     type Response = Vec<v1::User>;
 
-    async fn execute(
-        self,
-        Call { broker, deadline, .. }: Call<'_>,
-    ) -> Result<Self::Response, ApiError> {
-        let image = broker.image(self.local, deadline).await?;
+    async fn execute(self, call: Call<'_>) -> Result<Self::Response, ApiError> {
+        let image = call.broker.image(self.local, call.deadline).await?;
         Ok(image.access.users().iter().map(|(name, known)| user(name.clone(), known)).collect())
     }
 }
@@ -31,11 +28,16 @@ pub struct ListAcls {
 impl Operation for ListAcls {
     type Response = Vec<Arc<Acl>>;
 
-    async fn execute(
-        self,
-        Call { broker, deadline, .. }: Call<'_>,
-    ) -> Result<Self::Response, ApiError> {
-        Ok(broker.image(self.local, deadline).await?.access.acls().iter().cloned().collect())
+    async fn execute(self, call: Call<'_>) -> Result<Self::Response, ApiError> {
+        Ok(call
+            .broker
+            .image(self.local, call.deadline)
+            .await?
+            .access
+            .acls()
+            .iter()
+            .cloned()
+            .collect())
     }
 }
 
@@ -60,11 +62,8 @@ impl Operation for DeleteAcls<'_> {
 impl Operation for v1::CheckAccessRequest {
     type Response = v1::CheckAccessResponse;
 
-    async fn execute(
-        self,
-        Call { broker, deadline, .. }: Call<'_>,
-    ) -> Result<Self::Response, ApiError> {
-        let image = broker.metadata.current_image(deadline).await?;
+    async fn execute(self, call: Call<'_>) -> Result<Self::Response, ApiError> {
+        let image = call.broker.metadata.current_image(call.deadline).await?;
         let kind = resource_kind(self.kind)?;
         let because = image.access.because(&Ask {
             user: &self.user,
@@ -77,7 +76,7 @@ impl Operation for v1::CheckAccessRequest {
             Because::Superuser | Because::NoAcl => None,
         };
         Ok(v1::CheckAccessResponse {
-            header: broker.header(),
+            header: call.broker.header(),
             allowed: because.is_allowed(),
             because: because.to_string(),
             acl,

@@ -43,13 +43,10 @@ pub struct DeleteTopicById {
 impl Operation for DeleteTopicById {
     type Response = ();
 
-    async fn execute(
-        self,
-        Call { broker, deadline, .. }: Call<'_>,
-    ) -> Result<Self::Response, ApiError> {
+    async fn execute(self, call: Call<'_>) -> Result<Self::Response, ApiError> {
         let exists = Precondition::TopicExists(self.id.ok_or_else(|| unknown_topic(&self.name))?);
         let request = v1::DeleteTopicRequest { name: self.name, ..Default::default() };
-        broker.metadata.administer_if(request, Some(exists), deadline).await.map(drop)
+        call.broker.metadata.administer_if(request, Some(exists), call.deadline).await.map(drop)
     }
 }
 
@@ -83,11 +80,8 @@ impl Operation for v1::ListTopicsRequest {
 impl Operation for v1::DescribeTopicRequest {
     type Response = v1::DescribeTopicResponse;
 
-    async fn execute(
-        self,
-        Call { broker, deadline, .. }: Call<'_>,
-    ) -> Result<Self::Response, ApiError> {
-        let image = broker.image(self.local, deadline).await?;
+    async fn execute(self, call: Call<'_>) -> Result<Self::Response, ApiError> {
+        let image = call.broker.image(self.local, call.deadline).await?;
         let topic = image.topic_by_name(&self.name).ok_or_else(|| unknown_topic(&self.name))?;
         let option = |(info, (name, value, source)): (OptionInfo, (&str, String, TopicSource))| {
             let source = match source {
@@ -104,7 +98,7 @@ impl Operation for v1::DescribeTopicRequest {
             }
         };
         Ok(v1::DescribeTopicResponse {
-            header: broker.header(),
+            header: call.broker.header(),
             topic: Some(describe(&image, topic)),
             options: topic_options().into_iter().zip(topic.config.entries()).map(option).collect(),
         })
@@ -117,16 +111,13 @@ pub struct ListVisibleTopics;
 impl Operation for ListVisibleTopics {
     type Response = (Catalog, Vec<Arc<Topic>>);
 
-    async fn execute(
-        self,
-        Call { broker, context, .. }: Call<'_>,
-    ) -> Result<Self::Response, ApiError> {
-        let catalog = broker.catalog();
+    async fn execute(self, call: Call<'_>) -> Result<Self::Response, ApiError> {
+        let catalog = call.broker.catalog();
         let visible = catalog
             .0
             .topics
             .values()
-            .filter(|topic| context.can_describe(Resource::topic(&topic.name)));
+            .filter(|topic| call.context.can_describe(Resource::topic(&topic.name)));
         let topics = visible.cloned().collect();
         Ok((catalog, topics))
     }

@@ -15,13 +15,13 @@ pub struct ListOffset {
 impl Operation for ListOffset {
     type Response = ListedOffset;
 
-    async fn execute(
-        self,
-        Call { broker, deadline, .. }: Call<'_>,
-    ) -> Result<ListedOffset, ApiError> {
+    async fn execute(self, call: Call<'_>) -> Result<ListedOffset, ApiError> {
         let Self { topic, partition, position, isolation, leader_epoch } = self;
-        let found =
-            broker.replicas.list_offset(&topic, partition, position, isolation, deadline).await?;
+        let found = call
+            .broker
+            .replicas
+            .list_offset(&topic, partition, position, isolation, call.deadline)
+            .await?;
         check_epoch(leader_epoch, found.leader_epoch)?;
         Ok(found)
     }
@@ -39,13 +39,10 @@ impl Operation for EndOfEpoch {
     /// The latest epoch up to the requested one, and its end. `None` for a future epoch.
     type Response = Option<(LeaderEpoch, Offset)>;
 
-    async fn execute(
-        self,
-        Call { broker, deadline, .. }: Call<'_>,
-    ) -> Result<Self::Response, ApiError> {
+    async fn execute(self, call: Call<'_>) -> Result<Self::Response, ApiError> {
         let Self { topic, partition, epoch, leader_epoch } = self;
         let (end, current) =
-            broker.replicas.end_of_epoch(&topic, partition, epoch, deadline).await?;
+            call.broker.replicas.end_of_epoch(&topic, partition, epoch, call.deadline).await?;
         check_epoch(leader_epoch, current)?;
         Ok((epoch <= current).then_some((end.epoch, end.end_offset)))
     }
@@ -54,14 +51,14 @@ impl Operation for EndOfEpoch {
 impl Operation for v1::DeleteRecordsRequest {
     type Response = v1::DeleteRecordsResponse;
 
-    async fn execute(
-        self,
-        Call { broker, deadline, .. }: Call<'_>,
-    ) -> Result<Self::Response, ApiError> {
+    async fn execute(self, call: Call<'_>) -> Result<Self::Response, ApiError> {
         let Self { topic, partition, before_offset, .. } = self;
         check_not_internal(&topic)?;
-        let low_watermark =
-            broker.replicas.delete_records(&topic, partition, before_offset, deadline).await?;
-        Ok(v1::DeleteRecordsResponse { header: broker.header(), low_watermark })
+        let low_watermark = call
+            .broker
+            .replicas
+            .delete_records(&topic, partition, before_offset, call.deadline)
+            .await?;
+        Ok(v1::DeleteRecordsResponse { header: call.broker.header(), low_watermark })
     }
 }

@@ -29,16 +29,15 @@ pub struct ListShareGroups {
 impl Operation for ListShareGroups {
     type Response = Vec<v1::DescribeShareGroupResponse>;
 
-    async fn execute(
-        self,
-        Call { broker, context, .. }: Call<'_>,
-    ) -> Result<Self::Response, ApiError> {
+    async fn execute(self, call: Call<'_>) -> Result<Self::Response, ApiError> {
         let mut all = match self.measure {
-            true => list_measured(broker).await,
-            false => broker.shares.router.coordinator.list().await,
+            true => list_measured(call.broker).await,
+            false => call.broker.shares.router.coordinator.list().await,
         };
         all.retain(|one| {
-            one.group.as_ref().is_some_and(|one| context.can_describe(Resource::group(&one.group)))
+            one.group
+                .as_ref()
+                .is_some_and(|one| call.context.can_describe(Resource::group(&one.group)))
         });
         Ok(all)
     }
@@ -134,11 +133,8 @@ impl Operation for v1::DeleteShareGroupRequest {
 impl Operation for internal::ShareRequest {
     type Response = internal::ShareResponse;
 
-    async fn execute(
-        self,
-        Call { broker, deadline, .. }: Call<'_>,
-    ) -> Result<Self::Response, ApiError> {
-        broker.shares.router.coordinator.serve(self, deadline).await
+    async fn execute(self, call: Call<'_>) -> Result<Self::Response, ApiError> {
+        call.broker.shares.router.coordinator.serve(self, call.deadline).await
     }
 }
 

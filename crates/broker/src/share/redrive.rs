@@ -38,7 +38,7 @@ impl Operation for v1::RedriveDeadLettersRequest {
 
     async fn execute(self, call: Call<'_>) -> Result<Self::Response, ApiError> {
         let Call { broker, context, deadline } = call;
-        check_filter(&self.cause).map_err(|why| ApiError::invalid(why))?;
+        check_filter(&self.cause).map_err(ApiError::invalid)?;
         let queue = send(call, &self.group, Describe).await?;
         let group = progress_group(&self.group);
         context.authorize(
@@ -147,7 +147,11 @@ impl Redrive<'_> {
                 let Some(topic) = self.route(&letter, &progress) else { continue };
                 progress.advance(filter, letter.offset + 1);
                 let commit = self.offset_commit(id, &progress)?;
-                self.write(topic, letter).await?;
+                let offset = letter.offset;
+                self.write(topic, letter).await.map_err(|error| {
+                    let message = format!("dead letter {}:{offset}: {}", id.index, error.message);
+                    ApiError { message, ..error }
+                })?;
                 self.commit(commit).await?;
                 self.sent += 1;
                 if Instant::now() >= self.stop_at {

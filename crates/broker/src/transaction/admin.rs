@@ -19,15 +19,12 @@ const MAX_PAUSE_MS: u32 = 5_000;
 impl Operation for v1::ListTransactionsRequest {
     type Response = v1::ListTransactionsResponse;
 
-    async fn execute(
-        self,
-        Call { broker, context, .. }: Call<'_>,
-    ) -> Result<Self::Response, ApiError> {
-        let all = broker.transactions.router.coordinator.list().await;
+    async fn execute(self, call: Call<'_>) -> Result<Self::Response, ApiError> {
+        let all = call.broker.transactions.router.coordinator.list().await;
         let visible =
-            all.iter().filter(|(id, _)| context.can_describe(Resource::transactional_id(id)));
+            all.iter().filter(|(id, _)| call.context.can_describe(Resource::transactional_id(id)));
         let transactions = visible.map(|(id, transaction)| listed(id, transaction)).collect();
-        Ok(v1::ListTransactionsResponse { header: broker.header(), transactions })
+        Ok(v1::ListTransactionsResponse { header: call.broker.header(), transactions })
     }
 }
 
@@ -71,12 +68,9 @@ impl Operation for DescribeTransaction {
 impl Operation for v1::AbortTransactionRequest {
     type Response = v1::AbortTransactionResponse;
 
-    async fn execute(
-        self,
-        Call { broker, deadline, .. }: Call<'_>,
-    ) -> Result<Self::Response, ApiError> {
-        broker.transactions.fence(&self.transactional_id.into(), Abort, deadline).await?;
-        Ok(v1::AbortTransactionResponse { header: broker.header() })
+    async fn execute(self, call: Call<'_>) -> Result<Self::Response, ApiError> {
+        call.broker.transactions.fence(&self.transactional_id.into(), Abort, call.deadline).await?;
+        Ok(v1::AbortTransactionResponse { header: call.broker.header() })
     }
 }
 

@@ -14,12 +14,13 @@ use std::collections::BTreeSet;
 impl Operation for v1::InitProducerIdRequest {
     type Response = v1::InitProducerIdResponse;
 
-    async fn execute(
-        self,
-        Call { broker, deadline, .. }: Call<'_>,
-    ) -> Result<Self::Response, ApiError> {
-        let producer_id = broker.transactions.ids.allocate(deadline).await?;
-        Ok(v1::InitProducerIdResponse { header: broker.header(), producer_id, producer_epoch: 0 })
+    async fn execute(self, call: Call<'_>) -> Result<Self::Response, ApiError> {
+        let producer_id = call.broker.transactions.ids.allocate(call.deadline).await?;
+        Ok(v1::InitProducerIdResponse {
+            header: call.broker.header(),
+            producer_id,
+            producer_epoch: 0,
+        })
     }
 }
 
@@ -106,10 +107,7 @@ pub(crate) async fn add_partitions(
 impl Operation for internal::CoordinateRequest {
     type Response = internal::CoordinateResponse;
 
-    async fn execute(
-        self,
-        Call { broker, deadline, .. }: Call<'_>,
-    ) -> Result<Self::Response, ApiError> {
-        broker.transactions.router.coordinator.serve(self, deadline).await
+    async fn execute(self, call: Call<'_>) -> Result<Self::Response, ApiError> {
+        call.broker.transactions.router.coordinator.serve(self, call.deadline).await
     }
 }
