@@ -262,6 +262,10 @@ pub(crate) fn timed_out(
     }
 }
 
+pub(crate) fn lost(endpoint: &HostPort, why: &str) -> ClientError {
+    ClientError::Disconnected { endpoint: endpoint.clone(), message: why.to_owned() }
+}
+
 pub(crate) fn unknown_topic(topic: &str) -> ClientError {
     ApiError::new(ErrorReason::UnknownTopic, format!("there is no topic {topic:?}")).into()
 }

@@ -21,9 +21,7 @@ impl Admin {
         &self,
         node_id: u64,
     ) -> Result<v1::CheckRestartResponse, ClientError> {
-        let call = |connection: Connection, request| async move {
-            connection.cluster().check_restart(request).await
-        };
+        let call = async |to: Connection, request| to.cluster().check_restart(request).await;
         let request = v1::CheckRestartRequest { node_id };
         match self.ask("checking the restart", Asked::ToTell, request, call).await {
             Err(error) if error.is(ErrorReason::FeatureLevelTooLow) => {

@@ -1,5 +1,6 @@
 //! Administration of share groups. Any node may be asked.
 
+use crate::admin::missing;
 use crate::backoff::Backoff;
 use crate::channel::Connection;
 use crate::client::{Asked, with_timeout};
@@ -91,14 +92,8 @@ impl Admin {
         replace: bool,
     ) -> Result<(), ClientError> {
         let (group, options) = (group.to_owned(), Some(options));
-
-        self.alter_shares(v1::AlterShareGroupRequest {
-            group,
-            options,
-            replace,
-            ..Default::default()
-        })
-        .await
+        let request = v1::AlterShareGroupRequest { group, options, replace, ..Default::default() };
+        self.alter_shares(request).await
     }
 
     /// Makes the records of topics jobs of a share group before a worker asks for them: they are
@@ -171,10 +166,8 @@ impl Admin {
         let mut in_doubt = false;
         loop {
             let found = self.ask(WHAT, Asked::ToTell, lookup.clone(), find).await?;
-            let endpoint =
-                found.endpoint.as_ref().and_then(HostPort::from_wire).ok_or_else(|| {
-                    ClientError::UnexpectedAnswer("the coordinator has no address".to_owned())
-                })?;
+            let endpoint = found.endpoint.as_ref().and_then(HostPort::from_wire);
+            let endpoint = endpoint.ok_or_else(|| missing("address"))?;
             let timeout = deadline.remaining();
             let call = |connection: Connection| async move {
                 let request = with_timeout(request.clone(), timeout);

@@ -22,7 +22,7 @@ use crate::local::leaving::Leaving;
 use crate::local::offline_replicas;
 use crate::local::opening::{self, Opening, OpeningProgress};
 use crate::local::partition::{
-    Admission, DeleteRequest, LocalPartition, Message, Partition, ProduceRequest, wall_clock_ms,
+    Admission, DeleteRequest, LocalPartition, Message, Partition, ProduceRequest,
 };
 use crate::local::serve::{ReplicationRpc, Sessions, Traffics};
 use crate::local::{Clock, Context, maintenance, manager, watermarks};
@@ -32,6 +32,7 @@ use confirm::Confirmations;
 use isolation::Found;
 use ottla_commitlog::format::{Record, ValidBatch, decode_records};
 use ottla_commitlog::{Log, LogError, MAX_APPEND_BYTES};
+use ottla_host::wall_clock_ms;
 use ottla_host::{InlineIo, blocking};
 use ottla_metadata::image::Image;
 use ottla_metadata::records::FeatureLevel;

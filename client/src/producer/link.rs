@@ -6,6 +6,7 @@
 
 use super::throttle::Throttle;
 use crate::channel::Connection;
+use crate::error::lost;
 use crate::{Client, ClientError, HostPort};
 use ottla_grpc::ask;
 use ottla_proto::{ApiError, MAX_GRPC_MESSAGE_BYTES, v1};
@@ -212,10 +213,6 @@ fn outcome(answer: v1::ProduceStreamResponse) -> Result<v1::ProduceResponse, Cli
         Some(Outcome::Error(error)) => Err(ApiError::from(error).into()),
         None => Err(ClientError::UnexpectedAnswer("neither response nor error".to_owned())),
     }
-}
-
-fn lost(endpoint: &HostPort, why: &str) -> ClientError {
-    ClientError::Disconnected { endpoint: endpoint.clone(), message: why.to_owned() }
 }
 
 fn never_sent(endpoint: &HostPort) -> ClientError {

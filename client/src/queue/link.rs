@@ -7,6 +7,7 @@ use super::settlement::{Ask, Asks, Key};
 use crate::backoff::Backoff;
 use crate::channel::Connection;
 use crate::client::QUESTION_TIMEOUT;
+use crate::error::lost;
 use crate::{Client, ClientError, HostPort, Record, RecordHeader};
 use ottla_proto::{ApiError, v1};
 use std::collections::{HashMap, HashSet};
@@ -297,8 +298,4 @@ fn read(record: v1::ConsumedRecord) -> Record {
     let v1::ConsumedRecord { offset, timestamp_ms, key, value, headers, .. } = record;
     let header = |v1::Header { name, value }| RecordHeader { name, value };
     Record { offset, timestamp_ms, key, value, headers: headers.into_iter().map(header).collect() }
-}
-
-fn lost(endpoint: &HostPort, why: &str) -> ClientError {
-    ClientError::Disconnected { endpoint: endpoint.clone(), message: why.to_owned() }
 }

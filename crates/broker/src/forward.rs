@@ -23,45 +23,29 @@ pub enum Routing {
     Local,
 }
 
+type PeerCall<Q, A> = fn(&dyn Peers, &Leader, Q, Duration) -> PeerResponse<A>;
+
 /// A coordinator that other nodes call.
 pub(crate) trait Remote: Coordinator {
     /// How long a replaced coordinator may still take to respond.
     const HANDOVER: Duration;
-
-    fn send(
-        peers: &dyn Peers,
-        node: &Leader,
-        request: Self::WireRequest,
-        timeout: Duration,
-    ) -> PeerResponse<Self::WireResponse>;
+    const SEND: PeerCall<Self::WireRequest, Self::WireResponse>;
 }
 
 impl Remote for TransactionCoordinator {
     const HANDOVER: Duration = Duration::ZERO;
-
-    fn send(
-        peers: &dyn Peers,
-        node: &Leader,
-        request: Self::WireRequest,
-        timeout: Duration,
-    ) -> PeerResponse<Self::WireResponse> {
-        peers.coordinate(node, request, timeout)
-    }
+    const SEND: PeerCall<Self::WireRequest, Self::WireResponse> =
+        |peers, node, request, timeout| peers.coordinate(node, request, timeout);
 }
 
 impl Remote for ShareCoordinator {
     /// Its response may carry leases, which would otherwise have to expire.
     const HANDOVER: Duration = Duration::from_secs(1);
-
-    fn send(
-        peers: &dyn Peers,
-        node: &Leader,
-        request: Self::WireRequest,
-        timeout: Duration,
-    ) -> PeerResponse<Self::WireResponse> {
-        // A request for jobs waits for its whole timeout before the coordinator responds.
-        peers.share(node, request, timeout + Duration::from_secs(5))
-    }
+    /// A request for jobs waits for its whole timeout before the coordinator responds.
+    const SEND: PeerCall<Self::WireRequest, Self::WireResponse> =
+        |peers, node, request, timeout| {
+            peers.share(node, request, timeout + Duration::from_secs(5))
+        };
 }
 
 #[derive(Clone)]
@@ -150,7 +134,7 @@ impl<C: Remote> Router<C> {
         };
         let response = tokio::select! {
             biased;
-            response = C::send(&*self.peers, node, request, deadline - Instant::now()) => response,
+            response = C::SEND(&*self.peers, node, request, deadline - Instant::now()) => response,
             () = replaced => Err(ApiError::new(R::LeadershipLost, "the coordinator was replaced")),
         };
         response.map_err(|error| match error.reason {

@@ -25,7 +25,7 @@ pub(crate) fn topic_id(bytes: &[u8]) -> Result<TopicId, UnreadableRecord> {
     TopicId::from_wire(bytes).ok_or(UnreadableRecord::TopicId(bytes.len()))
 }
 
-pub(crate) fn lists(partitions: &BTreeSet<PartitionId>) -> Vec<wire::PartitionList> {
+pub fn lists(partitions: &BTreeSet<PartitionId>) -> Vec<wire::PartitionList> {
     let mut lists: Vec<(TopicId, Vec<u32>)> = Vec::new();
     for id in partitions {
         match lists.last_mut() {

@@ -66,7 +66,9 @@ pub use offline::MAX_OFFLINE_REPLICAS;
 pub use precondition::Precondition;
 pub use producer_ids::PRODUCER_ID_BLOCK;
 pub use requests::{MAX_REMEMBERED_REQUESTS, REMEMBERED_REQUESTS_MS};
-pub use topics::{DEFAULT_REPLICATION_FACTOR, MAX_TOPIC_NAME_BYTES, check_topic_name};
+pub use topics::{
+    DEFAULT_REPLICATION_FACTOR, MAX_TOPIC_NAME_BYTES, check_topic_name, unknown_topic,
+};
 
 pub use voters::{check_removable, check_replaceable};
 

@@ -139,7 +139,9 @@ pub(super) fn partition_of(
     Ok((PartitionId { topic: topic.id, index }, Arc::clone(found)))
 }
 
-pub(super) fn unknown_topic(name: &str) -> ApiError {
+/// The error for a topic name that does not exist.
+#[must_use]
+pub fn unknown_topic(name: &str) -> ApiError {
     ApiError::new(ErrorReason::UnknownTopic, format!("there is no topic `{name}`"))
 }
 

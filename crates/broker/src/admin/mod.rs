@@ -24,6 +24,7 @@ pub use topics::{DeleteTopicById, FindTopic, ListVisibleTopics, TopicRef};
 
 use crate::operation::{Call, Operation};
 use ottla_metadata::AdminCall;
+use ottla_metadata::controller::unknown_topic;
 use ottla_proto::{ApiError, v1};
 
 /// Implements the operations that the active controller executes unchanged.
@@ -44,8 +45,4 @@ controller_operations! {
     ReassignPartitionsRequest CancelReassignmentsRequest DescribeQuorumRequest AddVoterRequest
     RemoveNodeRequest ReplaceDiskRequest DrainNodeRequest UpgradeFeaturesRequest AlterConfigRequest
     AlterUserRequest DeleteUserRequest AlterAclsRequest
-}
-
-fn unknown_topic(name: &str) -> ApiError {
-    ApiError::new(v1::ErrorReason::UnknownTopic, format!("there is no topic `{name}`"))
 }

@@ -22,11 +22,8 @@ impl Operation for ListAssignments {
 impl Operation for v1::ListReassignmentsRequest {
     type Response = v1::ListReassignmentsResponse;
 
-    async fn execute(
-        self,
-        Call { broker, deadline, .. }: Call<'_>,
-    ) -> Result<Self::Response, ApiError> {
-        let image = broker.metadata.current_image(deadline).await?;
+    async fn execute(self, call: Call<'_>) -> Result<Self::Response, ApiError> {
+        let image = call.broker.metadata.current_image(call.deadline).await?;
         let topics: Vec<&Arc<Topic>> = match &self.topic {
             None => image.topics.values().collect(),
             Some(name) => vec![image.topic_by_name(name).ok_or_else(|| unknown_topic(name))?],
@@ -34,10 +31,10 @@ impl Operation for v1::ListReassignmentsRequest {
         let mut found = Vec::new();
         for topic in topics {
             for (id, partition) in image.partitions_of(topic.id) {
-                found.extend(reassignment(broker, topic, id, partition).await);
+                found.extend(reassignment(call.broker, topic, id, partition).await);
             }
         }
-        Ok(v1::ListReassignmentsResponse { header: broker.header(), reassignments: found })
+        Ok(v1::ListReassignmentsResponse { header: call.broker.header(), reassignments: found })
     }
 }
 

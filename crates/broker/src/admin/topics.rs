@@ -53,16 +53,13 @@ impl Operation for DeleteTopicById {
 impl Operation for v1::ListTopicsRequest {
     type Response = v1::ListTopicsResponse;
 
-    async fn execute(
-        self,
-        Call { broker, context, deadline }: Call<'_>,
-    ) -> Result<Self::Response, ApiError> {
-        let image = broker.image(self.local, deadline).await?;
+    async fn execute(self, call: Call<'_>) -> Result<Self::Response, ApiError> {
+        let image = call.broker.image(self.local, call.deadline).await?;
         let topics = image
             .topic_ids
             .values()
             .filter_map(|id| image.topics.get(id))
-            .filter(|topic| context.can_describe(Resource::topic(&topic.name)))
+            .filter(|topic| call.context.can_describe(Resource::topic(&topic.name)))
             .map(|topic| v1::TopicSummary {
                 name: topic.name.clone(),
                 topic_id: topic.id.to_wire().into(),
@@ -73,7 +70,7 @@ impl Operation for v1::ListTopicsRequest {
                     .map_or(0, |(_, partition)| partition.target().len() as u32),
             })
             .collect();
-        Ok(v1::ListTopicsResponse { header: broker.header(), topics })
+        Ok(v1::ListTopicsResponse { header: call.broker.header(), topics })
     }
 }
 

@@ -79,15 +79,12 @@ impl Operation<CoordinatorError> for v1::DeleteGroupRequest {
 impl Operation for v1::DescribeLagRequest {
     type Response = v1::DescribeLagResponse;
 
-    async fn execute(
-        self,
-        Call { broker, context, .. }: Call<'_>,
-    ) -> Result<Self::Response, ApiError> {
+    async fn execute(self, call: Call<'_>) -> Result<Self::Response, ApiError> {
         let Self { group } = self;
-        broker.lags.measure().await;
-        let lags = Arc::clone(&broker.lags.watch().borrow());
+        call.broker.lags.measure().await;
+        let lags = Arc::clone(&call.broker.lags.watch().borrow());
         let is_requested = |lag: &&Lag| match group.is_empty() {
-            true => context.can_describe(Resource::group(&lag.group)),
+            true => call.context.can_describe(Resource::group(&lag.group)),
             false => *lag.group == *group,
         };
         let convert = |lag: &Lag| v1::PartitionLag {
@@ -96,10 +93,10 @@ impl Operation for v1::DescribeLagRequest {
             partition: lag.partition,
             records: lag.records,
             seconds: lag.seconds,
-            before: if group.is_empty() { Vec::new() } else { broker.lag_history.of(lag) },
+            before: if group.is_empty() { Vec::new() } else { call.broker.lag_history.of(lag) },
         };
         Ok(v1::DescribeLagResponse {
-            header: broker.header(),
+            header: call.broker.header(),
             partitions: lags.known.iter().filter(is_requested).map(convert).collect(),
             left_out: lags.left_out as u64,
         })

@@ -36,14 +36,11 @@ pub struct FetchResult {
 impl Operation for Fetch {
     type Response = FetchResult;
 
-    async fn execute(
-        self,
-        Call { broker, context, deadline }: Call<'_>,
-    ) -> Result<FetchResult, ApiError> {
+    async fn execute(self, call: Call<'_>) -> Result<FetchResult, ApiError> {
         let Self(mut params, format) = self;
-        context.quota.admit(Quota::ConsumerBytes)?;
-        params.max_bytes = context.quota.limit_read(params.max_bytes);
-        read_as(broker, context, &params, format, u64::MAX, Some(deadline)).await
+        call.context.quota.admit(Quota::ConsumerBytes)?;
+        params.max_bytes = call.context.quota.limit_read(params.max_bytes);
+        read_as(call.broker, call.context, &params, format, u64::MAX, Some(call.deadline)).await
     }
 }
 

@@ -36,13 +36,14 @@ pub struct DescribeTransaction {
 impl Operation for DescribeTransaction {
     type Response = v1::DescribeTransactionResponse;
 
-    async fn execute(
-        self,
-        Call { broker, deadline, .. }: Call<'_>,
-    ) -> Result<Self::Response, ApiError> {
-        let found =
-            broker.transactions.router.route(self.routing, &self.id, Describe, deadline).await?;
-        let catalog = broker.catalog();
+    async fn execute(self, call: Call<'_>) -> Result<Self::Response, ApiError> {
+        let found = call
+            .broker
+            .transactions
+            .router
+            .route(self.routing, &self.id, Describe, call.deadline)
+            .await?;
+        let catalog = call.broker.catalog();
         let partitions = match &found.state {
             State::Ongoing { partitions, .. } => partitions,
             State::Prepare(prepared) => &prepared.partitions,
@@ -54,7 +55,7 @@ impl Operation for DescribeTransaction {
         });
         let coordinator = TransactionCoordinator::partition_of(&catalog.0, &self.id);
         Ok(v1::DescribeTransactionResponse {
-            header: broker.header(),
+            header: call.broker.header(),
             transaction: Some(listed(&self.id, &found)),
             timeout_ms: found.timeout_ms,
             partitions: partitions.collect(),
@@ -77,24 +78,23 @@ impl Operation for v1::AbortTransactionRequest {
 impl Operation for v1::PauseCommitsRequest {
     type Response = v1::PauseCommitsResponse;
 
-    async fn execute(
-        self,
-        Call { broker, deadline, .. }: Call<'_>,
-    ) -> Result<Self::Response, ApiError> {
+    async fn execute(self, call: Call<'_>) -> Result<Self::Response, ApiError> {
         let Self { pause_ms } = self;
         if pause_ms > MAX_PAUSE_MS {
             let message = format!("a pause of {pause_ms} ms, expected at most {MAX_PAUSE_MS}");
             return Err(ApiError::invalid(message));
         }
         let until = Instant::now() + Duration::from_millis(pause_ms.into());
-        let paused =
-            timeout_at(deadline, broker.transactions.router.coordinator.pause_commits(until));
+        let paused = timeout_at(
+            call.deadline,
+            call.broker.transactions.router.coordinator.pause_commits(until),
+        );
         let late = |_| ApiError::new(R::RequestTimedOut, "a coordinator did not respond in time");
         let partitions = paused.await.map_err(late)?;
-        let image = broker.metadata.current_image(deadline).await?;
+        let image = call.broker.metadata.current_image(call.deadline).await?;
         let partition_count =
             image.topic_by_name(TRANSACTIONS_TOPIC).map_or(0, |topic| topic.partitions);
-        Ok(v1::PauseCommitsResponse { header: broker.header(), partition_count, partitions })
+        Ok(v1::PauseCommitsResponse { header: call.broker.header(), partition_count, partitions })
     }
 }
 

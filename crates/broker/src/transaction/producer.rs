@@ -76,12 +76,8 @@ impl Operation for AddPartitions {
         let (catalog, mut ids) = (call.broker.catalog(), BTreeSet::new());
         let mut resolve = |(topic, index): &(String, u32)| {
             call.context.authorize(&Permission::topic(Write, topic))?;
-            let unknown = || {
-                ApiError::new(
-                    ErrorReason::UnknownPartition,
-                    format!("there is no partition {topic}-{index}"),
-                )
-            };
+            let message = || format!("there is no partition {topic}-{index}");
+            let unknown = || ApiError::new(ErrorReason::UnknownPartition, message());
             Ok(ids.insert(catalog.partition_id(topic, *index).ok_or_else(unknown)?))
         };
         let errors: Vec<_> =

@@ -72,11 +72,13 @@ impl Opening<'_> {
         let scanned = self.producers.take();
         let of_segment = |at: &Offset| self.slots.iter().any(|slot| slot.segment.base == *at);
         let (kept, gone): (Vec<Offset>, Vec<Offset>) =
-            snapshots::offsets(self.vfs, self.dir)?.into_iter().partition(|at| {
-                // After a crash, a snapshot that belongs to no segment's start cannot be
-                // trusted.
-                *at <= end && (of_segment(at) || (*at == end && scanned.is_none()))
-            });
+            super::segment::bases(self.vfs, self.dir, snapshots::EXTENSION)?.into_iter().partition(
+                |at| {
+                    // After a crash, a snapshot that belongs to no segment's start cannot be
+                    // trusted.
+                    *at <= end && (of_segment(at) || (*at == end && scanned.is_none()))
+                },
+            );
         for at in &gone {
             snapshots::remove(self.vfs, self.dir, *at)?;
         }

@@ -11,7 +11,7 @@ use crate::config::LogConfig;
 use crate::format::BatchHeader;
 use crate::log::START_FILE;
 use crate::log::epochs::Epochs;
-use crate::log::segment::base_of;
+use crate::log::segment;
 
 use crate::log::recovery_point::At;
 use crate::log::segment::{Segment, remove_files};
@@ -44,7 +44,7 @@ impl<'a> Opening<'a> {
         config: LogConfig,
     ) -> Result<Self, LogError> {
         compact::settle(vfs, dir)?;
-        let bases = segment_bases(vfs, dir)?;
+        let bases = segment::bases(vfs, dir, "log")?;
         let recorded = read_start(vfs, dir)?;
         let start = recorded.max(bases.first().copied()).unwrap_or(0);
         let recovery = Recovery::default();
@@ -248,12 +248,4 @@ pub(super) fn read_start(vfs: &dyn Vfs, dir: &Path) -> Result<Option<Offset>, Lo
         }
         Err(CheckpointError::Io { path, source }) => Err(LogError::io("read", &path, source)),
     }
-}
-
-/// Base offsets of the segments in a directory, in order.
-pub(super) fn segment_bases(vfs: &dyn Vfs, dir: &Path) -> Result<Vec<Offset>, LogError> {
-    let names = vfs.list(dir).map_err(|error| LogError::io("list", dir, error))?;
-    let mut bases: Vec<Offset> = names.iter().filter_map(|name| base_of(name, "log")).collect();
-    bases.sort_unstable();
-    Ok(bases)
 }

@@ -85,6 +85,14 @@ pub(super) fn base_of(name: &str, extension: &str) -> Option<Offset> {
         .then(|| digits.parse().ok())?
 }
 
+/// The offsets that name the files with this extension in a directory, in order.
+pub(super) fn bases(vfs: &dyn Vfs, dir: &Path, extension: &str) -> Result<Vec<Offset>, LogError> {
+    let names = vfs.list(dir).map_err(|error| LogError::io("list", dir, error))?;
+    let mut bases: Vec<Offset> = names.iter().filter_map(|name| base_of(name, extension)).collect();
+    bases.sort_unstable();
+    Ok(bases)
+}
+
 impl Segment {
     /// Creates an empty segment, or empties the existing one. The caller syncs the directory.
     pub(super) fn create(vfs: &dyn Vfs, dir: &Path, base: Offset) -> Result<Self, LogError> {

@@ -25,7 +25,7 @@
 //! may begin with any sequence (KIP-360).
 
 use super::Slot;
-use super::segment::base_of;
+use super::segment::bases;
 use super::walk::HEADERS_CHUNK_BYTES;
 use crate::LogError;
 use crate::checkpoint;
@@ -37,7 +37,7 @@ use ottla_proto::Offset;
 use std::io;
 use std::path::{Path, PathBuf};
 
-const EXTENSION: &str = "snapshot";
+pub(super) const EXTENSION: &str = "snapshot";
 
 /// The state at some offset, and its source.
 #[derive(Default)]
@@ -75,15 +75,6 @@ pub(super) fn remove(vfs: &dyn Vfs, dir: &Path, at: Offset) -> Result<bool, LogE
     }
 }
 
-/// Offsets of the snapshots in a directory, in order.
-pub(super) fn offsets(vfs: &dyn Vfs, dir: &Path) -> Result<Vec<Offset>, LogError> {
-    let names = vfs.list(dir).map_err(|error| LogError::io("list", dir, error))?;
-    let mut offsets: Vec<Offset> =
-        names.iter().filter_map(|name| base_of(name, EXTENSION)).collect();
-    offsets.sort_unstable();
-    Ok(offsets)
-}
-
 /// The snapshot at `at`, or why it cannot be used.
 pub(crate) fn read(vfs: &dyn Vfs, dir: &Path, at: Offset) -> Result<Producers, String> {
     match checkpoint::read(vfs, &snapshot_path(dir, at)) {
@@ -108,7 +99,9 @@ pub(super) fn state_at(
     let mut from = oldest;
     // A snapshot below the first segment lacks what was deleted since.
     let usable = oldest..=at;
-    for offset in offsets(vfs, dir)?.into_iter().rev().filter(|offset| usable.contains(offset)) {
+    for offset in
+        bases(vfs, dir, EXTENSION)?.into_iter().rev().filter(|offset| usable.contains(offset))
+    {
         match read(vfs, dir, offset) {
             Ok(producers) => {
                 restored.producers = producers;

@@ -12,7 +12,8 @@ mod shard;
 mod wire;
 
 pub use self::core::*;
+pub use crate::records::lists as encode_partitions;
 pub use coordinator::{ProducerIdSource, TransactionCoordinator};
 pub use markers::{Marker, MarkerWriter};
 pub use requests::{Abort, AddPartitions, Added, Describe};
-pub use wire::{decode_partitions, encode_partitions};
+pub use wire::decode_partitions;

@@ -149,13 +149,7 @@ impl Marker {
     }
 }
 
-/// Encodes the partitions that a marker was not written to.
-#[must_use]
-pub fn encode_partitions(all: &BTreeSet<PartitionId>) -> Vec<wire::PartitionList> {
-    lists(all)
-}
-
-/// Decodes the result of [`encode_partitions`].
+/// Decodes the partitions that a marker was not written to.
 ///
 /// # Errors
 /// INVALID_REQUEST.

@@ -5,10 +5,11 @@ mod postponed;
 
 use crate::local::Context;
 use crate::local::maintenance::{pause, settle};
-use crate::local::partition::{Partition, wall_clock_ms};
+use crate::local::partition::Partition;
 use crate::options::Limits;
 use ottla_commitlog::{Cleaner, Dirtiness, Log, LogError};
 use ottla_host::blocking;
+use ottla_host::wall_clock_ms;
 use ottla_proto::Offset;
 use postponed::Postponed;
 use std::ops::ControlFlow;

@@ -8,10 +8,11 @@
 mod cleaner;
 
 use crate::local::Context;
-use crate::local::partition::{Message, Partition, wall_clock_ms};
+use crate::local::partition::{Message, Partition};
 use crate::options::Limits;
 use ottla_commitlog::{Held, Log, LogError};
 use ottla_host::blocking;
+use ottla_host::wall_clock_ms;
 use ottla_proto::{Offset, SHARES_TOPIC};
 use std::sync::Arc;
 use std::time::Duration;

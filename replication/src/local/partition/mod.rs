@@ -11,7 +11,6 @@ mod task;
 mod traced;
 
 pub(crate) use gate::Entry;
-pub(crate) use ops::wall_clock_ms;
 
 use crate::ReplicaCounts;
 use crate::budget::Share;

@@ -8,11 +8,11 @@ use crate::local::partition::{Admission, is_full};
 use bytes::Bytes;
 use ottla_commitlog::format::ValidBatch;
 use ottla_commitlog::{Log, LogError, Placement, ProducerRefusal};
+use ottla_host::wall_clock_ms;
 use ottla_host::{Blocking, InlineIo, WorkLost, blocking};
 use ottla_proto::{LeaderEpoch, Offset};
 use std::collections::VecDeque;
 use std::sync::Arc;
-use std::time::{SystemTime, UNIX_EPOCH};
 
 /// Most bytes that are appended by the runtime's own threads: about a millisecond's worth.
 const BRIEF_BYTES: usize = 2 * 1024 * 1024;
@@ -235,12 +235,6 @@ fn write(log: &Log, stage: Stage, epoch: LeaderEpoch, writes: Vec<Write>) -> Don
         }
         Err(error) => Done::Failed(error.to_string()),
     }
-}
-
-/// Milliseconds since the Unix epoch.
-pub(crate) fn wall_clock_ms() -> i64 {
-    let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-    i64::try_from(since.as_millis()).unwrap_or(i64::MAX)
 }
 
 /// On a full disk the records stay for now, and the partition goes on. The next call or

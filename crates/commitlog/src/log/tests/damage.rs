@@ -120,7 +120,7 @@ fn written() -> (SimVfs, Vec<(u64, String)>) {
 }
 
 fn files(vfs: &SimVfs, which: Which) -> Vec<PathBuf> {
-    let bases = opening::segment_bases(vfs, dir()).expect("lists");
+    let bases = segment::bases(vfs, dir(), "log").expect("lists");
     assert!(bases.len() > 4, "{bases:?}");
     let with = |extension| {
         let paths = bases.iter().map(move |base| log_path(dir(), *base).with_extension(extension));

@@ -300,7 +300,7 @@ fn segments_roll_and_are_deleted_whole() {
     let vfs = SimVfs::new();
     let (log, _) = open(&vfs, small(), OpenMode::Recover);
     fill(&log, 40, 1);
-    let bases = || opening::segment_bases(&vfs, dir()).expect("lists");
+    let bases = || segment::bases(&vfs, dir(), "log").expect("lists");
     assert!(bases().len() > 5);
     log.sync().expect("syncs");
     log.delete_before(17).expect("deletes");

@@ -16,7 +16,7 @@ fn written() -> (SimVfs, Vec<(u64, String)>) {
 }
 
 fn last_base(vfs: &SimVfs) -> u64 {
-    *opening::segment_bases(vfs, dir()).expect("lists").last().expect("some")
+    *segment::bases(vfs, dir(), "log").expect("lists").last().expect("some")
 }
 
 fn file_len(vfs: &SimVfs, path: &Path) -> u64 {
@@ -100,7 +100,7 @@ fn indexes_are_only_believed_if_true() {
     for (number, damage) in damages.iter().enumerate() {
         for mode in [OpenMode::Clean, OpenMode::Recover] {
             let (vfs, all) = written();
-            for base in opening::segment_bases(&vfs, dir()).expect("lists") {
+            for base in segment::bases(&vfs, dir(), "log").expect("lists") {
                 damage(&vfs, &log_path(dir(), base).with_extension("index"));
             }
             let (log, recovery) = open(&vfs, small(), mode);
@@ -144,7 +144,7 @@ fn a_lost_start_means_the_first_segment() {
     let (vfs, _) = written();
     let (log, _) = open(&vfs, small(), OpenMode::Clean);
     log.delete_before(12).expect("deletes");
-    let first = opening::segment_bases(&vfs, dir()).expect("lists")[0];
+    let first = segment::bases(&vfs, dir(), "log").expect("lists")[0];
     drop(log);
     vfs.corrupt(&dir().join(START_FILE), 0, 1).expect("within the file");
     let (log, _) = open(&vfs, small(), OpenMode::Recover);
@@ -157,7 +157,7 @@ fn a_lost_start_means_the_first_segment() {
 fn a_hole_between_segments_costs_only_itself() {
     for lost in [Some(10), None] {
         let (vfs, all) = written();
-        let bases = opening::segment_bases(&vfs, dir()).expect("lists");
+        let bases = segment::bases(&vfs, dir(), "log").expect("lists");
         let (hole, last) = (bases[bases.len() - 2], bases[bases.len() - 1]);
         let path = log_path(dir(), hole);
         match lost {

@@ -34,7 +34,7 @@ fn log_of(config: LogConfig, timestamps: &[i64]) -> (SimVfs, Log) {
 }
 
 fn bases(vfs: &SimVfs) -> Vec<u64> {
-    opening::segment_bases(vfs, dir()).expect("lists")
+    segment::bases(vfs, dir(), "log").expect("lists")
 }
 
 #[test]

@@ -94,7 +94,7 @@ fn step() -> impl Strategy<Value = Step> {
 
 /// Removes, empties or falsifies time indexes.
 fn damage(vfs: &SimVfs, which: u8, how: u8) {
-    for (number, base) in opening::segment_bases(vfs, dir()).expect("lists").iter().enumerate() {
+    for (number, base) in segment::bases(vfs, dir(), "log").expect("lists").iter().enumerate() {
         let path = log_path(dir(), *base).with_extension("timeindex");
         let Ok(file) = vfs.open(&path) else { continue };
         let len = file.len().expect("simulated");
@@ -163,7 +163,7 @@ fn segments_are_finished_by_age() {
         let (log, _) = open(&vfs, config, OpenMode::Clean);
         append(&log, &[4001]);
         append(&log, &[4003]);
-        opening::segment_bases(&vfs, dir()).expect("lists")
+        segment::bases(&vfs, dir(), "log").expect("lists")
     };
     let old = LogConfig { segment_ms: 1000, ..LogConfig::default() };
     assert_eq!(bases(old), [0, 2, 6, 8]);
@@ -188,7 +188,7 @@ fn segments_are_finished_when_an_index_is_full() {
     let (log, _) = open(&vfs, config, OpenMode::Recover);
     fill(&log, 10, 1);
     // The first batch of a segment has no entry.
-    assert_eq!(opening::segment_bases(&vfs, dir()).expect("lists"), [0, 4, 8]);
+    assert_eq!(segment::bases(&vfs, dir(), "log").expect("lists"), [0, 4, 8]);
 }
 
 /// If the next segment cannot be created, the finished one stays in use, with its index and

@@ -194,7 +194,7 @@ fn a_failed_write_takes_the_log_offline() {
 #[test]
 fn damage_stops_compaction_and_nothing_else() {
     let (vfs, log) = worn();
-    let bases = opening::segment_bases(&vfs, dir()).expect("lists");
+    let bases = segment::bases(&vfs, dir(), "log").expect("lists");
     vfs.corrupt(&segment::log_path(dir(), bases[1]), 30, 1).expect("within the file");
     let go = &mut |_| ControlFlow::Continue(());
     let failed = log.compact(NOW, u64::MAX, &mut Cleaner::new(1 << 20), go);

@@ -45,7 +45,7 @@ fn segments_that_have_become_small_are_brought_together() {
         put(&log, &[("a", Some(&format!("value {round}")))]);
     }
     finish(&log);
-    let bases = || opening::segment_bases(&vfs, dir()).expect("lists");
+    let bases = || segment::bases(&vfs, dir(), "log").expect("lists");
     let before = bases().len();
     assert!(before > 10);
     clean(&log);
