@@ -5,7 +5,13 @@ import os
 import sys
 import threading
 
-from confluent_kafka import Consumer, KafkaError, KafkaException, Producer, TopicPartition
+from confluent_kafka import (
+    Consumer,
+    KafkaError,
+    KafkaException,
+    Producer,
+    TopicPartition,
+)
 
 HANDLES = {}
 OUTPUT = threading.Lock()
