@@ -32,7 +32,14 @@ STUCK = "_TIMED_OUT"
 
 # The clients' default. As in Kafka, a transaction that exceeds it may end with one of these errors.
 TRANSACTION_TIMEOUT = 60
-EXPIRED = {"_FENCED", "ProducerFencedException", "InvalidTxnStateException", STUCK}
+# An abort gets INVALID_TXN_STATE if the request that starts the transaction is still in a frozen node.
+EXPIRED = {
+    "_FENCED",
+    "INVALID_TXN_STATE",
+    "ProducerFencedException",
+    "InvalidTxnStateException",
+    STUCK,
+}
 
 
 class Breakpoint:
