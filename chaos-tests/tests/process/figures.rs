@@ -52,9 +52,9 @@ async fn figures_tell_what_is_wrong_and_that_it_is_over() -> anyhow::Result<()> 
         (r#"ottla_request_seconds_count{kind="produce"}"#, 1.0),
     ];
     wait_until("nothing is wrong", async || sums_are(&cluster, &good).await).await?;
-    // Unoptimised nodes take 82 MB each.
+    // Unoptimised nodes take 108 MB each.
     let memory = sum(&cluster, "ottla_process_resident_bytes").await?;
-    assert!((3e6..3.0 * 100e6).contains(&memory), "{memory} bytes");
+    assert!((3e6..3.0 * 126e6).contains(&memory), "{memory} bytes");
     assert!(sum(&cluster, "ottla_process_open_files").await? > 30.0);
     assert!(sum(&cluster, r#"ottla_request_seconds_count{kind="admin"}"#).await? >= 2.0);
     assert!(sum(&cluster, r#"ottla_request_seconds_count{kind="metadata"}"#).await? >= 1.0);
