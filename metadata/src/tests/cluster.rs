@@ -50,6 +50,18 @@ pub(crate) struct Cluster {
     pub(crate) levels: FeatureLevels,
 }
 
+/// Raft has a thread of its own, which would outlive the test's runtime and spin without it.
+impl Drop for Cluster {
+    fn drop(&mut self) {
+        for node in std::mem::take(&mut self.nodes).into_values() {
+            std::thread::spawn(move || {
+                let mut builder = tokio::runtime::Builder::new_current_thread();
+                builder.enable_all().build().expect("a runtime").block_on(node.metadata.shutdown());
+            });
+        }
+    }
+}
+
 /// Waits until `check` holds for the watched value.
 pub(crate) async fn until<T: Clone>(
     mut watched: watch::Receiver<T>,
