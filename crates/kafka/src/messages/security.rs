@@ -77,7 +77,7 @@ structures! {
     }
 
     DeleteAclsRequest {
-        filters: Vec<AclsFilter>,
+        filters: Vec<DescribeAclsRequest>,
     }
     DeleteAclsResponse {
         throttle_time_ms: i32,
