@@ -12,7 +12,7 @@ use ottla_replication::{LocalPartition, Replicas};
 use std::time::Duration;
 use tokio::sync::{mpsc, watch};
 
-/// Backoff after a partition failed to load.
+/// Backoff after a partition failed to load, or a write failed.
 const RETRY_BACKOFF: Duration = Duration::from_millis(100);
 
 /// Serves whenever this node leads the partition. Returns when the node no longer hosts it.
@@ -46,12 +46,16 @@ pub(super) async fn run<S: Shard>(
         let mut batch = WriteBatch::new(S::SPLIT_BYTES);
         let mut shard = S::start(&context, state, &writer, status.log_end, &mut batch);
         let mut pipeline = Pipeline::new(writer, S::PIPELINE_DEPTH);
-        let _ = serve(&mut shard, batch, &mut pipeline, &mut mailbox, &mut replica, epoch).await;
+        let end = serve(&mut shard, batch, &mut pipeline, &mut mailbox, &mut replica, epoch).await;
         mailbox.received.clear();
         let deferred = shard.into_deferred();
         // After a lost write their outcome is unknown, which dropping them reports.
         if pipeline.drain().await {
             deferred.into_iter().for_each(|request| request.reject(not_coordinator(&replicas, id)));
+        }
+        // A reloaded shard may repeat the failed write immediately, such as an expired transaction's abort.
+        if end.is_err() && replica.borrow().leading().is_some() {
+            tokio::time::sleep(RETRY_BACKOFF).await;
         }
     }
 }
