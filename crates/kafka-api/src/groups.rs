@@ -224,7 +224,11 @@ fn as_classic(GroupDescription { consumer, classic }: GroupDescription) -> Descr
             group_id: consumer.group,
             group_state: state.to_owned(),
             protocol_type: CONSUMER.to_owned(),
-            protocol_data: consumer.assignor,
+            protocol_data: if consumer.members.is_empty() {
+                String::new()
+            } else {
+                consumer.assignor
+            },
             members: consumer.members.into_iter().map(member).collect(),
             ..Default::default()
         };
