@@ -65,6 +65,7 @@ pub const SCENARIOS: &[Scenario] = &[
     scenario("26_mixed_acks", 3, 1_500, mixed_acks),
     scenario("no_names_for_an_election", 3, 1_500, no_names),
     scenario("slow_names_for_an_election", 3, 1_500, slow_names),
+    scenario("slow_links_for_an_election", 3, 1_500, slow_links),
     scenario("full_disks_at_snapshots", 3, 1_500, full_disks),
     scenario("a_metadata_log_comes_back_shorter", 3, 1_500, shorter_log),
     scenario("28_no_fault", 3, 1_500, || vec![Step::For(5_000)]),
@@ -105,6 +106,19 @@ fn leader_is_left_alone() -> Vec<Step> {
         Step::Cut(Who::Leader, Who::Second),
         Step::Await(Sign::Alone, SOON),
         Step::For(200),
+    ]
+}
+
+/// A round trip takes longer than a Raft heartbeat interval and the shortest election timeout.
+fn slow_links() -> Vec<Step> {
+    vec![
+        Step::Slow(Who::Leader, Who::First, 100),
+        Step::Slow(Who::Leader, Who::Second, 100),
+        Step::Slow(Who::First, Who::Second, 100),
+        Step::Kill(Who::Controller),
+        Step::Await(Sign::Out(Who::Hit), SOON),
+        Step::Start(Who::Hit),
+        Step::Await(Sign::Whole, SOON),
     ]
 }
 

@@ -42,6 +42,7 @@ scenarios! {
     scenario_26 "26_mixed_acks"
     scenario_no_names "no_names_for_an_election"
     scenario_slow_names "slow_names_for_an_election"
+    scenario_slow_links "slow_links_for_an_election"
     scenario_full_disks "full_disks_at_snapshots"
     scenario_shorter_log "a_metadata_log_comes_back_shorter"
     scenario_28 "28_no_fault"

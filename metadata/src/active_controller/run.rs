@@ -17,7 +17,7 @@ use crate::quorum::config::millis;
 use crate::quorum::proposal::{MAX_RECORD_BYTES, fits, parts};
 use crate::quorum::types::{LeaderId, Outcome, Proposal, TypeConfig};
 use crate::records::MetadataRecord;
-use openraft::errors::ClientWriteError;
+use openraft::errors::{ClientWriteError, ForwardReason};
 use openraft::impls::ProgressResponder;
 use ottla_proto::{ApiError, MetadataOffset};
 use std::sync::Arc;
@@ -281,25 +281,38 @@ impl Active {
         records: Vec<MetadataRecord>,
     ) -> Proposed {
         let Some(raft) = self.context.raft.get() else { return Proposed::Refused };
-        let (responder, result) = ProgressResponder::<TypeConfig, _>::complete_only();
         let proposal = Proposal::new(decided_on, records);
-        let write = raft.write(proposal).with_leader(self.term).responder(responder);
-        if write.await.is_err() {
-            return Proposed::Unknown;
-        }
-        let mut lost = self.lost.clone();
-        let result = tokio::select! {
-            result = result => result,
-            () = Self::over(&mut lost, self.term) => return Proposed::Unknown,
-            () = self.context.stop.cancelled() => return Proposed::Unknown,
+        let outcome = async {
+            loop {
+                let (responder, result) = ProgressResponder::<TypeConfig, _>::complete_only();
+                let write = raft.write(proposal.clone()).with_leader(self.term);
+                if write.responder(responder).await.is_err() {
+                    return Proposed::Unknown;
+                }
+                match result.await {
+                    Ok(Ok(response)) => {
+                        return match response.data {
+                            Outcome::Applied(offset) => Proposed::Applied(offset),
+                            Outcome::Conflict(offset) => Proposed::Conflict(offset),
+                        };
+                    }
+                    // Followers are slow. Giving up would restart all sessions, so that a
+                    // silent broker might never be fenced.
+                    Ok(Err(ClientWriteError::ForwardToLeader(forward)))
+                        if forward.reason == ForwardReason::LeaseExpired =>
+                    {
+                        tokio::time::sleep(self.context.options.timings.raft_heartbeat).await;
+                    }
+                    Ok(Err(ClientWriteError::ForwardToLeader(_))) => return Proposed::Refused,
+                    Ok(Err(_)) | Err(_) => return Proposed::Unknown,
+                }
+            }
         };
-        match result {
-            Ok(Ok(response)) => match response.data {
-                Outcome::Applied(offset) => Proposed::Applied(offset),
-                Outcome::Conflict(offset) => Proposed::Conflict(offset),
-            },
-            Ok(Err(ClientWriteError::ForwardToLeader(_))) => Proposed::Refused,
-            Ok(Err(_)) | Err(_) => Proposed::Unknown,
+        let mut lost = self.lost.clone();
+        tokio::select! {
+            outcome = outcome => outcome,
+            () = Self::over(&mut lost, self.term) => Proposed::Unknown,
+            () = self.context.stop.cancelled() => Proposed::Unknown,
         }
     }
 }

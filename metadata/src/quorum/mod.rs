@@ -56,6 +56,7 @@ pub(crate) mod config;
 pub(crate) mod incompatible;
 pub(crate) mod network;
 pub(crate) mod proposal;
+pub(crate) mod runtime;
 pub(crate) mod storage;
 pub(crate) mod types;
 

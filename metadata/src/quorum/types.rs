@@ -3,6 +3,7 @@
 //! Not its job: what a metadata record means.
 
 use crate::quorum::incompatible::Fact;
+use crate::quorum::runtime::RaftRuntime;
 use crate::records::MetadataRecord;
 use ottla_proto::MetadataOffset;
 use serde::de::DeserializeOwned;
@@ -18,6 +19,7 @@ openraft::declare_raft_types!(
         R = Outcome,
         NodeId = u64,
         Node = Peer,
+        AsyncRuntime = RaftRuntime,
 );
 
 pub(crate) type Entry = openraft::type_config::alias::EntryOf<TypeConfig>;

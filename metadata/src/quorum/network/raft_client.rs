@@ -28,10 +28,13 @@ use std::time::Duration;
 use tonic::transport::Channel;
 use tonic::{Response, Status};
 
-/// Longest wait for the answer to an append: sending up to a few MiB, and the follower's
-/// fdatasync on a busy disk. For a heartbeat, openraft itself waits only until the next one is
-/// due.
-const APPEND_TIMEOUT: Duration = Duration::from_secs(2);
+/// Timeout of appends, votes and leadership transfers. It covers a new connection, a few MiB of
+/// entries and an fdatasync on a busy disk.
+pub(crate) const CALL_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// Timeout of a heartbeat, in heartbeat intervals. openraft sends one at a time, so the next must
+/// leave before the follower's election timeout ends, whether or not this one is acknowledged.
+const HEARTBEAT_TIMEOUT_INTERVALS: u32 = 6;
 
 /// Bytes of a snapshot in one message.
 const SNAPSHOT_CHUNK_BYTES: usize = 256 * 1024;
@@ -116,7 +119,6 @@ impl Connection {
     async fn ballot(
         &self,
         ballot: &Ballot,
-        option: &RPCOption,
     ) -> Result<VoteResponse<TypeConfig>, RPCError<TypeConfig>> {
         let mut client = self.client()?;
         let request = wire::VoteRequest {
@@ -125,7 +127,7 @@ impl Connection {
             payload: packed(ballot)?.into(),
         };
         let call = client.vote(request);
-        unpacked(&self.bounded(RPCTypes::Vote, option.soft_ttl(), call).await?.payload)
+        unpacked(&self.bounded(RPCTypes::Vote, CALL_TIMEOUT, call).await?.payload)
     }
 }
 
@@ -147,8 +149,12 @@ impl RaftNetworkV2<TypeConfig> for Connection {
     async fn append_entries(
         &mut self,
         rpc: AppendEntriesRequest<TypeConfig>,
-        _option: RPCOption,
+        option: RPCOption,
     ) -> Result<AppendEntriesResponse<TypeConfig>, RPCError<TypeConfig>> {
+        let timeout = match rpc.entries.is_empty() {
+            true => option.hard_ttl() * HEARTBEAT_TIMEOUT_INTERVALS,
+            false => CALL_TIMEOUT,
+        };
         let mut client = self.client()?;
         let request = wire::AppendEntriesRequest {
             cluster_id: self.cluster_id.clone(),
@@ -156,23 +162,23 @@ impl RaftNetworkV2<TypeConfig> for Connection {
             payload: packed(&rpc)?.into(),
         };
         let call = client.append_entries(request);
-        unpacked(&self.bounded(RPCTypes::AppendEntries, APPEND_TIMEOUT, call).await?.payload)
+        unpacked(&self.bounded(RPCTypes::AppendEntries, timeout, call).await?.payload)
     }
 
     async fn vote(
         &mut self,
         rpc: VoteRequest<TypeConfig>,
-        option: RPCOption,
+        _option: RPCOption,
     ) -> Result<VoteResponse<TypeConfig>, RPCError<TypeConfig>> {
-        self.ballot(&Ballot::Vote(rpc), &option).await
+        self.ballot(&Ballot::Vote(rpc)).await
     }
 
     async fn pre_vote(
         &mut self,
         rpc: VoteRequest<TypeConfig>,
-        option: RPCOption,
+        _option: RPCOption,
     ) -> Result<VoteResponse<TypeConfig>, RPCError<TypeConfig>> {
-        self.ballot(&Ballot::PreVote(rpc), &option).await
+        self.ballot(&Ballot::PreVote(rpc)).await
     }
 
     async fn full_snapshot(
@@ -217,7 +223,7 @@ impl RaftNetworkV2<TypeConfig> for Connection {
     async fn transfer_leader(
         &mut self,
         req: TransferLeaderRequest<TypeConfig>,
-        option: RPCOption,
+        _option: RPCOption,
     ) -> Result<openraft::raft::TransferLeaderResponse<TypeConfig>, RPCError<TypeConfig>> {
         let mut client = self.client()?;
         let request = wire::TransferLeaderRequest {
@@ -226,7 +232,7 @@ impl RaftNetworkV2<TypeConfig> for Connection {
             payload: packed(&req)?.into(),
         };
         let call = client.transfer_leader(request);
-        self.bounded(RPCTypes::TransferLeader, option.soft_ttl(), call).await?;
+        self.bounded(RPCTypes::TransferLeader, CALL_TIMEOUT, call).await?;
         Ok(Ok(()))
     }
 
