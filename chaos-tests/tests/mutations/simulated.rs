@@ -97,31 +97,32 @@ fn simulated_bugs_are_seen() {
     let program = copy.dir.join("target/sim/ottla-chaos");
     assert!(built.contains("Finished"), "the copy does not build:\n{built}");
     assert_eq!(first_bad(&program, "", WITHOUT), None, "without any bug");
-    assert_eq!(bad_scenarios(&program, ""), [""; 0], "without any bug");
+    assert_eq!(first_bad_scenario(&program, ""), None, "without any bug");
     let mut missed = Vec::new();
     for bug in bugs.iter().filter(|bug| bug.name.starts_with(&only)) {
-        let seed = first_bad(&program, &bug.name, seeds);
-        if let Some(seed) = seed {
-            assert!(
-                !is_bad(&program, "", &["--seed", &seed.to_string()]),
-                "seed {seed} without any bug"
-            );
-        }
-        if bug.caught_by.contains(RANDOM_SEEDS) {
-            eprintln!("{}: seed {seed:?}", bug.name);
-            missed.extend(seed.is_none().then_some(&bug.name));
-            continue;
-        }
-        let scenarios = bad_scenarios(&program, &bug.name);
-        let noticed = noticed_by(&copy, bug);
-        eprintln!("{}: seed {seed:?}, scenarios {scenarios:?}, tests {noticed:?}", bug.name);
-        let is_simulated = seed.is_some() || !scenarios.is_empty();
-        let all_notice = bug.caught_by.iter().all(|catcher| noticed.contains(catcher));
-        if !all_notice || (bug.caught_by.is_empty() && !is_simulated) {
-            missed.push(&bug.name);
-        }
+        let catcher = catcher(&copy, &program, bug, seeds);
+        eprintln!("{}: {}", bug.name, catcher.as_deref().unwrap_or("NOT CAUGHT"));
+        missed.extend(catcher.is_none().then_some(&bug.name));
     }
     assert!(missed.is_empty(), "not noticed by who should, within {seeds} seeds: {missed:?}");
+}
+
+/// What catches a bug, if that meets the requirement in its file.
+fn catcher(copy: &Copied, program: &Path, bug: &Mutation, seeds: u64) -> Option<String> {
+    let by_seed = || {
+        let seed = first_bad(program, &bug.name, seeds)?.to_string();
+        assert!(!is_bad(program, "", &["--seed", &seed]), "seed {seed} without any bug");
+        Some(format!("seed {seed}"))
+    };
+    if bug.caught_by.contains(RANDOM_SEEDS) {
+        return by_seed();
+    }
+    if bug.caught_by.is_empty() {
+        let scenario = first_bad_scenario(program, &bug.name);
+        return scenario.map(|name| format!("scenario {name}")).or_else(by_seed);
+    }
+    let noticed = noticed_by(copy, bug);
+    bug.caught_by.iter().all(|test| noticed.contains(test)).then(|| format!("tests {noticed:?}"))
 }
 
 /// The first of so many seeds that is bad.
@@ -130,10 +131,9 @@ fn first_bad(program: &Path, bug: &str, seeds: u64) -> Option<u64> {
     bad_of(&seeds, |seed| is_bad(program, bug, &["--seed", &seed.to_string()])).next()
 }
 
-/// The scenarios that fail.
-fn bad_scenarios(program: &Path, bug: &str) -> Vec<&'static str> {
+fn first_bad_scenario(program: &Path, bug: &str) -> Option<&'static str> {
     let names: Vec<&str> = SCENARIOS.iter().map(|scenario| scenario.name).collect();
-    bad_of(&names, |name| is_bad(program, bug, &["--seed", "1", "--scenario", name])).collect()
+    bad_of(&names, |name| is_bad(program, bug, &["--seed", "1", "--scenario", name])).next()
 }
 
 /// Those of these runs that are bad, in their order. As many run at the same time as there are
@@ -160,11 +160,8 @@ fn is_bad(program: &Path, bug: &str, options: &[&str]) -> bool {
     !outcome.status.success()
 }
 
-/// Scripts and tests that fail with a bug, if its file names any.
+/// Scripts and tests that fail with a bug.
 fn noticed_by(copy: &Copied, bug: &Mutation) -> Vec<String> {
-    if bug.caught_by.is_empty() {
-        return Vec::new();
-    }
     let shell_tests = bug.caught_by.iter().map(String::as_str).filter(|name| is_shell_test(name));
     let tests: Vec<&str> = ["script_tests"].into_iter().chain(shell_tests).collect();
     let mut found = Found::default();
