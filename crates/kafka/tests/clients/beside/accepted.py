@@ -110,5 +110,4 @@ ALL = [
     Accepted("describe broker options", "*.default.replication.factor.Value", BROKER_OPTIONS, "1"),
     Accepted("create topics", "validate only.*.Configs.*", DETAILS, ours=ABSENT),
     Accepted("delete records", "of a compacted topic.*.ErrorCode", COMPACTED, 44, 0),
-    Accepted("*members", "*.Groups.group.Members.*.ClientHost", HOSTS, ours=""),
 ]
