@@ -158,5 +158,5 @@ fn the_schema_is_current() {
         std::fs::write(&path, schema()).expect("written");
     }
     let checked_in = std::fs::read_to_string(&path).expect("schema.js");
-    assert!(checked_in == schema(), "{FILE} is old: OTTLA_GENERATE=1 writes it anew");
+    assert!(checked_in == schema(), "{FILE} is out of date: OTTLA_GENERATE=1 regenerates it");
 }

@@ -5,6 +5,6 @@ use ottla_broker::auth::Authorizer;
 use std::fmt;
 
 pub(super) fn encode(to: &mut Encoder<'_>, authorizer: &Authorizer) -> fmt::Result {
-    let help = "Requests that were refused because no ACL allows them, or would have been";
+    let help = "Requests that no ACL allows, whether or not ACLs are enforced";
     to.counter(("access_refused", help, None), authorizer.denied())
 }

@@ -49,33 +49,39 @@ pub(super) fn encode(
     let fenced = metadata.broker().borrow().fenced;
     let brokers = image.brokers.values().filter(|broker| active && !broker.fenced).count();
     let away = image.brokers.values().filter(|broker| active && broker.fenced).count();
-    let help = "Partitions that this node has a replica of";
+    let help = "Partitions with a replica on this node";
     to.gauge(("partitions_hosted", help, None), counts.hosted)?;
     to.gauge(("partitions_led", "Partitions that this node leads", None), counts.led)?;
-    let help = "Partitions led here with replicas that are not in sync";
+    let help = "Leader partitions with out-of-sync replicas";
     to.gauge(("partitions_under_replicated", help, None), counts.under_replicated)?;
-    let help = "Partitions led here that refuse acks=all: fewer in sync than min.insync.replicas";
+    let help = "Leader partitions with fewer in-sync replicas than min.insync.replicas";
     to.gauge(("partitions_under_min_isr", help, None), counts.under_min_isr)?;
-    let help = "Partitions without a leader; told by the active controller";
+    let help = "Partitions without a leader; reported by the active controller";
     to.gauge(("partitions_leaderless", help, None), counts.leaderless)?;
-    to.gauge(("controller_active", "1 if the active controller is here", None), u64::from(active))?;
+    to.gauge(
+        ("controller_active", "1 if this node is the active controller", None),
+        u64::from(active),
+    )?;
     let help = "1 if this node knows of an active controller";
     to.gauge(("controller_known", help, None), u64::from(quorum.leader.is_some()))?;
     to.gauge(("broker_fenced", "1 if this node is fenced", None), u64::from(fenced))?;
-    let help = "Brokers that are not fenced; told by the active controller";
+    let help = "Brokers that are not fenced; reported by the active controller";
     to.gauge(("brokers_active", help, None), brokers as u64)?;
-    let help = "Fenced brokers; told by the active controller";
+    let help = "Fenced brokers; reported by the active controller";
     to.gauge(("brokers_fenced", help, None), away as u64)?;
     to.gauge(("raft_term", "Term of the metadata quorum", None), quorum.term)?;
     to.gauge(("raft_voters", "Voters of the metadata quorum", None), quorum.voters.len() as u64)?;
-    let help = "Records of metadata applied here";
+    let help = "Metadata records applied on this node";
     to.gauge(("metadata_applied_offset", help, None), image.offset.0)?;
     let help = "Extension of failure detection timeouts because this node lacks CPU";
     to.gauge(("broker_grace_seconds", help, None), metadata.grace().as_secs_f64())?;
     let changes = changes.so_far();
-    let help = "Replicas that left the ISR of partitions led here";
+    let help = "Replicas that left the ISR of leader partitions";
     to.counter(("isr_shrinks", help, None), changes.shrinks)?;
-    let help = "Replicas that joined the ISR of partitions led here";
+    let help = "Replicas that joined the ISR of leader partitions";
     to.counter(("isr_expands", help, None), changes.expands)?;
-    to.counter(("partition_elections", "Leaderships that came to this node", None), changes.elected)
+    to.counter(
+        ("partition_elections", "Partition elections won by this node", None),
+        changes.elected,
+    )
 }

@@ -13,19 +13,19 @@ const FLAGS: [(&str, &str, Pick); 4] = [
     ("disk_online", "1 if the data directory is in use, and no log in it has failed", |disk| {
         Some(u64::from(disk.directory.state == DirectoryState::Online))
     }),
-    ("disk_low", "1 if there is less room than disk_alert_free_bytes asks for", |disk| {
+    ("disk_low", "1 if free space is below disk_alert_free_bytes", |disk| {
         Some(u64::from(disk.room > ottla_replication::Room::Enough))
     }),
-    ("disk_refuses_writes", "1 if clients' writes are refused for want of room", |disk| {
+    ("disk_refuses_writes", "1 if client writes are rejected for lack of free space", |disk| {
         Some(u64::from(disk.room.refuses_writes()))
     }),
-    ("disk_refuses_copies", "1 if copies are refused as well for want of room", |disk| {
+    ("disk_refuses_copies", "1 if replication is also paused for lack of free space", |disk| {
         Some(u64::from(disk.room.refuses_copies()))
     }),
 ];
 
 const SIZES: [(&str, &str, Pick); 5] = [
-    ("disk_free", "Room on the file system of the data directory", |disk| {
+    ("disk_free", "Free space on the file system of the data directory", |disk| {
         disk.space.map(|space| space.free)
     }),
     ("disk_total", "Size of the file system of the data directory", |disk| {
@@ -34,7 +34,7 @@ const SIZES: [(&str, &str, Pick); 5] = [
     ("disk_alert_free", "Free space below which the disk needs attention", |disk| {
         disk.space.map(|_| disk.levels.alert)
     }),
-    ("disk_refuse_free", "Room below which clients' writes are refused", |disk| {
+    ("disk_refuse_free", "Free space below which client writes are rejected", |disk| {
         disk.space.map(|_| disk.levels.writes)
     }),
     ("disk_logs", "Size of the open logs in the data directory", |disk| Some(disk.log_bytes)),

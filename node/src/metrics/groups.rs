@@ -12,7 +12,7 @@ pub(super) fn encode(to: &mut Encoder<'_>, lags: &Lags) -> fmt::Result {
     let help = "Age of the first record that a group has yet to read";
     let ages = lags.known.iter().map(|lag| (labels(lag), lag.seconds));
     to.gauges(("group_lag", help, SECONDS), ages)?;
-    let help = "Partitions of groups that are too many to be shown";
+    let help = "Partitions omitted from the group lag metrics";
     let unit = Unit::Other("partitions".into());
     to.gauge(("group_lag_left_out", help, Some(&unit)), lags.left_out as u64)
 }

@@ -14,7 +14,7 @@ pub(super) fn encode(to: &mut Encoder<'_>, shared: &Shared) -> fmt::Result {
     to.counter(("log_appended", "Bytes appended", BYTES), figures.appended_bytes.get())?;
     to.counter(("log_hot_tail_hits", "Reads served from memory", None), hot.hits)?;
     to.counter(("log_hot_tail_misses", "Reads that went to the disk", None), hot.misses)?;
-    to.gauge(("log_hot_tail", "Memory held by what was appended last", BYTES), hot.bytes)?;
+    to.gauge(("log_hot_tail", "Memory held by recently appended batches", BYTES), hot.bytes)?;
     let (seconds, appends, records) =
         (Unit::Seconds, Unit::Other("appends".into()), Unit::Other("records".into()));
     let histograms = [

@@ -14,13 +14,13 @@ pub(super) fn encode(to: &mut Encoder<'_>, started: Duration) -> fmt::Result {
     // Without /proc there are no such metrics.
     let Ok(usage) = Usage::of(std::process::id()) else { return Ok(()) };
     let Ok(open) = std::fs::read_dir("/proc/self/fd").map(Iterator::count) else { return Ok(()) };
-    to.counter(("process_cpu", "Processor time used", SECONDS), usage.processor.as_secs_f64())?;
+    to.counter(("process_cpu", "CPU time used", SECONDS), usage.processor.as_secs_f64())?;
     to.gauge(("process_resident", "Memory in use", BYTES), usage.resident_bytes)?;
-    let help = "When the process was started, since the Unix epoch";
+    let help = "Start time of the process since the Unix epoch";
     to.gauge(("process_start_time", help, SECONDS), started.as_secs())?;
     to.gauge(("process_open_files", "Open descriptors", None), open as u64)?;
     if let Some(limit) = getrlimit(Resource::Nofile).current {
-        to.gauge(("process_open_files_limit", "Descriptors that may be open", None), limit)?;
+        to.gauge(("process_open_files_limit", "Limit of open descriptors", None), limit)?;
     }
     to.gauge(("process_threads", "Threads", None), usage.threads)
 }

@@ -24,6 +24,6 @@ pub(super) fn encode(to: &mut Encoder<'_>, image: &Image, led: &[LedPartition]) 
     let help = "Offset after the last committed record";
     to.gauges(("partition_end_offset", help, None), each(|led| led.end))?;
     to.gauges(("partition_log", "Size of the leader's log", BYTES), each(|led| led.log_bytes))?;
-    let help = "Partitions led here that are too many to be shown";
+    let help = "Leader partitions omitted from the per-partition metrics";
     to.gauge(("partitions_left_out", help, None), left_out as u64)
 }

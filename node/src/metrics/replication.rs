@@ -11,11 +11,11 @@ pub(super) fn encode(to: &mut Encoder<'_>, figures: &ReplicationFigures) -> fmt:
     let sent = [("in_sync", in_sync), ("catch_up", catch_up), ("reassignment", reassignment)];
     let sent = sent.map(|(traffic, bytes)| ([("traffic", traffic)], bytes));
     to.counters(("replication_sent", "Bytes of records sent to followers", BYTES), sent)?;
-    let help = "Records that a follower lacks of the partition led here of which it lacks most";
+    let help = "Largest lag of a follower of any leader partition, in records";
     let lags = figures.lag.iter().map(|(follower, lag)| ([("follower", follower.0)], *lag));
     to.gauges(("replication_lag", help, Some(&Unit::Other("records".into()))), lags)?;
-    let help = "Held by clients' writes under way";
+    let help = "Memory held by produce requests in flight";
     to.gauge(("produce_memory", help, BYTES), figures.produce_bytes as u64)?;
-    let help = "What clients' writes under way may hold; further ones wait";
+    let help = "Memory limit of produce requests in flight; further requests wait";
     to.gauge(("produce_memory_limit", help, BYTES), figures.produce_bytes_limit as u64)
 }

@@ -9,18 +9,18 @@ use std::sync::atomic::Ordering::Relaxed;
 
 pub(super) fn encode(to: &mut Encoder<'_>, metrics: &RequestMetrics) -> fmt::Result {
     let RequestMetrics { took, fetched, fetched_bytes, fetched_records, .. } = metrics;
-    let help = "Time to answer: a write as its acks asks, a read once there is something";
+    let help = "Request latency, including replication but not a fetch's wait for records";
     let mut family = to.0.encode_descriptor("request", help, SECONDS, MetricType::Histogram)?;
     for kind in RequestKind::ALL {
         let label = [("kind", kind.name())];
         histogram::encode(family.encode_family(&label)?, &took[kind as usize], MICROS)?;
     }
-    to.counter(("fetches", "Reads of clients that were answered", None), fetched.load(Relaxed))?;
-    let help = "Bytes of records given to clients";
+    to.counter(("fetches", "Completed client fetches", None), fetched.load(Relaxed))?;
+    let help = "Bytes of records returned to clients";
     to.counter(("fetched", help, BYTES), fetched_bytes.load(Relaxed))?;
-    let help = "Records given to clients";
+    let help = "Records returned to clients";
     to.counter(("fetched_records", help, None), fetched_records.load(Relaxed))?;
-    let help = "Requests that were refused or could not be carried out";
+    let help = "Requests that failed";
     let failed = metrics.failed.lock().clone().into_iter();
     let failed = failed.map(|((kind, reason), n)| ([("kind", kind.name()), ("reason", reason)], n));
     to.counters(("request_errors", help, None), failed)?;

@@ -6,7 +6,7 @@ use std::fmt;
 
 /// Without TLS the metrics exist and have no values, so that an alert can ask for them.
 pub(super) fn encode(to: &mut Encoder<'_>, tls: Option<&Tls>) -> fmt::Result {
-    let help = "When the certificates end that are in use, in seconds since 1970";
+    let help = "Expiry of the certificates in use, in seconds since the Unix epoch";
     let expiry = tls.map(Tls::expiry).into_iter();
     let ends = expiry.flat_map(|ends| [("tls_certificate", ends.own), ("tls_ca", Some(ends.ca))]);
     let ends = ends.filter_map(|(option, ends)| Some(([("option", option)], ends?)));

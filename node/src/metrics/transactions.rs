@@ -7,10 +7,10 @@ use std::time::Duration;
 
 pub(super) fn encode(to: &mut Encoder<'_>, coordinator: &TransactionCoordinator) -> fmt::Result {
     let open = coordinator.open();
-    let help = "Transactions that this node coordinates, and whose end not all partitions know";
+    let help = "Transactions coordinated by this node that are open or still completing";
     to.gauge(("transactions_open", help, None), open.count as u64)?;
     let now = ottla_host::unix_time();
     let age = now.saturating_sub(open.oldest_ms.map_or(now, Duration::from_millis));
-    let help = "Age of the oldest of them; 0 if there is none";
+    let help = "Age of the oldest open transaction; 0 if there is none";
     to.gauge(("transaction_oldest_open", help, SECONDS), age.as_secs_f64())
 }

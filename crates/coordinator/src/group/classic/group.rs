@@ -280,7 +280,7 @@ impl<T> Group<T> {
         changed |= is_restart && self.elected_protocol() != self.protocol;
         let stays = match self.phase {
             Phase::Completing { .. } => !changed && !is_restart,
-            // A leader joins again to have partitions assigned anew, but not after a restart.
+            // A leader joins again to have partitions reassigned, but not after a restart.
             Phase::Stable => !changed && (is_restart || !was_leader),
             Phase::Empty | Phase::Preparing { .. } => false,
         };

@@ -342,8 +342,8 @@ impl<'a> Draft<'a> {
         }
         // A member that joins again reads nothing.
         if known.is_some() && beat.epoch == 0 {
-            let anew = CurrentRecord { sequence: beat.sequence, ..CurrentRecord::default() };
-            self.add([Record::Current(id, member, Some(anew))]);
+            let reset = CurrentRecord { sequence: beat.sequence, ..CurrentRecord::default() };
+            self.add([Record::Current(id, member, Some(reset))]);
         }
     }
 

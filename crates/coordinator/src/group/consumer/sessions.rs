@@ -53,7 +53,7 @@ impl Sessions {
         }
     }
 
-    /// Starts the member's session anew.
+    /// Restarts the member's session.
     pub(super) fn heard(
         &mut self,
         group: &GroupId,

@@ -30,7 +30,7 @@ pub enum KeptState {
     Waiting,
     /// Somebody may take it from this time on.
     Later(Millis),
-    /// A worker has it. How long is not remembered: its lease begins anew.
+    /// Leased to a worker. The deadline is not stored: the lease restarts on load.
     Leased(LeaseId),
     /// Its dead letter is to be written.
     Dead,

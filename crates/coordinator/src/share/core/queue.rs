@@ -45,7 +45,7 @@ pub enum Verdict {
     Release(Option<Millis>),
     /// Nobody can do it.
     Reject,
-    /// It takes longer: the lease begins anew, and belongs to this worker from now on.
+    /// Restarts the lease, which belongs to this worker from now on.
     Extend,
     /// The same from a worker that had the lease before. If its client has moved the lease to a new
     /// stream since, this request was delayed, and the lease stays with the new one.
@@ -124,7 +124,7 @@ pub struct Queue {
 }
 
 impl Queue {
-    /// Goes on from what was remembered. Leases begin anew.
+    /// Restores the stored state. Leases restart.
     #[must_use]
     pub fn new(remembered: Remembered, options: QueueOptions, now: Millis) -> Self {
         let mut queue = Self {
