@@ -57,7 +57,6 @@ BOTH_KINDS = "who asks for classic groups is shown the others as well"
 SOURCES = "only the value in force is told, and beside a topic's own that of the cluster"
 POLICY = "both policies are written as `compact,delete`"
 COMPACTED = "records of compacted topics may be deleted, too"
-HOSTS = "where members with `group.protocol=consumer` run is not told"
 
 # Case, field, reason; Kafka's value and ours.
 ALL = [
