@@ -12,7 +12,7 @@ use std::time::Duration;
 const PATIENCE: Duration = Duration::from_mins(15);
 
 /// Files that the build needs, beside the crates' directories.
-const FILES: [&str; 2] = ["Cargo.toml", "Cargo.lock"];
+const FILES: [&str; 3] = ["Cargo.toml", "Cargo.lock", "docs/runbooks.md"];
 
 pub(crate) fn root() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).parent().expect("the workspace").to_owned()
