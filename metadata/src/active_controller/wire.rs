@@ -16,18 +16,14 @@ use ottla_proto::{
     PartitionEpoch, PartitionId, TopicId,
 };
 
-fn invalid(what: &str) -> ApiError {
-    ApiError::invalid(what)
-}
-
 pub(crate) fn id<T>(parsed: Option<T>, what: &str) -> Result<T, ApiError> {
-    parsed.ok_or_else(|| invalid(&format!("{what} has 16 bytes")))
+    parsed.ok_or_else(|| ApiError::invalid(format!("{what} has 16 bytes")))
 }
 
 pub(crate) fn registration(
     request: internal::RegisterBrokerRequest,
 ) -> Result<RegisterBroker, ApiError> {
-    let endpoint = request.endpoint.ok_or_else(|| invalid("an endpoint is required"))?;
+    let endpoint = request.endpoint.ok_or_else(|| ApiError::invalid("an endpoint is required"))?;
     let (host, port) = host_port(endpoint)?;
     Ok(RegisterBroker {
         cluster_id: request.cluster_id,
@@ -45,7 +41,8 @@ pub(crate) fn registration(
 }
 
 fn host_port(endpoint: v1::Endpoint) -> Result<(String, u16), ApiError> {
-    let port = u16::try_from(endpoint.port).map_err(|_| invalid("a port is 1 to 65535"))?;
+    let port =
+        u16::try_from(endpoint.port).map_err(|_| ApiError::invalid("a port is 1 to 65535"))?;
     Ok((endpoint.host, port))
 }
 
@@ -58,7 +55,8 @@ fn levels(min: u32, max: u32) -> Result<FeatureLevels, ApiError> {
 
 /// 0 means none.
 fn feature_level(level: u32) -> Result<Option<FeatureLevel>, ApiError> {
-    let level = u16::try_from(level).map_err(|_| invalid("a feature level is 1 to 65535"))?;
+    let level =
+        u16::try_from(level).map_err(|_| ApiError::invalid("a feature level is 1 to 65535"))?;
     Ok(Some(FeatureLevel(level)).filter(|level| level.0 > 0))
 }
 
@@ -200,7 +198,7 @@ pub(crate) fn elect_leader(request: v1::ElectLeaderRequest) -> Result<Command, A
     let election = match v1::ElectionType::try_from(request.election) {
         Ok(v1::ElectionType::Unspecified | v1::ElectionType::Preferred) => Election::Preferred,
         Ok(v1::ElectionType::Unclean) => Election::Unclean,
-        Err(_) => return Err(invalid("an election is preferred or unclean")),
+        Err(_) => return Err(ApiError::invalid("an election is preferred or unclean")),
     };
     let (topic, partition) = (request.topic, request.partition);
     Ok(Command::ElectLeader(ElectLeader { topic, partition, election }))

@@ -81,20 +81,14 @@ async fn attend(context: &Arc<Context>, failures: &mut usize) -> Result<(), ApiE
     };
     tokio::select! {
         () = moved => Ok(()),
-        error = stay(context, place, failures) => Err(error),
+        ended = stay(context, place, failures) => ended,
     }
 }
 
 /// Registers if necessary, and sends heartbeats until an error.
-async fn stay(context: &Arc<Context>, place: Place, failures: &mut usize) -> ApiError {
-    let epoch = match registered(context, &place).await {
-        Ok(epoch) => epoch,
-        Err(error) => return error,
-    };
-    let mut link = match Link::open(context, &place, epoch).await {
-        Ok(link) => link,
-        Err(error) => return error,
-    };
+async fn stay(context: &Arc<Context>, place: Place, failures: &mut usize) -> Result<(), ApiError> {
+    let epoch = registered(context, &place).await?;
+    let mut link = Link::open(context, &place, epoch).await?;
     let mut worked = false;
     loop {
         let sent = Sent {
@@ -120,7 +114,7 @@ async fn stay(context: &Arc<Context>, place: Place, failures: &mut usize) -> Api
         {
             early_election::start(context, leader);
         }
-        return error;
+        return Err(error);
     }
 }
 

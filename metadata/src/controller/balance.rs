@@ -22,9 +22,7 @@ pub(super) fn give_back(draft: &mut Draft) -> Reply {
         .take(MAX_LEADER_MOVES)
         .collect();
     let moved = moves.len();
-    for change in moves {
-        draft.push(change);
-    }
+    draft.extend(moves);
     Reply::Balanced { moved }
 }
 

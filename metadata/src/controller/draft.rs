@@ -41,6 +41,10 @@ impl Draft {
         self.records.push(record);
     }
 
+    pub(super) fn extend(&mut self, records: impl IntoIterator<Item = impl Into<MetadataRecord>>) {
+        records.into_iter().for_each(|record| self.push(record));
+    }
+
     pub(super) fn mark(&self) -> Mark {
         Mark { image: self.image.clone(), records: self.records.len() }
     }

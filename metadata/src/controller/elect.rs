@@ -21,9 +21,7 @@ pub(super) fn elect(draft: &mut Draft, request: &ElectLeader) -> Result<Reply, A
         Election::Unclean => unclean(image, id, &partition, &name)?,
     };
     let changed = change.is_some();
-    if let Some(change) = change {
-        draft.push(change);
-    }
+    draft.extend(change);
     let after = Partition::clone(&draft.image().partitions[&id]);
     Ok(Reply::Elected { index: id.index, partition: after, changed })
 }

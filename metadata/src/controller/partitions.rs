@@ -92,9 +92,7 @@ pub(super) fn change_partitions_where(
         .collect();
     // Partitions are independent: deciding all of them on the same image and then writing the
     // changes is the same as one by one.
-    for change in changes {
-        draft.push(change);
-    }
+    draft.extend(changes);
 }
 
 /// Returns the change that brings the partition as close to the target as its members can
@@ -168,15 +166,7 @@ pub(super) fn changed(
         },
         partition_epoch: before.partition_epoch.next(),
     };
-    let nothing = change.isr.is_none()
-        && change.elr.is_none()
-        && change.last_known_elr.is_none()
-        && change.last_leader.is_none()
-        && change.recovering.is_none()
-        && change.replicas.is_none()
-        && change.reassignment.is_none()
-        && change.leader.is_none();
-    (!nothing).then_some(change)
+    (change != confirmed(id, before)).then_some(change)
 }
 
 /// A change that only increases the partition epoch.
@@ -278,9 +268,7 @@ pub(super) fn forget_eligible_of(draft: &mut Draft, topic: TopicId) {
             changed(id, partition, &after)
         })
         .collect();
-    for change in changes {
-        draft.push(change);
-    }
+    draft.extend(changes);
 }
 
 /// Everything that an election needs besides the partition.

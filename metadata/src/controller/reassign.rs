@@ -95,9 +95,7 @@ pub(super) fn move_one(draft: &mut Draft, id: PartitionId, assignment: &Assignme
     let decided = decide(draft.image(), &topic, &[(id, assignment.clone())]);
     let changes = decided.map(|(changes, _)| changes).unwrap_or_default();
     let moves = !changes.is_empty();
-    for change in changes {
-        draft.push(change);
-    }
+    draft.extend(changes);
     moves
 }
 
@@ -113,9 +111,7 @@ fn carry_out(
     let partitions = after.partitions_of(topic.id).map(|(_, p)| Partition::clone(p)).collect();
     let changed = changes.iter().map(|change| change.partition.index).collect();
     if !validate_only {
-        for change in changes {
-            draft.push(change);
-        }
+        draft.extend(changes);
     }
     Ok((PlannedTopic { topic: topic.clone(), partitions }, changed))
 }

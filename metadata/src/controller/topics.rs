@@ -5,10 +5,10 @@ use super::draft::Draft;
 use super::partitions::{change_partitions_where, forget_eligible_of};
 use super::placement::{Candidate, place};
 use super::{AlterTopicConfig, CreateTopic, PlannedTopic, Reply};
-use crate::image::{Image, Partition, Topic};
+use crate::image::{Image, Partition, Topic, partition_creation};
 use crate::records::{
-    ConfigError, DEFAULT_PARTITIONS, MAX_PARTITIONS_PER_TOPIC, PartitionCreated, TopicConfig,
-    TopicConfigChanged, TopicCreated, TopicDeleted,
+    ConfigError, DEFAULT_PARTITIONS, MAX_PARTITIONS_PER_TOPIC, TopicConfig, TopicConfigChanged,
+    TopicDeleted,
 };
 use ottla_proto::v1::ErrorReason;
 use ottla_proto::{
@@ -265,13 +265,7 @@ pub(super) fn first_state(image: &Image, replicas: Vec<NodeId>) -> Partition {
 
 fn write_down(draft: &mut Draft, planned: &PlannedTopic) {
     let topic = &planned.topic;
-    draft.push(TopicCreated {
-        id: topic.id,
-        name: topic.name.clone(),
-        partitions: topic.partitions,
-        config: topic.config.clone(),
-        memory_until: topic.memory_until,
-    });
+    draft.push(topic.clone());
     create_partitions(draft, topic.id, 0, &planned.partitions);
 }
 
@@ -283,18 +277,6 @@ pub(super) fn create_partitions(
     partitions: &[Partition],
 ) {
     for (index, partition) in (from..).zip(partitions) {
-        draft.push(PartitionCreated {
-            partition: PartitionId { topic, index },
-            replicas: partition.replicas.clone(),
-            isr: partition.isr.clone(),
-            elr: Vec::new(),
-            last_known_elr: Vec::new(),
-            last_leader: None,
-            recovering: false,
-            reassignment: None,
-            leader: partition.leader,
-            leader_epoch: partition.leader_epoch,
-            partition_epoch: partition.partition_epoch,
-        });
+        draft.push(partition_creation(PartitionId { topic, index }, partition));
     }
 }

@@ -14,13 +14,14 @@ mod tests;
 pub use delta::{Change, Delta};
 pub use replay::ReplayError;
 pub use settings::Settings;
+pub(crate) use snapshot::partition_creation;
 
-use crate::records::{ConfigResource, FeatureLevel, FeatureLevels, Reassignment, TopicConfig};
+use crate::records::{BrokerRegistered, ConfigResource, FeatureLevel, Reassignment, TopicCreated};
 use imbl::{OrdMap, OrdSet};
 use ottla_access::Access;
 use ottla_proto::{
-    BrokerEpoch, DirectoryId, IncarnationId, LeaderEpoch, MetadataOffset, NodeId, PartitionEpoch,
-    PartitionId, RequestId, TopicId,
+    DirectoryId, LeaderEpoch, MetadataOffset, NodeId, PartitionEpoch, PartitionId, RequestId,
+    TopicId,
 };
 use std::sync::Arc;
 
@@ -58,31 +59,8 @@ pub struct Image {
     pub access: Access,
 }
 
-/// A broker and its current registration.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Broker {
-    pub node_id: NodeId,
-    /// Its current registration. An image that contains it has at least this offset.
-    pub epoch: BrokerEpoch,
-    /// Id of this run of the process.
-    pub incarnation: IncarnationId,
-    /// The data directory that it opened.
-    pub directory: DirectoryId,
-    /// Host at which clients and nodes reach it.
-    pub host: String,
-    /// Port of its gRPC services.
-    pub port: u16,
-    /// Failure domain: replicas are spread over racks.
-    pub rack: Option<String>,
-    /// Host and port of its Kafka listener, if it has one.
-    pub kafka: Option<(String, u16)>,
-    /// A fenced broker has no leaderships and is in no ISR.
-    pub fenced: bool,
-    /// In controlled shutdown: it gets no leadership and joins no ISR.
-    pub shutting_down: bool,
-    /// The feature levels that its release supports.
-    pub levels: FeatureLevels,
-}
+/// A registered broker: its registration record, updated by the later records about it.
+pub type Broker = BrokerRegistered;
 
 impl Broker {
     /// Whether it can get leaderships and join ISRs.
@@ -92,21 +70,9 @@ impl Broker {
     }
 }
 
-/// A topic with its options.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Topic {
-    /// Its id, which is never used again.
-    pub id: TopicId,
-    /// Its name, until it is deleted.
-    pub name: String,
-    pub partitions: u32,
-    /// Its options, with the cluster's defaults.
-    pub config: TopicConfig,
-    /// Offset at which `durability` changed from `memory` to `disk`; 0 if it never did.
-    /// Records that a broker acknowledged may not be on its disk if it registered before this
-    /// offset.
-    pub memory_until: MetadataOffset,
-}
+/// A topic: its creation record, updated by the later records about it. Its `config` includes
+/// the cluster's defaults.
+pub type Topic = TopicCreated;
 
 /// A partition's assignment and leadership.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]

@@ -24,9 +24,7 @@ impl Image {
             }
             offline.insert(*id);
         }
-        if !offline.is_empty() {
-            self.offline_replicas.insert(r.node_id, Arc::new(offline));
-        }
+        self.set_offline(r.node_id, offline);
         Ok(())
     }
 
@@ -43,22 +41,22 @@ impl Image {
             let offline = &self.offline_replicas[&node];
             let rest: OrdSet<PartitionId> =
                 offline.iter().filter(|id| id.topic != topic).copied().collect();
-            if rest.is_empty() {
-                self.offline_replicas.remove(&node);
-            } else {
-                self.offline_replicas.insert(node, Arc::new(rest));
-            }
+            self.set_offline(node, rest);
         }
     }
 
     /// Forgets an offline replica that left the assignment.
     pub(super) fn forget_offline_replica(&mut self, node: NodeId, id: PartitionId) {
         let Some(known) = self.offline_replicas.get(&node) else { return };
-        let rest = known.without(&id);
-        if rest.is_empty() {
+        self.set_offline(node, known.without(&id));
+    }
+
+    /// A node without offline replicas has no entry.
+    fn set_offline(&mut self, node: NodeId, offline: OrdSet<PartitionId>) {
+        if offline.is_empty() {
             self.offline_replicas.remove(&node);
         } else {
-            self.offline_replicas.insert(node, Arc::new(rest));
+            self.offline_replicas.insert(node, Arc::new(offline));
         }
     }
 }

@@ -127,20 +127,7 @@ impl Image {
                 self.offline_replicas.remove(&r.node_id);
             }
         }
-        let broker = Broker {
-            node_id: r.node_id,
-            epoch: r.epoch,
-            incarnation: r.incarnation,
-            directory: r.directory,
-            host: r.host.clone(),
-            port: r.port,
-            rack: r.rack.clone(),
-            kafka: r.kafka.clone(),
-            fenced: r.fenced,
-            shutting_down: r.shutting_down,
-            levels: r.levels,
-        };
-        self.brokers.insert(r.node_id, Arc::new(broker));
+        self.brokers.insert(r.node_id, Arc::new(r.clone()));
         Ok(())
     }
 
@@ -213,13 +200,7 @@ impl Image {
         if r.partitions == 0 {
             return Err(format!("topic `{}` has no partitions", r.name));
         }
-        let topic = Topic {
-            id: r.id,
-            name: r.name.clone(),
-            partitions: r.partitions,
-            config: r.config.with_defaults(&self.topic_defaults()),
-            memory_until: r.memory_until,
-        };
+        let topic = Topic { config: r.config.with_defaults(&self.topic_defaults()), ..r.clone() };
         self.topic_ids.insert(r.name.clone(), r.id);
         self.topics.insert(r.id, Arc::new(topic));
         Ok(())

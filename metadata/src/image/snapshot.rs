@@ -2,10 +2,9 @@
 
 use super::{Broker, CarriedOut, Image, Partition, ReplayError, Settings, Topic};
 use crate::records::{
-    AclAdded, BrokerDraining, BrokerRegistered, ConfigChanged, ConfigResource, DecoyKeyDrawn,
-    DirectoryRetired, FeatureLevel, FeatureLevelFinalised, MetadataRecord, PartitionCreated,
-    ProducerIdsAllocated, ReplicasOffline, RequestCarriedOut, SnapshotEnded, TopicCreated,
-    UserChanged, VoterDirectoryRecorded,
+    AclAdded, BrokerDraining, ConfigChanged, ConfigResource, DecoyKeyDrawn, DirectoryRetired,
+    FeatureLevel, FeatureLevelFinalised, MetadataRecord, PartitionCreated, ProducerIdsAllocated,
+    ReplicasOffline, RequestCarriedOut, SnapshotEnded, UserChanged, VoterDirectoryRecorded,
 };
 use ottla_access::{Acl, User};
 use ottla_proto::{PartitionId, RequestId};
@@ -24,10 +23,10 @@ impl Image {
             .retired_directories
             .iter()
             .map(|(&directory, &node_id)| DirectoryRetired { node_id, directory }.into());
-        let brokers = self.brokers.values().map(|broker| registration(broker).into());
+        let brokers = self.brokers.values().map(|broker| Broker::clone(broker).into());
         let settings =
             self.settings.iter().map(|(&resource, settings)| setting(resource, settings).into());
-        let topics = self.topics.values().map(|topic| creation(topic).into());
+        let topics = self.topics.values().map(|topic| Topic::clone(topic).into());
         let partitions =
             self.partitions.iter().map(|(&id, partition)| partition_creation(id, partition).into());
         let offline = self.offline_replicas.iter().filter_map(|(node, partitions)| {
@@ -70,22 +69,6 @@ impl Image {
     }
 }
 
-fn registration(broker: &Broker) -> BrokerRegistered {
-    BrokerRegistered {
-        node_id: broker.node_id,
-        epoch: broker.epoch,
-        incarnation: broker.incarnation,
-        directory: broker.directory,
-        host: broker.host.clone(),
-        port: broker.port,
-        rack: broker.rack.clone(),
-        kafka: broker.kafka.clone(),
-        fenced: broker.fenced,
-        shutting_down: broker.shutting_down,
-        levels: broker.levels,
-    }
-}
-
 fn request(id: RequestId, done: &CarriedOut) -> RequestCarriedOut {
     RequestCarriedOut {
         id,
@@ -102,17 +85,7 @@ fn setting(resource: ConfigResource, settings: &Settings) -> ConfigChanged {
     ConfigChanged { resource, topics, nodes }
 }
 
-fn creation(topic: &Topic) -> TopicCreated {
-    TopicCreated {
-        id: topic.id,
-        name: topic.name.clone(),
-        partitions: topic.partitions,
-        config: topic.config.clone(),
-        memory_until: topic.memory_until,
-    }
-}
-
-fn partition_creation(id: PartitionId, partition: &Partition) -> PartitionCreated {
+pub(crate) fn partition_creation(id: PartitionId, partition: &Partition) -> PartitionCreated {
     PartitionCreated {
         partition: id,
         replicas: partition.replicas.clone(),

@@ -6,6 +6,7 @@ use crate::records::{
     TopicConfig, TopicConfigChanged, TopicCreated, TopicDeleted, TopicGrown,
     VoterDirectoryRecorded,
 };
+use ottla_proto::{BrokerEpoch, IncarnationId};
 use proptest::prelude::*;
 use uuid::Uuid;
 

@@ -57,7 +57,6 @@ pub(crate) async fn enroll(
         return Ok(now.last_log_index.unwrap_or(0));
     }
     whole(context, |context| async move {
-        let _one_at_a_time = lock(&context)?;
         let nodes = Change::AddNodes(BTreeMap::from([(node.0, peer)]));
         let index = change(&context, nodes).await?;
         tracing::info!(%node, "follows the metadata quorum as a learner");
@@ -111,7 +110,6 @@ pub(crate) async fn add(
     let node = NodeId(request.node_id);
     context.local_controller.until_active().await?;
     whole(&context, |context| async move {
-        let _one_at_a_time = lock(&context)?;
         let changed = controller::check_promotion(&see(&context)?, &context.image(), node)?;
         if changed {
             change(&context, Change::AddVoterIds(BTreeSet::from([node.0]))).await?;
@@ -130,7 +128,6 @@ pub(crate) async fn remove(
     let node = NodeId(request.node_id);
     context.local_controller.until_active().await?;
     whole(&context, |context| async move {
-        let _one_at_a_time = lock(&context)?;
         let (quorum, image) = (see(&context)?, context.image());
         let remaining = if request.force { replicas(&image, node) } else { 0 };
         if remaining == 0 {
@@ -168,7 +165,6 @@ pub(crate) async fn replace_disk(
     let node = NodeId(request.node_id);
     context.local_controller.until_active().await?;
     whole(&context, |context| async move {
-        let _one_at_a_time = lock(&context)?;
         controller::check_gone(&see(&context)?, &context.image(), node)?;
         give_up(&context, node).await?;
         Ok(v1::ReplaceDiskResponse {
@@ -183,11 +179,7 @@ pub(crate) async fn replace_disk(
 /// Like [`replace_disk`], but requested by the node itself, which came with a new directory.
 pub(crate) async fn replace_unasked(context: &Arc<Context>, node: NodeId) -> Result<(), ApiError> {
     context.local_controller.until_active().await?;
-    whole(context, |context| async move {
-        let _one_at_a_time = lock(&context)?;
-        give_up(&context, node).await
-    })
-    .await
+    whole(context, |context| async move { give_up(&context, node).await }).await
 }
 
 async fn give_up(context: &Arc<Context>, node: NodeId) -> Result<(), ApiError> {
@@ -266,7 +258,7 @@ async fn finish(context: &Arc<Context>) -> Result<(), ApiError> {
     Ok(())
 }
 
-/// Runs a change to its end, even if the caller is gone.
+/// Runs a change to its end, even if the caller is gone. It is rejected while another runs.
 async fn whole<T, F>(
     context: &Arc<Context>,
     run: impl FnOnce(Arc<Context>) -> F,
@@ -275,7 +267,11 @@ where
     T: Send + 'static,
     F: Future<Output = Result<T, ApiError>> + Send + 'static,
 {
-    let task = context.tasks.spawn(run(Arc::clone(context)));
+    let (shared, change) = (Arc::clone(context), run(Arc::clone(context)));
+    let task = context.tasks.spawn(async move {
+        let _one_at_a_time = lock(&shared)?;
+        change.await
+    });
     task.await.unwrap_or_else(|error| Err(unknown_fate(&error)))
 }
 

@@ -11,7 +11,7 @@ pub struct BrokerRegistered {
     /// Id of the broker.
     pub node_id: NodeId,
     /// The broker epoch. For a new process the offset of the image that ends with this record;
-    /// a known process keeps its epoch.
+    /// a known process keeps its epoch. An image that contains it has at least this offset.
     pub epoch: BrokerEpoch,
     /// Id of this run of the process.
     pub incarnation: IncarnationId,
@@ -27,9 +27,9 @@ pub struct BrokerRegistered {
     /// Host and port of its Kafka listener, if it has one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub kafka: Option<(String, u16)>,
-    /// Fenced; a new process always starts so.
+    /// A fenced broker has no leaderships and is in no ISR. A new process always starts fenced.
     pub fenced: bool,
-    /// In controlled shutdown.
+    /// In controlled shutdown: it gets no leadership and joins no ISR.
     pub shutting_down: bool,
     /// The feature levels that its release supports.
     #[serde(default, skip_serializing_if = "FeatureLevels::are_first")]

@@ -16,6 +16,8 @@ pub struct TopicCreated {
     pub config: TopicConfig,
     /// In a snapshot: the offset at which `durability` changed from `memory` to `disk`, if it
     /// did. A release that does not know this field judges restarts by the current durability.
+    /// Records that a broker acknowledged may not be on its disk if it registered before this
+    /// offset.
     #[serde(default, skip_serializing_if = "is_never")]
     pub memory_until: MetadataOffset,
 }
