@@ -26,18 +26,12 @@ pub(crate) fn topic_id(bytes: &[u8]) -> Result<TopicId, UnreadableRecord> {
 }
 
 pub fn lists(partitions: &BTreeSet<PartitionId>) -> Vec<wire::PartitionList> {
-    let mut lists: Vec<(TopicId, Vec<u32>)> = Vec::new();
-    for id in partitions {
-        match lists.last_mut() {
-            Some((topic, indexes)) if *topic == id.topic => indexes.push(id.index),
-            _ => lists.push((id.topic, vec![id.index])),
-        }
-    }
-    let list = |(topic, partitions): (TopicId, Vec<u32>)| wire::PartitionList {
-        topic_id: topic.to_wire().into(),
-        partitions,
+    let ids = Vec::from_iter(partitions);
+    let list = |ids: &[&PartitionId]| wire::PartitionList {
+        topic_id: ids[0].topic.to_wire().into(),
+        partitions: ids.iter().map(|id| id.index).collect(),
     };
-    lists.into_iter().map(list).collect()
+    ids.chunk_by(|a, b| a.topic == b.topic).map(list).collect()
 }
 
 pub(crate) fn partitions(

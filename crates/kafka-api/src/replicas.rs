@@ -126,10 +126,7 @@ impl Handler {
             let mut partitions = Vec::new();
             for ReassignablePartition { index, replicas } in topic.partitions {
                 partitions.push(match replicas {
-                    Some(replicas) => {
-                        let moved = self.reassign(&topic.name, index, replicas, deadline).await;
-                        outcome(index, moved)
-                    }
+                    Some(replicas) => self.reassign(&topic.name, index, replicas, deadline).await,
                     None => self.cancel_reassignment(&topic.name, index, deadline).await,
                 });
             }
@@ -144,13 +141,13 @@ impl Handler {
         index: i32,
         replicas: Vec<i32>,
         deadline: Instant,
-    ) -> Result<(), ApiError> {
+    ) -> PartitionOutcome {
         let reassign = v1::ReassignPartitionsRequest {
             topic: topic.to_owned(),
             partitions: vec![partition_replicas(index, replicas)],
             ..Default::default()
         };
-        self.call_until(reassign, deadline).await.map(drop)
+        outcome(index, self.call_until(reassign, deadline).await.map(drop))
     }
 
     async fn cancel_reassignment(

@@ -1,7 +1,7 @@
 //! CreateTopics, CreatePartitions and DeleteTopics. The controller validates the changes.
 
 use super::configs::topic_configs;
-use super::errors::{code, failed};
+use super::errors::{code_and_message, failed};
 use super::options::is_fixed;
 use super::{Handler, deadline, partition_index, repeated, split_duplicates};
 use ottla_broker::admin::DeleteTopicById;
@@ -93,10 +93,9 @@ impl Handler {
     ) -> CreatePartitionsResponse {
         let deadline = deadline(request.timeout_ms);
         let mut results = Vec::new();
-        let outcome = |name, error: Option<ApiError>| CreatedPartitions {
-            name,
-            error_code: error.as_ref().map_or(ErrorCode::None, code),
-            error_message: error.map(|error| error.message),
+        let outcome = |name, error: Option<ApiError>| {
+            let (error_code, error_message) = code_and_message(error);
+            CreatedPartitions { name, error_code, error_message }
         };
         let (singles, duplicates) = split_duplicates(request.topics, |topic| topic.name.clone());
         results.extend(duplicates.into_iter().map(|name| outcome(name, Some(repeated()))));
@@ -122,11 +121,9 @@ impl Handler {
         let deadline = deadline(request.timeout_ms);
         let named = |name: String| DeletableTopic { name: Some(name), ..Default::default() };
         let named = request.topic_names.into_iter().map(named);
-        let outcome = |topic: DeletableTopic, error: Option<ApiError>| DeletedTopic {
-            name: topic.name,
-            topic_id: topic.topic_id,
-            error_code: error.as_ref().map_or(ErrorCode::None, code),
-            error_message: error.map(|error| error.message),
+        let outcome = |topic: DeletableTopic, error: Option<ApiError>| {
+            let (error_code, error_message) = code_and_message(error);
+            DeletedTopic { name: topic.name, topic_id: topic.topic_id, error_code, error_message }
         };
         let requested = request.topics.into_iter().chain(named);
         let requested = requested.map(|topic| self.deletable(topic)).collect();

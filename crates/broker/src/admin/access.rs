@@ -29,15 +29,8 @@ impl Operation for ListAcls {
     type Response = Vec<Arc<Acl>>;
 
     async fn execute(self, call: Call<'_>) -> Result<Self::Response, ApiError> {
-        Ok(call
-            .broker
-            .image(self.local, call.deadline)
-            .await?
-            .access
-            .acls()
-            .iter()
-            .cloned()
-            .collect())
+        let image = call.broker.image(self.local, call.deadline).await?;
+        Ok(image.access.acls().iter().cloned().collect())
     }
 }
 

@@ -97,17 +97,11 @@ impl Operation for v1::GetClusterHealthRequest {
         let has_controller = controller_id.is_some() && described.is_ok();
         let described = described.unwrap_or_default();
         let starting = starting(&image, described.brokers_heard.as_ref());
-        let members = described.members;
-        let silent: Vec<u64> = members
-            .iter()
-            .filter(|member| member.voter && !member.up)
-            .map(|member| member.node_id)
-            .collect();
-        let behind: Vec<u64> = members
-            .iter()
-            .filter(|member| !member.voter && (!member.up || member.lag > MAX_MEMBER_LAG))
-            .map(|member| member.node_id)
-            .collect();
+        let members_where = |matches: fn(&v1::QuorumMember) -> bool| -> Vec<u64> {
+            described.members.iter().filter(|one| matches(one)).map(|one| one.node_id).collect()
+        };
+        let silent = members_where(|one| one.voter && !one.up);
+        let behind = members_where(|one| !one.voter && (!one.up || one.lag > MAX_MEMBER_LAG));
         let healthy = has_controller
             && silent.is_empty()
             && behind.is_empty()

@@ -69,11 +69,8 @@ pub struct AuthOptions {
 
 /// Authenticates callers and checks their permissions.
 pub struct Authorizer {
-    mode: AccessMode,
+    options: AuthOptions,
     pub(crate) metadata: Metadata,
-    tls: Option<Arc<Tls>>,
-    node_names: Vec<String>,
-    user_pattern: Option<Regex>,
     passwords: Semaphore,
     password_queue: Semaphore,
     /// Verified `authorization` headers are cached by their HMAC under this key.
@@ -84,30 +81,26 @@ pub struct Authorizer {
 }
 
 impl Authorizer {
-    pub(crate) fn new(options: AuthOptions, metadata: Metadata, audit: AuditLog) -> Self {
-        let AuthOptions { mode, tls, node_names, user_pattern, tokens } = options;
+    pub(crate) fn new(mut options: AuthOptions, metadata: Metadata, audit: AuditLog) -> Self {
         Self {
-            mode,
             metadata,
-            tls,
-            node_names,
-            user_pattern,
             passwords: Semaphore::new(CONCURRENT_PASSWORDS),
             password_queue: Semaphore::new(MAX_WAITING_PASSWORDS),
             header_key: hmac::Key::new(hmac::HMAC_SHA256, &rand::random::<[u8; 32]>()),
-            tokens: tokens.map(Tokens::new),
+            tokens: options.tokens.take().map(Tokens::new),
+            options,
             denials: Denials::default(),
             audit,
         }
     }
 
     pub fn is_disabled(&self) -> bool {
-        self.mode == AccessMode::Off
+        self.options.mode == AccessMode::Off
     }
 
     /// Whether requests are rejected rather than only logged.
     pub fn is_enforced(&self) -> bool {
-        self.mode == AccessMode::On
+        self.options.mode == AccessMode::On
     }
 
     /// The number of denials, including those that were only logged.

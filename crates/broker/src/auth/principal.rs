@@ -103,11 +103,11 @@ impl Authorizer {
             _ => Subject::default(),
         };
         let common_name = subject.common_name.as_deref();
-        let own = self.tls.as_ref().and_then(|tls| tls.subject().common_name);
+        let own = self.options.tls.as_ref().and_then(|tls| tls.subject().common_name);
         let is_node = common_name.is_some_and(|name| {
-            own.as_deref() == Some(name) || self.node_names.iter().any(|node| node == name)
+            own.as_deref() == Some(name) || self.options.node_names.iter().any(|node| node == name)
         });
-        let name = match &self.user_pattern {
+        let name = match &self.options.user_pattern {
             None => common_name,
             Some(pattern) => {
                 let found = pattern.captures(&subject.text);

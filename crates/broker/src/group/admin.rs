@@ -27,7 +27,7 @@ impl Operation for ListGroups {
     ) -> Result<Self::Response, ApiError> {
         let (consumer, classic) = tokio::join!(broker.groups.list(), broker.groups.list_classic());
         let consumer = consumer.into_iter().map(|(id, group)| {
-            let (state, members) = (messages::state(&group), group.members.len());
+            let (state, members) = (group.state(), group.members.len());
             (id, GroupSummary::Consumer { state, epoch: group.record.epoch, members })
         });
         let mut all: Self::Response = consumer.collect();

@@ -49,7 +49,8 @@ impl Operation<CoordinatorError> for CommitOffsets {
             commits = resolve_all(call, &offsets).await?;
             if let Err(beyond_end) = check_ends(call, &commits).await {
                 // A member that may not commit at all must learn that first, in order to rejoin.
-                commit(call, &group, committer, Vec::new()).await?;
+                coordinate(call, &group, broker.groups.commit(&group, committer, Vec::new()))
+                    .await?;
                 return Err(beyond_end.into());
             }
         } else {
@@ -58,7 +59,8 @@ impl Operation<CoordinatorError> for CommitOffsets {
             errors = offsets.iter().map(|offset| add(offset).err()).collect();
         }
         let Some((producer, transaction)) = transaction else {
-            return commit(call, &group, committer, commits).await.map(|()| errors);
+            let commit = broker.groups.commit(&group, committer, commits);
+            return coordinate(call, &group, commit).await.map(|()| errors);
         };
         let (asked_at, coordinator_epoch) =
             broker.transactions.admit_offsets(partition, producer, &transaction, deadline).await?;
@@ -88,23 +90,6 @@ impl Operation for AddOffsets {
     async fn execute(self, call: Call<'_>) -> Result<(), ApiError> {
         let partition = offsets_partition(call, &self.group).await?;
         add_partitions(call, &self.id, self.producer, [partition].into()).await
-    }
-}
-
-async fn commit(
-    call: Call<'_>,
-    group: &str,
-    committer: CommittedBy,
-    commits: Vec<Commit>,
-) -> Result<(), CoordinatorError> {
-    let groups = &call.broker.groups;
-    match committer {
-        CommittedBy::Consumer(committer) => {
-            coordinate(call, group, groups.commit(group, committer, commits)).await
-        }
-        CommittedBy::Member(member) => {
-            coordinate(call, group, groups.classic_commit(group, member, commits)).await
-        }
     }
 }
 

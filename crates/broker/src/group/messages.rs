@@ -1,7 +1,7 @@
 //! Validates group requests, and converts between `v1` messages and coordinator types.
 
 use ottla_coordinator::group::consumer::{
-    Assignor, Departure, Group, GroupId, GroupState, Heartbeat, Member, MemberId, OffsetRecord,
+    Assignor, Departure, Group, GroupId, Heartbeat, Member, MemberId, OffsetRecord,
 };
 use ottla_metadata::image::Image;
 use ottla_proto::v1::{self, ErrorReason as R};
@@ -151,22 +151,13 @@ pub(super) fn partitions(
     image: &Image,
     partitions: &BTreeSet<PartitionId>,
 ) -> Vec<v1::TopicPartitions> {
-    let mut topics: Vec<v1::TopicPartitions> = Vec::new();
-    let mut last = None;
-    for id in partitions {
-        if last != Some(id.topic) {
-            last = Some(id.topic);
-            topics.push(v1::TopicPartitions {
-                topic_id: id.topic.to_wire().into(),
-                topic: name_of(image, id.topic),
-                partitions: Vec::new(),
-            });
-        }
-        if let Some(topic) = topics.last_mut() {
-            topic.partitions.push(id.index);
-        }
-    }
-    topics
+    let ids = Vec::from_iter(partitions);
+    let topic = |ids: &[&PartitionId]| v1::TopicPartitions {
+        topic_id: ids[0].topic.to_wire().into(),
+        topic: name_of(image, ids[0].topic),
+        partitions: ids.iter().map(|id| id.index).collect(),
+    };
+    ids.chunk_by(|a, b| a.topic == b.topic).map(topic).collect()
 }
 
 pub(super) fn committed(
@@ -182,14 +173,6 @@ pub(super) fn committed(
         leader_epoch: record.leader_epoch,
         metadata: record.metadata.clone(),
         committed_at_ms: record.committed_at_ms,
-    }
-}
-
-pub(super) fn state(group: &Group) -> v1::GroupState {
-    match group.state() {
-        GroupState::Empty => v1::GroupState::Empty,
-        GroupState::Reconciling => v1::GroupState::Reconciling,
-        GroupState::Stable => v1::GroupState::Stable,
     }
 }
 
@@ -213,7 +196,7 @@ pub(super) fn describe(image: &Image, name: &str, group: &Group) -> v1::Describe
     v1::DescribeGroupResponse {
         header: None,
         group: name.to_owned(),
-        state: state(group).into(),
+        state: group.state().into(),
         epoch: group.record.epoch,
         assignor: group.record.assignor.name().to_owned(),
         members: group.members.iter().map(member).collect(),

@@ -3,7 +3,7 @@
 use super::dead_letter::dead_letter;
 use super::recent::Recent;
 use crate::internal_topics;
-use crate::log::{FetchParams, Partitions};
+use crate::log::{FetchParams, Partitions, Position};
 use futures::FutureExt as _;
 use futures::future::BoxFuture;
 use ottla_coordinator::share::{DeadLetter, JobLog, Read, ReadFrom};
@@ -94,15 +94,8 @@ impl JobRecords {
         let empty_at = |at| Read { from: at, next: at, log_start: at, ..Read::default() };
         let offset = match from {
             ReadFrom::At(offset) => offset,
-            ReadFrom::Start => return self.first(id, 0).await.map(empty_at),
-            ReadFrom::End => {
-                let image = self.partitions.metadata.image();
-                let position = self
-                    .partitions
-                    .position(&image, id, 0, Instant::now() + REQUEST_TIMEOUT)
-                    .await?;
-                return Ok(empty_at(position.high_watermark));
-            }
+            ReadFrom::Start => return Ok(empty_at(self.position(id, 0).await?.next)),
+            ReadFrom::End => return Ok(empty_at(self.position(id, 0).await?.high_watermark)),
         };
         let topic = self.topic(id)?;
         let found = self
@@ -118,18 +111,16 @@ impl JobRecords {
             }),
             // Retention has deleted the offset.
             Err(error) if error.reason == R::OffsetOutOfRange => {
-                self.first(id, offset).await.map(empty_at)
+                Ok(empty_at(self.position(id, offset).await?.next))
             }
             Err(error) => Err(error),
         }
     }
 
-    /// Returns the first existing offset at or after `offset`, or the end of the log.
-    async fn first(&self, id: PartitionId, offset: Offset) -> Result<Offset, ApiError> {
+    /// Locates the first record at or after `offset`, and the end of the partition.
+    async fn position(&self, id: PartitionId, offset: Offset) -> Result<Position, ApiError> {
         let image = self.partitions.metadata.image();
-        let position =
-            self.partitions.position(&image, id, offset, Instant::now() + REQUEST_TIMEOUT).await?;
-        Ok(position.next)
+        self.partitions.position(&image, id, offset, Instant::now() + REQUEST_TIMEOUT).await
     }
 
     /// Reads one record. Returns `None` if it is no longer in the log.

@@ -90,11 +90,7 @@ impl Worker {
 
     /// Fails if the caller has lost its login or a permission.
     pub fn reauthorize(&self) -> Result<(), ApiError> {
-        if self.broker.authorizer.is_enforced() {
-            self.context.authorize(&self.start.permission())
-        } else {
-            Ok(())
-        }
+        self.context.reauthorize(&self.start.permission())
     }
 
     /// The coordinator's address, for clients that want to save a hop.
@@ -236,29 +232,16 @@ impl Worker {
 
     /// Ties a settlement to the lease that the client received.
     fn resolve(&self, settlement: v1::Settlement) -> Result<Acknowledgement, ApiError> {
-        let v1::Settlement {
-            topic,
-            partition,
-            offset,
-            deliveries,
-            lease_id,
-            verdict,
-            pause_ms,
-            cause,
-            ..
-        } = settlement;
+        let v1::Settlement { topic, partition, offset, cause, .. } = settlement;
         // The worker's own topics are authorized continuously, but a settlement can name any.
         if !self.start.topics.contains(&topic) {
             self.context.authorize(&Permission::topic(Read, &topic))?;
         }
         let partition = partition_of(&self.broker.metadata.image(), &topic, partition)?;
-        let lease = Leased {
-            offset,
-            deliveries: u16::try_from(deliveries).unwrap_or(u16::MAX),
-            id: lease_id,
-        };
-        let (record, verdict) =
-            (AcquiredRecord { partition, lease }, share::read_verdict(verdict, pause_ms)?);
+        let deliveries = u16::try_from(settlement.deliveries).unwrap_or(u16::MAX);
+        let lease = Leased { offset, deliveries, id: settlement.lease_id };
+        let record = AcquiredRecord { partition, lease };
+        let verdict = share::read_verdict(settlement.verdict, settlement.pause_ms)?;
         Ok(self.leases.lock().resolve(topic, Acknowledgement { record, verdict, cause }))
     }
 

@@ -99,20 +99,14 @@ impl Operation for v1::PauseCommitsRequest {
 }
 
 fn state(transaction: &Transaction) -> v1::TransactionState {
-    let ended = |commit, committed, aborted| if commit { committed } else { aborted };
+    use v1::TransactionState as S;
     match &transaction.state {
-        State::Empty => v1::TransactionState::Empty,
-        State::Ongoing { .. } => v1::TransactionState::Ongoing,
-        State::Prepare(prepared) => ended(
-            prepared.outcome.is_commit(),
-            v1::TransactionState::PrepareCommit,
-            v1::TransactionState::PrepareAbort,
-        ),
-        State::Complete(outcome) => ended(
-            outcome.is_commit(),
-            v1::TransactionState::CompleteCommit,
-            v1::TransactionState::CompleteAbort,
-        ),
+        State::Empty => S::Empty,
+        State::Ongoing { .. } => S::Ongoing,
+        State::Prepare(prepared) if prepared.outcome.is_commit() => S::PrepareCommit,
+        State::Prepare(_) => S::PrepareAbort,
+        State::Complete(outcome) if outcome.is_commit() => S::CompleteCommit,
+        State::Complete(_) => S::CompleteAbort,
     }
 }
 

@@ -101,10 +101,18 @@ impl GroupCoordinator {
         .await
     }
 
-    /// Commits offsets.
-    pub async fn commit(&self, group: &str, by: Committer, commits: Vec<Commit>) -> Result<()> {
+    /// Commits offsets, in either kind of group.
+    pub async fn commit(&self, group: &str, by: CommittedBy, commits: Vec<Commit>) -> Result<()> {
         self.execute(group, move |shard, batch, id| {
-            shard.check_not_classic(id)?;
+            let by = match by {
+                CommittedBy::Consumer(committer) => {
+                    shard.check_not_classic(id).map(|()| committer)?
+                }
+                CommittedBy::Member(member) => {
+                    shard.current.extends_leases = true;
+                    shard.committer(id, &member, &commits, false)?
+                }
+            };
             let records = shard.groups.commit(id, &by, commits, shard.now())?;
             Ok(shard.try_apply(batch, &records)?)
         })
@@ -224,22 +232,6 @@ impl GroupCoordinator {
             let (results, completed) = shard.classic.leave(id, &members, shard.now().monotonic);
             shard.store_classic(batch, completed);
             shard.respond_classic(batch, reply, Ok(results));
-        })
-        .await
-    }
-
-    /// Commits offsets for a Kafka client, in either kind of group.
-    pub async fn classic_commit(
-        &self,
-        group: &str,
-        member: classic::Member,
-        commits: Vec<Commit>,
-    ) -> Result<()> {
-        self.execute(group, move |shard, batch, id| {
-            shard.current.extends_leases = true;
-            let committer = shard.committer(id, &member, &commits, false)?;
-            let records = shard.groups.commit(id, &committer, commits, shard.now())?;
-            Ok(shard.try_apply(batch, &records)?)
         })
         .await
     }

@@ -1,8 +1,7 @@
 //! The in-memory state of share groups: while their records are replayed, and afterwards.
 
 use super::core::{
-    Depth, Group, GroupOptions, Millis, Queue, Record, Remembered, ShareRecord, Subscription,
-    Verdict,
+    Group, GroupOptions, Millis, Queue, Record, Remembered, ShareRecord, Subscription, Verdict,
 };
 use super::requests::Acknowledgement;
 use crate::group::consumer::{GroupId, MemberId};
@@ -172,10 +171,13 @@ impl<T> Entry<T> {
     }
 
     pub(crate) fn describe(&self, id: &str, image: &Image) -> v1::DescribeShareGroupResponse {
-        let depths = self.group.queues().map(|(_, queue)| Depth::of(queue));
-        let all = depths.fold(Depth::default(), |sum, depth| sum + depth);
+        let mut totals = [0; 4];
+        for (_, queue) in self.group.queues() {
+            totals.iter_mut().zip(queue.counts()).for_each(|(sum, count)| *sum += count as u64);
+        }
+        let [ready, leased, later, dead] = totals;
         let partitions = self.group.queues().filter_map(|(id, queue)| {
-            let Depth { ready, leased, later, dead } = Depth::of(queue);
+            let [ready, leased, later, dead] = queue.counts().map(|count| count as u64);
             Some(v1::SharePartition {
                 topic: image.topics.get(&id.topic)?.name.clone(),
                 partition: id.index,
@@ -201,10 +203,10 @@ impl<T> Entry<T> {
             group: Some(v1::ListedShareGroup {
                 group: id.to_owned(),
                 workers: u32::try_from(workers.len()).unwrap_or(u32::MAX),
-                ready: all.ready,
-                leased: all.leased,
-                later: all.later,
-                dead: all.dead,
+                ready,
+                leased,
+                later,
+                dead,
                 unread: 0,
                 oldest_ms: None,
                 dead_letters: self.group.queues().map(|(_, queue)| queue.dead_letters()).sum(),

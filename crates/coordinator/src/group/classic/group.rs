@@ -3,12 +3,13 @@
 mod stored;
 
 use super::requests::{
-    Answer, Described, DescribedMember, Join, Joined, JoinedMember, Leave, Protocol, State, Sync,
-    Synced,
+    Answer, Described, DescribedMember, Join, Joined, JoinedMember, Leave, State, Sync, Synced,
+    protocol_bytes,
 };
 use super::{Answered, ClassicError as E, Member as Sender};
 use crate::group::consumer::Millis;
 use bytes::Bytes;
+use ottla_proto::internal::v1::ClassicMemberValue;
 use std::collections::BTreeMap;
 use stored::Stored;
 
@@ -39,12 +40,8 @@ enum Phase {
 
 #[derive(Debug)]
 struct Member<T> {
-    instance_id: Option<String>,
-    client_id: String,
-    client_host: String,
-    session_timeout_ms: u32,
-    rebalance_timeout_ms: u32,
-    protocols: Vec<Protocol>,
+    /// The parameters of its latest join, as they are stored.
+    value: ClassicMemberValue,
     assignment: Bytes,
     /// Whether the log has its latest join.
     is_stored: bool,
@@ -56,14 +53,9 @@ struct Member<T> {
 }
 
 impl<T> Member<T> {
-    fn new(join: Join, now: Millis) -> Self {
+    fn new(value: ClassicMemberValue, now: Millis) -> Self {
         Self {
-            instance_id: join.instance_id,
-            client_id: join.client_id,
-            client_host: join.client_host,
-            session_timeout_ms: join.session_timeout_ms,
-            rebalance_timeout_ms: join.rebalance_timeout_ms,
-            protocols: join.protocols,
+            value,
             assignment: Bytes::new(),
             is_stored: false,
             heard: now,
@@ -75,11 +67,11 @@ impl<T> Member<T> {
     /// When it counts as dead. One that waits is not expected to say anything.
     fn ends(&self) -> Option<Millis> {
         let waits = self.joins.is_some() || self.syncs.is_some();
-        (!waits).then(|| self.heard + Millis::from(self.session_timeout_ms))
+        (!waits).then(|| self.heard + Millis::from(self.value.session_timeout_ms))
     }
 
     fn metadata(&self, protocol: &str) -> Bytes {
-        let found = self.protocols.iter().find(|known| known.name == protocol);
+        let found = self.value.protocols.iter().find(|known| known.name == protocol);
         found.map_or_else(Bytes::new, |found| found.metadata.clone())
     }
 }
@@ -127,9 +119,9 @@ impl<T> Group<T> {
     pub(super) fn describe(&self) -> Described {
         let member = |(id, member): (&String, &Member<T>)| DescribedMember {
             member: id.clone(),
-            instance_id: member.instance_id.clone(),
-            client_id: member.client_id.clone(),
-            client_host: member.client_host.clone(),
+            instance_id: member.value.instance_id.clone(),
+            client_id: member.value.client_id.clone(),
+            client_host: member.value.client_host.clone(),
             metadata: member.metadata(&self.protocol),
             assignment: member.assignment.clone(),
         };
@@ -150,7 +142,7 @@ impl<T> Group<T> {
     pub(super) fn bytes(&self) -> usize {
         let member = |one: &Member<T>| {
             ENTRY_BYTES
-                + one.protocols.iter().map(Protocol::bytes).sum::<usize>()
+                + one.value.protocols.iter().map(protocol_bytes).sum::<usize>()
                 + one.assignment.len()
         };
         self.members.values().map(member).sum::<usize>() + ENTRY_BYTES * (1 + self.promised.len())
@@ -215,7 +207,7 @@ impl<T> Group<T> {
 
     /// The member of this instance.
     fn of_instance(&self, instance: &str) -> Option<&String> {
-        let same = |member: &Member<T>| member.instance_id.as_deref() == Some(instance);
+        let same = |member: &Member<T>| member.value.instance_id.as_deref() == Some(instance);
         self.members.iter().find(|(_, member)| same(member)).map(|(id, _)| id)
     }
 
@@ -232,8 +224,9 @@ impl<T> Group<T> {
     }
 
     fn common_protocols(&self) -> Vec<String> {
-        let has = |member: &Member<T>, name: &str| member.protocols.iter().any(|p| p.name == name);
-        let first = self.members.values().next().map_or(&[][..], |member| &member.protocols);
+        let has =
+            |member: &Member<T>, name: &str| member.value.protocols.iter().any(|p| p.name == name);
+        let first = self.members.values().next().map_or(&[][..], |member| &member.value.protocols);
         let common = first.iter().filter(|p| self.members.values().all(|m| has(m, &p.name)));
         common.map(|protocol| protocol.name.clone()).collect()
     }
@@ -251,7 +244,15 @@ impl<T> Group<T> {
             self.protocol_type.clone_from(&join.protocol_type);
         }
         let Join { knows_skipped_assignment, same_subscription, .. } = join;
-        let mut member = Member::new(join, now);
+        let value = ClassicMemberValue {
+            instance_id: join.instance_id,
+            client_id: join.client_id,
+            client_host: join.client_host,
+            session_timeout_ms: join.session_timeout_ms,
+            rebalance_timeout_ms: join.rebalance_timeout_ms,
+            protocols: join.protocols,
+        };
+        let mut member = Member::new(value, now);
         let before = replaces.as_ref().and_then(|replaced| self.members.remove(replaced));
         let is_new = before.is_none();
         let is_restart = replaces.as_ref().is_some_and(|replaced| *replaced != id);
@@ -260,11 +261,11 @@ impl<T> Group<T> {
         if let Some(before) = before {
             changed = match is_restart {
                 // Only what the group goes by matters: a client's other protocols may have gone.
-                true => !member.protocols.iter().any(|offered| {
+                true => !member.value.protocols.iter().any(|offered| {
                     offered.name == self.protocol
                         && same_subscription(&before.metadata(&self.protocol), &offered.metadata)
                 }),
-                false => before.protocols != member.protocols,
+                false => before.value.protocols != member.value.protocols,
             };
             member.assignment = before.assignment;
             let fenced = [before.joins, before.syncs].into_iter().flatten();
@@ -319,7 +320,7 @@ impl<T> Group<T> {
     }
 
     fn longest_rebalance(&self) -> Millis {
-        let longest = self.members.values().map(|member| member.rebalance_timeout_ms).max();
+        let longest = self.members.values().map(|member| member.value.rebalance_timeout_ms).max();
         longest.unwrap_or_default().into()
     }
 
@@ -331,7 +332,8 @@ impl<T> Group<T> {
             return Vec::new();
         }
         // A static member may come back within its session.
-        self.members.retain(|_, member| member.joins.is_some() || member.instance_id.is_some());
+        self.members
+            .retain(|_, member| member.joins.is_some() || member.value.instance_id.is_some());
         self.generation += 1;
         if self.members.is_empty() {
             (self.phase, self.leader, self.became_empty) = (Phase::Empty, None, true);
@@ -358,7 +360,8 @@ impl<T> Group<T> {
         let common = self.common_protocols();
         let mut votes: BTreeMap<&str, usize> = BTreeMap::new();
         for member in self.members.values() {
-            let prefers = member.protocols.iter().find(|protocol| common.contains(&protocol.name));
+            let prefers =
+                member.value.protocols.iter().find(|protocol| common.contains(&protocol.name));
             *votes.entry(prefers.map_or("", |protocol| &protocol.name)).or_default() += 1;
         }
         // A tie keeps the current one.
@@ -372,7 +375,7 @@ impl<T> Group<T> {
         let leader = self.leader.clone().unwrap_or_default();
         let told = |(id, member): (&String, &Member<T>)| JoinedMember {
             member: id.clone(),
-            instance_id: member.instance_id.clone(),
+            instance_id: member.value.instance_id.clone(),
             metadata: member.metadata(&self.protocol),
         };
         let members = if leader == id { self.members.iter().map(told).collect() } else { vec![] };

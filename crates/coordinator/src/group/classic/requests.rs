@@ -3,16 +3,10 @@
 use bytes::Bytes;
 
 /// A way to assign partitions, and what the member says about itself in it.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Protocol {
-    pub name: String,
-    pub metadata: Bytes,
-}
+pub type Protocol = ottla_proto::internal::v1::ClassicProtocol;
 
-impl Protocol {
-    pub(super) fn bytes(&self) -> usize {
-        size_of::<Self>() + self.name.len() + self.metadata.len()
-    }
+pub(super) fn protocol_bytes(protocol: &Protocol) -> usize {
+    size_of::<Protocol>() + protocol.name.len() + protocol.metadata.len()
 }
 
 #[derive(Clone, Debug)]
@@ -43,7 +37,7 @@ pub struct Join {
 impl Join {
     pub(super) fn bytes(&self) -> usize {
         let names = [&self.client_id, &self.protocol_type].into_iter().chain(&self.instance_id);
-        names.map(String::len).chain(self.protocols.iter().map(Protocol::bytes)).sum()
+        names.map(String::len).chain(self.protocols.iter().map(protocol_bytes)).sum()
     }
 }
 

@@ -20,6 +20,7 @@ use super::records::{
 use super::subscription::Patterns;
 use super::topics::Topics;
 use crate::group::consumer::ids::{GroupId, MemberId};
+use ottla_proto::v1::GroupState;
 use ottla_proto::{PartitionId, TopicId};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -53,16 +54,6 @@ impl Member {
         let current = &self.current;
         current.epoch == epoch && current.revoking.is_empty() && current.assigned == self.target
     }
-}
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum GroupState {
-    /// It has no members.
-    Empty,
-    /// Some member is still to give back or to take a partition.
-    Reconciling,
-    /// Every member has its target.
-    Stable,
 }
 
 /// A consumer group: its members and their partitions, and its offsets.

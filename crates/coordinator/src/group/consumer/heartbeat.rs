@@ -127,8 +127,8 @@ impl Groups {
         if news && beat.owned.as_ref().is_none_or(|owned| !assigned.is_subset(owned)) {
             draft.may_read_more(beat);
         }
-        let (records, member) = draft.end();
-        Ok((records, HeartbeatAnswer { epoch: member.epoch, assignment }))
+        let epoch = draft.sender().epoch;
+        Ok((draft.records, HeartbeatAnswer { epoch, assignment }))
     }
 
     /// Extends the member's session, whether the heartbeat changed anything or not.
@@ -222,10 +222,7 @@ impl Groups {
         now: Now,
     ) -> Vec<Record> {
         let mut draft = self.groups[id].clone();
-        let mut records = Vec::new();
-        for member in gone {
-            records.extend(removal(id, member));
-        }
+        let mut records: Vec<_> = gone.iter().flat_map(|member| removal(id, member)).collect();
         records.iter().for_each(|record| draft.replay(record));
         records.extend(draft.next_epoch(id, topics, &self.patterns, now.wall_ms));
         records
@@ -333,15 +330,11 @@ impl<'a> Draft<'a> {
             self.add([Record::Member(id.clone(), member.clone(), Some(record))]);
             return self.add([Record::Target(id, member, Some(target))]);
         }
-        let known = match known {
-            Known::Here(member) => Some(member),
-            Known::New | Known::Back(_) => None,
-        };
-        if known.is_none_or(|known| known.record != record) {
+        if !matches!(known, Known::Here(member) if member.record == record) {
             self.add([Record::Member(id.clone(), member.clone(), Some(record))]);
         }
         // A member that joins again reads nothing.
-        if known.is_some() && beat.epoch == 0 {
+        if matches!(known, Known::Here(_)) && beat.epoch == 0 {
             let reset = CurrentRecord { sequence: beat.sequence, ..CurrentRecord::default() };
             self.add([Record::Current(id, member, Some(reset))]);
         }
@@ -395,10 +388,5 @@ impl<'a> Draft<'a> {
 
     fn sender(&self) -> &CurrentRecord {
         &self.group().members[self.member].current
-    }
-
-    fn end(self) -> (Vec<Record>, CurrentRecord) {
-        let current = self.sender().clone();
-        (self.records, current)
     }
 }

@@ -51,10 +51,11 @@ mod topics;
 
 pub use assign::Assignor;
 pub use error::GroupError;
-pub use group::{Group, GroupState, Member};
+pub use group::{Group, Member};
 pub use heartbeat::{Departure, Heartbeat, HeartbeatAnswer};
 pub use ids::{GroupId, MemberId};
 pub use offsets::{Commit, Committer, MAX_COMMIT_METADATA_BYTES, MAX_OFFSET_METADATA_BYTES};
+pub use ottla_proto::v1::GroupState;
 pub use pending::InTransaction;
 pub use records::{
     CurrentRecord, GroupRecord, MemberRecord, OffsetRecord, PendingRecord, Record, Wanted,
@@ -150,7 +151,7 @@ impl Groups {
     /// Applies a record: the only thing that changes a group.
     pub fn replay(&mut self, record: &Record) {
         if let Record::Silent(members) = record {
-            return self.sessions.wrote(members.clone());
+            return self.sessions.written.clone_from(members);
         }
         let patterns = match record {
             Record::Member(_, _, Some(member)) => member.pattern.iter().collect(),

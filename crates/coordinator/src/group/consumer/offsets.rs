@@ -83,13 +83,9 @@ impl Groups {
 
     /// Committed offsets of all groups.
     pub fn committed(&self) -> impl Iterator<Item = (GroupId, PartitionId, Offset)> {
-        let of = |(id, group): (&GroupId, &Group)| {
-            let id = id.clone();
-            let offsets: Vec<_> =
-                group.offsets.iter().map(|(of, record)| (*of, record.offset)).collect();
-            offsets.into_iter().map(move |(of, offset)| (id.clone(), of, offset))
-        };
-        self.groups.iter().flat_map(of)
+        self.groups.iter().flat_map(|(id, group)| {
+            group.offsets.iter().map(move |(of, record)| (id.clone(), *of, record.offset))
+        })
     }
 
     /// Deletes the committed and pending offsets of these partitions, whoever reads them.

@@ -9,7 +9,7 @@ use crate::records::{EncodedRecord, UnreadableRecord, lists, partitions, topic_i
 use ottla_metadata::records::FeatureLevel;
 use ottla_proto::internal::v1 as wire;
 use ottla_proto::internal::v1::group_record_key::Fact as Key;
-use ottla_proto::{LeaderEpoch, Offset, PartitionId, TopicId};
+use ottla_proto::{LeaderEpoch, PartitionId, TopicId};
 use prost::Message as _;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::LazyLock;
@@ -86,18 +86,9 @@ pub struct CurrentRecord {
     pub gain_epoch: Option<u32>,
 }
 
-/// A committed offset.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct OffsetRecord {
-    /// The next record to be read.
-    pub offset: Offset,
-    /// Leader epoch of the last record read, if its reader knew it.
-    pub leader_epoch: Option<u32>,
-    /// For the reader's own use.
-    pub metadata: String,
-    /// Time of the commit, in milliseconds since the Unix epoch.
-    pub committed_at_ms: u64,
-}
+/// A committed offset, as it is stored: the next offset to read, the leader epoch of the last
+/// record read if known, the consumer's own metadata, and the commit time in Unix milliseconds.
+pub type OffsetRecord = wire::OffsetValue;
 
 /// The offsets of a producer's open transaction.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -186,7 +177,7 @@ impl Record {
             Self::Offset(_, id, record) => {
                 let (topic_id, partition) = (id.topic.to_wire().into(), id.index);
                 let key = wire::OffsetKey { topic_id, partition };
-                (Key::OffsetOf(key), record.as_ref().map(encode_offset))
+                (Key::OffsetOf(key), record.as_ref().map(OffsetRecord::encode_to_vec))
             }
             Self::Pending(_, producer_id, record) => {
                 let key = wire::PendingKey { producer_id: *producer_id };
@@ -227,7 +218,7 @@ impl Record {
             }
             Key::OffsetOf(key) => {
                 let id = PartitionId { topic: topic_id(&key.topic_id)?, index: key.partition };
-                Self::Offset(group, id, value.map(decode_offset).transpose()?)
+                Self::Offset(group, id, value.map(OffsetRecord::decode).transpose()?)
             }
             Key::OfClassicGroup(_) | Key::OfClassicMember(_) => {
                 return Err(UnreadableRecord::Unknown);
@@ -347,37 +338,11 @@ fn decode_current(value: &[u8]) -> Result<CurrentRecord, UnreadableRecord> {
     })
 }
 
-fn encode_offset(record: &OffsetRecord) -> Vec<u8> {
-    offset_value(record).encode_to_vec()
-}
-
-fn offset_value(record: &OffsetRecord) -> wire::OffsetValue {
-    wire::OffsetValue {
-        offset: record.offset,
-        leader_epoch: record.leader_epoch,
-        metadata: record.metadata.clone(),
-        committed_at_ms: record.committed_at_ms,
-    }
-}
-
-fn decode_offset(value: &[u8]) -> Result<OffsetRecord, UnreadableRecord> {
-    Ok(offset_record(wire::OffsetValue::decode(value)?))
-}
-
-fn offset_record(value: wire::OffsetValue) -> OffsetRecord {
-    OffsetRecord {
-        offset: value.offset,
-        leader_epoch: value.leader_epoch,
-        metadata: value.metadata,
-        committed_at_ms: value.committed_at_ms,
-    }
-}
-
 fn encode_pending(record: &PendingRecord) -> Vec<u8> {
     let offset = |(id, record): (&PartitionId, &OffsetRecord)| wire::PendingOffset {
         topic_id: id.topic.to_wire().into(),
         partition: id.index,
-        offset: Some(offset_value(record)),
+        offset: Some(record.clone()),
     };
     let offsets = record.offsets.iter().map(offset).collect();
     let (producer_epoch, coordinator_epoch) = (record.epoch.into(), record.coordinator_epoch.0);
@@ -388,7 +353,7 @@ fn decode_pending(value: &[u8]) -> Result<PendingRecord, UnreadableRecord> {
     let value = wire::PendingValue::decode(value)?;
     let offset = |one: wire::PendingOffset| {
         let id = PartitionId { topic: topic_id(&one.topic_id)?, index: one.partition };
-        Ok((id, offset_record(one.offset.ok_or(UnreadableRecord::Unknown)?)))
+        Ok((id, one.offset.ok_or(UnreadableRecord::Unknown)?))
     };
     Ok(PendingRecord {
         epoch: i16::try_from(value.producer_epoch).map_err(|_| UnreadableRecord::Unknown)?,

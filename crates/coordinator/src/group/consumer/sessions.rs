@@ -36,7 +36,7 @@ pub(super) struct Sessions {
     members: BTreeMap<Key, Waiting>,
     by_time: BTreeSet<(Millis, Key)>,
     /// Members that the log may have as silent, and for how many milliseconds at the time.
-    written: BTreeMap<Key, u32>,
+    pub(super) written: BTreeMap<Key, u32>,
 }
 
 impl Sessions {
@@ -114,24 +114,6 @@ impl Sessions {
         silent.sort_unstable_by(|a, b| b.cmp(a));
         silent.truncate(MOST_SILENT);
         silent.into_iter().map(|(silent_ms, key)| (key.clone(), silent_ms)).collect()
-    }
-
-    /// The silent members in the log are exactly these.
-    pub(super) fn wrote(&mut self, silent: BTreeMap<Key, u32>) {
-        self.written = silent;
-    }
-
-    /// They may be these: the write's outcome is unknown.
-    pub(super) fn may_have_written(&mut self, silent: BTreeMap<Key, u32>) {
-        self.written.extend(silent);
-    }
-
-    pub(super) fn may_be_written(&self, group: &GroupId, member: &MemberId) -> bool {
-        self.written.contains_key(&(group.clone(), member.clone()))
-    }
-
-    pub(super) fn has_written_any(&self) -> bool {
-        !self.written.is_empty()
     }
 
     /// A member's time to give partitions back counts from when it was told to.

@@ -27,14 +27,14 @@ impl Groups {
     /// Whether the log may have the sender as silent.
     #[must_use]
     pub fn stands_as_silent(&self, beat: &Heartbeat) -> bool {
-        self.sessions.may_be_written(&beat.group, &beat.member)
+        self.sessions.written.contains_key(&(beat.group.clone(), beat.member.clone()))
     }
 
     /// Whether the record would change nothing in the log.
     #[must_use]
     pub fn is_no_news(&self, silence: &Record) -> bool {
         matches!(silence, Record::Silent(members) if members.is_empty())
-            && !self.sessions.has_written_any()
+            && self.sessions.written.is_empty()
     }
 
     /// The record was written at that moment, `certainly` or perhaps.
@@ -42,9 +42,10 @@ impl Groups {
         let Record::Silent(members) = silence else { return };
         if certainly {
             self.told_silence = at.monotonic;
-            self.sessions.wrote(members);
+            self.sessions.written = members;
         } else {
-            self.sessions.may_have_written(members);
+            // The outcome of the write is unknown, so the log may have either set.
+            self.sessions.written.extend(members);
         }
     }
 }

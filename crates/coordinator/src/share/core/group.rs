@@ -42,41 +42,6 @@ pub struct AcquiredRecord {
     pub lease: Leased,
 }
 
-/// Jobs by what becomes of them.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Depth {
-    /// They wait for a worker, or for another with their key.
-    pub ready: u64,
-    /// They are being worked on.
-    pub leased: u64,
-    /// They are to be delivered later.
-    pub later: u64,
-    /// Their dead letters are to be written.
-    pub dead: u64,
-}
-
-impl std::ops::Add for Depth {
-    type Output = Self;
-
-    fn add(self, other: Self) -> Self {
-        Self {
-            ready: self.ready + other.ready,
-            leased: self.leased + other.leased,
-            later: self.later + other.later,
-            dead: self.dead + other.dead,
-        }
-    }
-}
-
-impl Depth {
-    /// Of one queue.
-    #[must_use]
-    pub fn of(queue: &Queue) -> Self {
-        let [ready, leased, later, dead] = queue.counts().map(|count| count as u64);
-        Self { ready, leased, later, dead }
-    }
-}
-
 /// A share group.
 #[derive(Clone, Debug, Default)]
 pub struct Group {

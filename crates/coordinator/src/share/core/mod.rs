@@ -39,7 +39,7 @@ mod subscription;
 mod tests;
 
 pub use fence::Fence;
-pub use group::{AcquiredRecord, Depth, Group, Member};
+pub use group::{AcquiredRecord, Group, Member};
 pub use job::read_job;
 pub use kept::{Change, Head, Kept, KeptState, Remembered};
 pub use options::{DeadLetters, GroupOptions, QueueOptions};

@@ -101,7 +101,7 @@ impl State {
 }
 
 /// The jobs of one partition for one group.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 pub struct Queue {
     options: QueueOptions,
     end: Offset,
@@ -131,17 +131,8 @@ impl Queue {
             options,
             end: remembered.head.end,
             dead_letters: remembered.head.dead_letters,
-            open: BTreeMap::new(),
-            ready: BTreeSet::new(),
-            times: BTreeSet::new(),
-            dead: BTreeSet::new(),
-            leased: BTreeSet::new(),
-            behind: 0,
-            order: Order::default(),
-            repeats: Repeats::default(),
-            cancelled: BTreeSet::new(),
-            changed: BTreeSet::new(),
             written: Some(remembered.head),
+            ..Self::default()
         };
         for (jobs, ids) in remembered.blocks.into_values() {
             jobs.into_iter().for_each(|job| queue.recall(job, now));

@@ -1,8 +1,8 @@
 //! How a producer begins with a transactional id (Kafka's `InitProducerId`).
 
+use super::Transactions;
 use super::error::check_id;
 use super::{Outcome, Producer, Record, State, Transaction, TransactionError, TransactionalId};
-use super::{TransactionOptions, Transactions};
 
 /// Most transactional ids of a partition: some hundred megabytes with the longest names.
 const MAX_IDS: usize = 100_000;
@@ -40,7 +40,10 @@ impl Transactions {
         now_ms: u64,
     ) -> Result<Initialized, TransactionError> {
         check_id(id)?;
-        check_timeout(asked.timeout_ms, &self.options)?;
+        let most = self.options.max_timeout_ms;
+        if !(1..=most).contains(&asked.timeout_ms) {
+            return Err(TransactionError::InvalidTimeout { got: asked.timeout_ms, most });
+        }
         let begin = |producer| {
             let Init { timeout_ms, expected } = asked;
             let state = State::Empty;
@@ -79,12 +82,4 @@ impl Transactions {
             State::Empty | State::Complete(_) => begin(known.producer.next(fresh)?),
         }
     }
-}
-
-fn check_timeout(timeout_ms: u32, options: &TransactionOptions) -> Result<(), TransactionError> {
-    let most = options.max_timeout_ms;
-    if (1..=most).contains(&timeout_ms) {
-        return Ok(());
-    }
-    Err(TransactionError::InvalidTimeout { got: timeout_ms, most })
 }

@@ -1,10 +1,8 @@
 //! A classic group as records in `__consumer_offsets`: one for the group, and one per member.
 
 use super::{Group, Member, Phase};
-use crate::group::classic::requests::Protocol;
 use crate::group::consumer::Millis;
 use crate::records::{EncodedRecord, UnreadableRecord};
-use bytes::Bytes;
 use ottla_proto::internal::v1::group_record_key::Fact as Key;
 use ottla_proto::internal::v1::{self as wire, ClassicGroupState as State};
 use prost::Message;
@@ -30,7 +28,7 @@ impl<T> Group<T> {
         for (id, member) in self.members.iter_mut().filter(|(_, member)| !member.is_stored) {
             member.is_stored = true;
             self.stored.members.insert(id.clone());
-            records.push((member_key(id.clone()), Some(member.value().encode_to_vec())));
+            records.push((member_key(id.clone()), Some(member.value.encode_to_vec())));
         }
         let value = self.value();
         if value != self.stored.group {
@@ -74,7 +72,8 @@ impl<T> Group<T> {
                 self.stored.group = value.map(Message::decode).transpose()?;
             }
             (Some(Key::OfClassicMember(key)), Some(value)) => {
-                self.members.insert(key.member_id, Member::restored(Message::decode(value)?));
+                let member = Member { is_stored: true, ..Member::new(Message::decode(value)?, 0) };
+                self.members.insert(key.member_id, member);
             }
             (Some(Key::OfClassicMember(key)), None) => drop(self.members.remove(&key.member_id)),
             _ => return Err(UnreadableRecord::Unknown),
@@ -101,37 +100,6 @@ impl<T> Group<T> {
         self.members.values_mut().for_each(|member| member.heard = start);
         for wire::ClassicAssignment { member_id, assignment } in value.assignments {
             self.members.entry(member_id).and_modify(|member| member.assignment = assignment);
-        }
-    }
-}
-
-impl<T> Member<T> {
-    fn value(&self) -> wire::ClassicMemberValue {
-        let protocol = |Protocol { name, metadata }| wire::ClassicProtocol { name, metadata };
-        wire::ClassicMemberValue {
-            instance_id: self.instance_id.clone(),
-            client_id: self.client_id.clone(),
-            client_host: self.client_host.clone(),
-            session_timeout_ms: self.session_timeout_ms,
-            rebalance_timeout_ms: self.rebalance_timeout_ms,
-            protocols: self.protocols.iter().cloned().map(protocol).collect(),
-        }
-    }
-
-    fn restored(value: wire::ClassicMemberValue) -> Self {
-        let protocol = |wire::ClassicProtocol { name, metadata }| Protocol { name, metadata };
-        Self {
-            instance_id: value.instance_id,
-            client_id: value.client_id,
-            client_host: value.client_host,
-            session_timeout_ms: value.session_timeout_ms,
-            rebalance_timeout_ms: value.rebalance_timeout_ms,
-            protocols: value.protocols.into_iter().map(protocol).collect(),
-            assignment: Bytes::new(),
-            is_stored: true,
-            heard: 0,
-            joins: None,
-            syncs: None,
         }
     }
 }
