@@ -151,9 +151,6 @@ impl ClientError {
     /// A stable name: the published reason, or the name of a client-side failure.
     #[must_use]
     pub fn reason_name(&self) -> &'static str {
-        if let Some(error) = self.api() {
-            return reason_name(error.reason);
-        }
         match self {
             Self::Api(error) => reason_name(error.reason),
             Self::Connect { .. } => "CONNECT_FAILED",

@@ -3,7 +3,7 @@
 
 use crate::backoff::{Backoff, Deadline};
 use crate::channel::Connection;
-use crate::error::{obstacle, timed_out, unknown_topic};
+use crate::error::{lost, obstacle, timed_out, unknown_topic};
 use crate::metadata::{FoundLeader, LeaderLookup};
 use crate::unknown_topic::UnknownTopicRetry;
 use crate::{Client, ClientError};
@@ -266,12 +266,10 @@ impl Client {
         tokio::select! {
             biased;
             answer = answer => answer,
-            () = superseded => Err(ClientError::Disconnected {
-                endpoint: leader.endpoint.clone(),
-                message: format!(
-                    "it does not answer, and no longer leads {topic}-{partition}"
-                ),
-            }),
+            () = superseded => {
+                let why = format!("it does not answer, and no longer leads {topic}-{partition}");
+                Err(lost(&leader.endpoint, &why))
+            }
         }
     }
 }

@@ -5,6 +5,7 @@
 
 use crate::backoff::Backoff;
 use crate::client::{Client, QUESTION_TIMEOUT, WeakClient};
+use crate::error::lost;
 use crate::{ClientError, HostPort};
 use ottla_proto::v1;
 use parking_lot::Mutex;
@@ -141,10 +142,7 @@ async fn receive(
                 let picture = answer.metadata.unwrap_or_default();
                 client.metadata().learn(endpoint, &header, picture, asked)
             }
-            Ok(None) => {
-                let message = "the node ended the watch".to_owned();
-                Err(ClientError::Disconnected { endpoint: endpoint.clone(), message })
-            }
+            Ok(None) => Err(lost(endpoint, "the node ended the watch")),
             Err(status) => Err(ClientError::from_status(&status, endpoint)),
         };
         match learnt {

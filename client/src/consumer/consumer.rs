@@ -1,12 +1,12 @@
 //! Reads many partitions: explicitly assigned ones, or those that a group assigns.
 
 use super::ConsumerBuilder;
-use super::shared::{Begin, Shared};
+use super::shared::{Begin, Presence, Shared};
 use super::types::{ConsumedBatch, ConsumedRecord, ConsumerError, Next, TopicPartition};
 use crate::consumer::fetch::shelf::{Given, Progress, Wants};
 use crate::consumer::group::commits::{self, COMMITS_WAITING};
 use crate::consumer::group::coordinator::CoordinatorLink;
-use crate::consumer::group::member::{COMMANDS_WAITING, Identity, MemberTask};
+use crate::consumer::group::member::{COMMANDS_WAITING, MemberTask};
 use crate::consumer::group::reset_position;
 use crate::consumer::shared::{Asked, Command, Outcome};
 use crate::{Client, ClientError, StartPosition};
@@ -15,7 +15,7 @@ use ottla_proto::{RequestId, v1};
 use parking_lot::Mutex;
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::sync::{mpsc, oneshot};
+use tokio::sync::{Notify, mpsc, oneshot, watch};
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, timeout};
 
@@ -75,27 +75,31 @@ impl ConsumerBuilder {
             return Err(ConsumerError::Invalid(what.to_owned()));
         }
         let group: Option<Arc<str>> = group.map(Into::into);
-        let member_id = member_id();
         let (commands, orders) = mpsc::channel(COMMANDS_WAITING);
         let (commits, asked) = mpsc::channel(COMMITS_WAITING);
         let every = options.auto_commit.filter(|_| group.is_some());
-        let shared = Arc::new(Shared::new(
-            client.clone(),
+        let shared = Arc::new(Shared {
+            client: client.clone(),
+            window: watch::Sender::new(options.window(1)),
             options,
-            group.clone(),
-            member_id.clone(),
-            is_member,
+            group: group.clone(),
+            shelf: Mutex::default(),
+            news: Notify::new(),
+            presence: Mutex::new(Presence { waiting: 0, last: Instant::now(), absent: false }),
+            lease: watch::Sender::new(is_member.then(clock)),
             clock,
+            epoch: watch::Sender::new(None),
+            member_id: RequestId::random().0.to_string(),
             commands,
             commits,
-        ));
+            closed: watch::Sender::new(false),
+        });
         let link = CoordinatorLink::new(client, group.clone().unwrap_or_default());
         let weak = Arc::downgrade(&shared);
         let committer = tokio::spawn(commits::run(weak, link.clone(), every, asked));
         let member = group.zip(subscription).map(|(group, subscription)| {
-            let identity = Identity { group, member_id };
-            let shared = Arc::clone(&shared);
-            let task = MemberTask::new(shared, link.clone(), identity, subscription, orders);
+            let task =
+                MemberTask::new(Arc::clone(&shared), link.clone(), group, subscription, orders);
             tokio::spawn(task.run())
         });
         let consumer = Consumer { shared, member: Mutex::new(member), committer };
@@ -405,9 +409,4 @@ impl Drop for Present<'_> {
         presence.waiting -= 1;
         presence.last = Instant::now();
     }
-}
-
-/// A unique member id.
-fn member_id() -> String {
-    RequestId::random().0.to_string()
 }

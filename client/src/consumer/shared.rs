@@ -47,7 +47,7 @@ pub(super) struct Shared {
     pub(super) news: Notify,
     pub(super) presence: Mutex<Presence>,
     /// Window of each partition's reader.
-    window: watch::Sender<Credit>,
+    pub(super) window: watch::Sender<Credit>,
     /// The member's lease: until when, by `clock`, records may be handed out. `None` without a
     /// membership.
     pub(super) lease: watch::Sender<Option<Duration>>,
@@ -63,36 +63,6 @@ pub(super) struct Shared {
 }
 
 impl Shared {
-    #[allow(clippy::too_many_arguments)] // called in one place
-    pub(super) fn new(
-        client: Client,
-        options: ConsumerOptions,
-        group: Option<Arc<str>>,
-        member_id: String,
-        is_member: bool,
-        clock: fn() -> Duration,
-        commands: mpsc::Sender<Command>,
-        commits: mpsc::Sender<Asked>,
-    ) -> Self {
-        let window = watch::Sender::new(options.window(1));
-        Self {
-            client,
-            options,
-            group,
-            shelf: Mutex::default(),
-            news: Notify::new(),
-            presence: Mutex::new(Presence { waiting: 0, last: Instant::now(), absent: false }),
-            window,
-            lease: watch::Sender::new(is_member.then(clock)),
-            clock,
-            epoch: watch::Sender::new(None),
-            member_id,
-            commands,
-            commits,
-            closed: watch::Sender::new(false),
-        }
-    }
-
     /// Whether records may be handed out now: always, or while the member's lease lasts.
     pub(super) fn may_hand_out(&self) -> bool {
         self.lease.borrow().is_none_or(|until| (self.clock)() < until)

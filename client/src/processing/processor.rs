@@ -10,6 +10,7 @@ use super::{ProcessingError, RetryPolicy};
 use crate::backoff::later;
 use crate::processing::now_ms;
 use crate::{ConsumedRecord, Consumer, Producer, StartPosition, TopicPartition};
+use futures::future::OptionFuture;
 use std::collections::BTreeMap;
 use std::fmt::Display;
 use std::time::Duration;
@@ -83,15 +84,9 @@ impl<'a> Processor<'a> {
     {
         loop {
             let next = self.waiting.values().min().copied();
-            let due = async {
-                match next {
-                    Some(at) => sleep_until(at).await,
-                    None => std::future::pending().await,
-                }
-            };
             let record = tokio::select! {
                 record = self.consumer.next_record() => record?,
-                () = due => {
+                Some(()) = OptionFuture::from(next.map(sleep_until)) => {
                     self.resume_due();
                     continue;
                 }

@@ -38,7 +38,6 @@ use parking_lot::Mutex;
 use queue::PartitionQueue;
 use std::collections::HashMap;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
 use tokio::sync::Semaphore;
 use tokio::task::JoinSet;
@@ -135,38 +134,11 @@ pub struct ProducerStats {
     pub possible_duplicates: u64,
 }
 
-#[derive(Default)]
-struct Stats {
-    records: AtomicU64,
-    bytes: AtomicU64,
-    failed: AtomicU64,
-    retries: AtomicU64,
-    in_doubt: AtomicU64,
-    possible_duplicates: AtomicU64,
-}
-
-impl Stats {
-    fn acknowledged(&self, records: &[NewRecord]) {
+impl ProducerStats {
+    fn acknowledged(&mut self, records: &[NewRecord]) {
         let len = |bytes: &Option<bytes::Bytes>| bytes.as_ref().map_or(0, bytes::Bytes::len);
-        let bytes: usize = records.iter().map(|r| len(&r.key) + len(&r.value)).sum();
-        self.records.fetch_add(records.len() as u64, Relaxed);
-        self.bytes.fetch_add(bytes as u64, Relaxed);
-    }
-
-    fn failed(&self, records: usize) {
-        self.failed.fetch_add(records as u64, Relaxed);
-    }
-
-    fn retried(&self) {
-        self.retries.fetch_add(1, Relaxed);
-    }
-
-    fn doubted(&self, records: usize) {
-        self.in_doubt.fetch_add(records as u64, Relaxed);
-    }
-
-    fn maybe_duplicated(&self, records: usize) {
-        self.possible_duplicates.fetch_add(records as u64, Relaxed);
+        self.records += records.len() as u64;
+        self.bytes += records.iter().map(|r| len(&r.key) + len(&r.value)).sum::<usize>() as u64;
     }
 }
 
@@ -217,7 +189,7 @@ impl Producer {
             options,
             links: Links::new(client.clone()),
             identities: Identities::new(client.clone()),
-            stats: Stats::default(),
+            stats: Mutex::default(),
             transactions,
         });
         Self {
@@ -296,15 +268,7 @@ impl Producer {
     /// The counters so far.
     #[must_use]
     pub fn stats(&self) -> ProducerStats {
-        let stats = &self.shared.context.stats;
-        ProducerStats {
-            records: stats.records.load(Relaxed),
-            bytes: stats.bytes.load(Relaxed),
-            failed: stats.failed.load(Relaxed),
-            retries: stats.retries.load(Relaxed),
-            in_doubt: stats.in_doubt.load(Relaxed),
-            possible_duplicates: stats.possible_duplicates.load(Relaxed),
-        }
+        *self.shared.context.stats.lock()
     }
 
     fn start_queue(&self, topic: &Topic, partition: u32) -> Arc<PartitionQueue> {

@@ -7,7 +7,7 @@
 
 use super::Producer;
 use crate::channel::Connection;
-use crate::client::{Asked, with_timeout};
+use crate::client::Asked;
 use crate::{Client, ClientError, Consumer, ConsumerError};
 use ottla_proto::v1::{self, ErrorReason as R};
 use parking_lot::Mutex;
@@ -163,13 +163,15 @@ impl Transactions {
             timeout_ms: u32::try_from(self.timeout.as_millis()).unwrap_or(u32::MAX),
             expected: former.map(to_wire),
         };
-        let ask = |connection: Connection, timeout| {
-            let request = with_timeout(request.clone(), timeout);
-            async move { Ok(Ok(connection.transactions().init_transactions(request).await?)) }
-        };
-        let (what, deadline) = ("beginning with transactions", self.client.deadline());
-        let answer = self.client.ask_any(what, deadline, Asked::ToChange, ask).await?;
-        from_wire(answer.into_inner().producer)
+        let call =
+            async |to: Connection, request| to.transactions().init_transactions(request).await;
+        let admin = self.client.admin();
+        from_wire(
+            admin
+                .ask("beginning with transactions", Asked::ToChange, request, call)
+                .await?
+                .producer,
+        )
     }
 
     /// Ends the open transaction, if there is anything to end.
@@ -197,13 +199,11 @@ impl Transactions {
             producer: Some(to_wire(from)),
             commit,
         };
-        let ask = |connection: Connection, timeout| {
-            let request = with_timeout(request.clone(), timeout);
-            async move { Ok(Ok(connection.transactions().end_transaction(request).await?)) }
-        };
-        let (what, deadline) = ("ending the transaction", self.client.deadline());
-        let answer = self.client.ask_any(what, deadline, Asked::ToChange, ask).await?;
-        from_wire(answer.into_inner().producer)
+        let call = async |to: Connection, request| to.transactions().end_transaction(request).await;
+        let admin = self.client.admin();
+        from_wire(
+            admin.ask("ending the transaction", Asked::ToChange, request, call).await?.producer,
+        )
     }
 }
 

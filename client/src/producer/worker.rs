@@ -13,7 +13,7 @@ use super::pipeline::{self, Answer, BatchId, Fate, Pipeline, Rules};
 use super::queue::{Batch, PartitionQueue};
 use super::throttle::throttled;
 use super::transaction::Transactions;
-use super::{Acks, ProducerOptions, Stats};
+use super::{Acks, ProducerOptions, ProducerStats};
 use crate::backoff::Deadline;
 use crate::client::ANSWER_GRACE;
 use crate::leader::LeaderSearch;
@@ -23,6 +23,7 @@ use futures::FutureExt;
 use futures::future::BoxFuture;
 use futures::stream::{FuturesUnordered, StreamExt};
 use ottla_proto::v1;
+use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
@@ -34,7 +35,7 @@ pub(super) struct Context {
     pub(super) options: ProducerOptions,
     pub(super) links: Links,
     pub(super) identities: Identities,
-    pub(super) stats: Stats,
+    pub(super) stats: Mutex<ProducerStats>,
     /// Of a producer with a transactional id.
     pub(super) transactions: Option<Transactions>,
 }
@@ -276,13 +277,13 @@ impl<'a> Worker<'a> {
         transactions.inspect(|transactions| transactions.uses());
         let batch = parcel.encode(options.compression, send.sequence, transactions.is_some())?;
         if parcel.attempts > 0 {
-            self.context.stats.retried();
+            self.context.stats.lock().retries += 1;
         }
         if send.in_doubt && !std::mem::replace(&mut parcel.doubted, true) {
-            self.context.stats.doubted(parcel.records().len());
+            self.context.stats.lock().in_doubt += parcel.records().len() as u64;
         }
         if send.maybe_again && !std::mem::replace(&mut parcel.counted, true) {
-            self.context.stats.maybe_duplicated(parcel.records().len());
+            self.context.stats.lock().possible_duplicates += parcel.records().len() as u64;
         }
         let partition = self.queue.partition();
         let trace_parent = parcel.trace_parent(&options.tracer, self.topic, partition);
@@ -310,7 +311,7 @@ impl<'a> Worker<'a> {
                 if self.pipeline.answered(id, Answer::Written).is_some()
                     && let Some(parcel) = self.parcels.remove(&id)
                 {
-                    self.context.stats.acknowledged(parcel.records());
+                    self.context.stats.lock().acknowledged(parcel.records());
                     parcel.complete(Ok(response.base_offset));
                 }
                 return;
@@ -405,7 +406,7 @@ impl<'a> Worker<'a> {
         let (topic, partition) = (self.topic, self.queue.partition());
         let records = parcel.left();
         tracing::debug!(topic, partition, records, %error, "batch failed");
-        self.context.stats.failed(records);
+        self.context.stats.lock().failed += records as u64;
         self.context.transactions.as_ref().inspect(|transactions| transactions.doom(&error));
         parcel.complete(Err(error));
     }

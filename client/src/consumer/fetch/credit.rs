@@ -7,6 +7,7 @@ use crate::ClientError;
 use crate::channel::Connection;
 use crate::client::{Client, QUESTION_TIMEOUT};
 use crate::consumer::fetch::batch::{Answer, Credit};
+use crate::error::lost;
 use crate::metadata::FoundLeader;
 use ottla_grpc::Messages;
 use ottla_proto::{MAX_GRPC_MESSAGE_BYTES, v1};
@@ -109,10 +110,7 @@ impl ConsumeStream {
                 self.delivered = true;
                 read_message(answer)
             }
-            Ok(None) => Err(ClientError::Disconnected {
-                endpoint: endpoint.clone(),
-                message: "the node ended the stream".to_owned(),
-            }),
+            Ok(None) => Err(lost(endpoint, "the node ended the stream")),
             Err(status) => Err(ClientError::from_status(&status, endpoint)),
         }
     }

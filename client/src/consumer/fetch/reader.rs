@@ -4,8 +4,6 @@
 //! Not its job: sharing partitions among consumers.
 
 use crate::backoff::Deadline;
-use crate::channel::Connection;
-use crate::client::with_timeout;
 use crate::consumer::fetch::batch::{Answer, Credit, MAX_UNPACKED_BYTES, ReadBatch};
 use crate::consumer::fetch::credit::{self, ConsumeStream};
 use crate::consumer::start_position::StartPosition;
@@ -259,8 +257,7 @@ impl PartitionReader {
         if lost.as_ref().is_none_or(ClientError::is_retriable)
             && let Some(follower) = self.follower()
         {
-            let start = self.start(true);
-            match self.open_stream(follower, start).await {
+            match self.open_stream(follower, true).await {
                 Ok(stream) => {
                     self.stream = Some(stream);
                     return Ok(());
@@ -271,7 +268,8 @@ impl PartitionReader {
                 }
             }
         }
-        let mut trouble = self.trouble.take().unwrap_or_else(Trouble::new);
+        let new_trouble = || Trouble { since: Instant::now(), waits: Waits::default() };
+        let mut trouble = self.trouble.take().unwrap_or_else(new_trouble);
         let deadline = Deadline::at(trouble.since, self.options.recovery_timeout);
         let mut search = LeaderSearch::new(&self.client, &self.topic, self.partition, deadline)
             .after(std::mem::take(&mut trouble.waits));
@@ -301,8 +299,7 @@ impl PartitionReader {
                 Ok(leader) => leader,
                 Err(error) => return Err(search.conclude(&what, error, last)),
             };
-            let start = self.start(false);
-            match self.open_stream(leader, start).await {
+            match self.open_stream(leader, false).await {
                 Ok(stream) => return Ok(stream),
                 Err(error) => last = Some(error),
             }
@@ -312,13 +309,9 @@ impl PartitionReader {
     async fn open_stream(
         &self,
         from: FoundLeader,
-        start: v1::ConsumeStart,
+        allow_follower: bool,
     ) -> Result<ConsumeStream, ClientError> {
-        ConsumeStream::open(&self.client, from, start, self.window(), self.kept).await
-    }
-
-    fn start(&self, allow_follower: bool) -> v1::ConsumeStart {
-        v1::ConsumeStart {
+        let start = v1::ConsumeStart {
             topic: self.topic.clone(),
             partition: self.partition,
             offset: self.position,
@@ -326,7 +319,8 @@ impl PartitionReader {
             allow_follower,
             topic_id: self.options.topic_id.map(|id| id.to_wire().into()).unwrap_or_default(),
             isolation: self.options.isolation.to_wire().into(),
-        }
+        };
+        ConsumeStream::open(&self.client, from, start, self.window(), self.kept).await
     }
 
     /// The follower to read from: one in this reader's rack, unless a follower failed
@@ -349,12 +343,6 @@ impl PartitionReader {
 struct Trouble {
     since: Instant,
     waits: Waits,
-}
-
-impl Trouble {
-    fn new() -> Self {
-        Self { since: Instant::now(), waits: Waits::default() }
-    }
 }
 
 impl Client {
@@ -382,13 +370,8 @@ impl Client {
             allow_follower: false,
             ..Default::default()
         };
-        let what = format!("fetching from {topic}-{partition}");
         let deadline = Deadline::after(max_wait.saturating_add(self.options().request_timeout));
-        let call = |connection: Connection, timeout: Duration| {
-            let request = with_timeout(request.clone(), timeout);
-            async move { connection.log().fetch(request).await }
-        };
-        let answer = self.ask_leader(&what, topic, partition, deadline, call).await?.into_inner();
+        let answer = self.fetch_until(&request, deadline).await?;
         let batches = match answer.payload {
             None => bytes::Bytes::new(),
             Some(Payload::RecordBatches(batches)) => batches,

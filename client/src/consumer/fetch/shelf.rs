@@ -68,7 +68,7 @@ impl Shelf {
     pub(crate) fn add(&mut self, partition: TopicPartition, id: Option<PartitionId>) -> Held {
         self.generations += 1;
         let generation = self.generations;
-        let slot = Slot::new(id, generation);
+        let slot = Slot { id, generation, ..Slot::default() };
         // It may replace one of a deleted topic with the same name.
         if let Some(mut former) = self.slots.insert(partition.clone(), slot) {
             former.clear();

@@ -37,9 +37,10 @@ pub(crate) struct Shelved {
     pub(crate) credit: Credit,
 }
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) enum Phase {
     /// The partition is being read, or will be.
+    #[default]
     Reading,
     /// Revoked, but the application was not told yet.
     Stopping,
@@ -47,6 +48,7 @@ pub(crate) enum Phase {
     Releasing,
 }
 
+#[derive(Default)]
 pub(crate) struct Slot {
     pub(crate) id: Option<PartitionId>,
     pub(crate) generation: u64,
@@ -68,24 +70,6 @@ pub(crate) struct Slot {
 }
 
 impl Slot {
-    /// A partition without a reader.
-    pub(crate) fn new(id: Option<PartitionId>, generation: u64) -> Self {
-        Self {
-            id,
-            generation,
-            phase: Phase::Reading,
-            feed: 0,
-            reader: None,
-            credits: Arc::default(),
-            shelved: VecDeque::new(),
-            queued: false,
-            paused: false,
-            position: None,
-            processed: None,
-            committed: None,
-        }
-    }
-
     /// Stops the reader and drops buffered records.
     pub(crate) fn clear(&mut self) {
         if let Some(reader) = self.reader.take() {

@@ -11,6 +11,7 @@ use crate::consumer::fetch::shelf::{Held, Progress};
 use crate::consumer::group::coordinator::CoordinatorLink;
 use crate::consumer::shared::{Asked, Command, Outcome, Shared};
 use crate::consumer::types::ConsumerError;
+use futures::future::OptionFuture;
 use ottla_proto::v1::{self, ErrorReason as R};
 use std::collections::BTreeMap;
 use std::sync::{Arc, Weak};
@@ -28,7 +29,6 @@ const COMMITS_AT_ONCE: usize = 1_000;
 const EPOCH_PATIENCE: Duration = Duration::from_secs(5);
 
 pub(crate) struct Committer {
-    shared: Weak<Shared>,
     link: CoordinatorLink,
 }
 
@@ -39,24 +39,18 @@ pub(crate) async fn run(
     every: Option<Duration>,
     mut asked: mpsc::Receiver<Asked>,
 ) {
-    let committer = Committer { shared, link };
+    let committer = Committer { link };
     let mut waiting = Vec::new();
     let mut next = every.map(|every| later(Instant::now(), every));
     loop {
-        let due = async {
-            match next {
-                Some(at) => sleep_until(at).await,
-                None => std::future::pending().await,
-            }
-        };
         tokio::select! {
             count = asked.recv_many(&mut waiting, COMMITS_WAITING) => if count == 0 { return },
-            () = due => {
+            Some(()) = OptionFuture::from(next.map(sleep_until)) => {
                 next = every.map(|every| later(Instant::now(), every));
                 waiting.push(Asked::Now);
             }
         }
-        let Some(shared) = committer.shared.upgrade() else { return };
+        let Some(shared) = shared.upgrade() else { return };
         committer.carry_out(&shared, std::mem::take(&mut waiting)).await;
     }
 }
@@ -134,10 +128,7 @@ impl Committer {
             if held.is_empty() {
                 return Ok(());
             }
-            let epoch = match self.epoch(shared) {
-                Ok(epoch) => epoch,
-                Err(error) => return Err(error),
-            };
+            let epoch = self.epoch(shared)?;
             let error = match self.attempt(shared, &held, epoch, of, deadline).await {
                 Ok(()) => {
                     let done: Vec<Progress> = held.into_iter().cloned().collect();
@@ -181,14 +172,11 @@ impl Committer {
         let deadline = shared.client.deadline();
         let mut outcome = Ok(());
         for one in held {
-            let error = match self.attempt(shared, &[one], epoch, of, deadline).await {
-                Ok(()) => None,
-                Err(error) if error.reason() == Some(R::UnknownPartition) => None,
-                Err(error) => Some(error),
-            };
-            match error {
-                None => shared.shelf.lock().committed(std::slice::from_ref(*one)),
-                Some(error) => outcome = Err(ConsumerError::Commit(error)),
+            match self.attempt(shared, &[one], epoch, of, deadline).await {
+                Err(error) if error.reason() != Some(R::UnknownPartition) => {
+                    outcome = Err(ConsumerError::Commit(error));
+                }
+                _ => shared.shelf.lock().committed(std::slice::from_ref(*one)),
             }
         }
         outcome

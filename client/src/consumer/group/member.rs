@@ -12,7 +12,7 @@ use crate::consumer::shared::{Asked, Command, Shared};
 use crate::consumer::types::Subscription;
 use crate::consumer::types::{ConsumerError, ConsumerEvent, TopicPartition};
 use futures::FutureExt;
-use futures::future::BoxFuture;
+use futures::future::{BoxFuture, OptionFuture};
 use ottla_proto::v1::{self, ErrorReason as R, heartbeat_request};
 use ottla_proto::{PartitionId, TopicId};
 use std::collections::{BTreeMap, HashMap};
@@ -35,18 +35,12 @@ const NAME_AGAIN: Duration = Duration::from_millis(500);
 /// How long a member may take to leave the group.
 pub(crate) const LEAVE_PATIENCE: Duration = Duration::from_secs(10);
 
-/// The constant part of all heartbeats.
-pub(crate) struct Identity {
-    pub(crate) group: Arc<str>,
-    pub(crate) member_id: String,
-}
-
 type Answer = Result<v1::HeartbeatResponse, ClientError>;
 
 pub(crate) struct MemberTask {
     shared: Arc<Shared>,
     link: CoordinatorLink,
-    identity: Identity,
+    group: Arc<str>,
     core: Membership,
     commands: mpsc::Receiver<Command>,
     names: HashMap<TopicId, Arc<str>>,
@@ -67,7 +61,7 @@ impl MemberTask {
     pub(crate) fn new(
         shared: Arc<Shared>,
         link: CoordinatorLink,
-        identity: Identity,
+        group: Arc<str>,
         subscription: Subscription,
         commands: mpsc::Receiver<Command>,
     ) -> Self {
@@ -75,7 +69,7 @@ impl MemberTask {
         Self {
             shared,
             link,
-            identity,
+            group,
             core: Membership::new(subscription, is_static, 0),
             commands,
             names: HashMap::new(),
@@ -134,12 +128,7 @@ impl MemberTask {
             let wait = |at: Millis| Duration::from_millis(at.saturating_sub(now));
             let deadline = self.core.next_deadline().map(|at| Instant::now() + wait(at));
             let absent = self.absent_at();
-            let at = |at: Option<Instant>| async move {
-                match at {
-                    Some(at) => sleep_until(at).await,
-                    None => std::future::pending().await,
-                }
-            };
+            let at = |at: Option<Instant>| OptionFuture::from(at.map(sleep_until));
             tokio::select! {
                 biased;
                 command = self.commands.recv() => match command? {
@@ -157,9 +146,9 @@ impl MemberTask {
                     return Some(self.heard(answer));
                 }
                 Some(_) = self.starts.join_next() => {}
-                () = at(deadline) => return Some(Event::Time),
-                () = at(self.leaving) => return None,
-                () = at(absent) => if self.gives_up_waiting() {
+                Some(()) = at(deadline) => return Some(Event::Time),
+                Some(()) = at(self.leaving) => return None,
+                Some(()) = at(absent) => if self.gives_up_waiting() {
                     return Some(Event::Absent);
                 },
             }
@@ -182,7 +171,7 @@ impl MemberTask {
             presence.waiting == 0 && !presence.absent && presence.last.elapsed() >= limit;
         presence.absent |= is_absent;
         if is_absent {
-            tracing::warn!(group = %self.identity.group, "records are not asked for: leaving");
+            tracing::warn!(group = %self.group, "records are not asked for: leaving");
         }
         is_absent
     }
@@ -195,7 +184,7 @@ impl MemberTask {
             }
             Err(error) => error,
         };
-        let group = &self.identity.group;
+        let group = &self.group;
         tracing::debug!(%group, %error, "no answer to a heartbeat");
         let wait = |duration: Duration| u64::try_from(duration.as_millis()).unwrap_or(u64::MAX);
         let refused = match error.reason() {
@@ -253,7 +242,7 @@ impl MemberTask {
             }
             Effect::Ended(End::Left) => return true,
             Effect::Ended(End::Refused) => {
-                let group = self.identity.group.to_string();
+                let group = self.group.to_string();
                 let error = self.refusal.take().unwrap_or(ClientError::Closed);
                 self.shared.tell(|shelf| shelf.error(ConsumerError::Group { group, error }));
                 return true;
@@ -298,8 +287,8 @@ impl MemberTask {
         });
         let patience = options.max_poll_interval.as_millis();
         v1::HeartbeatRequest {
-            group: self.identity.group.to_string(),
-            member_id: self.identity.member_id.clone(),
+            group: self.group.to_string(),
+            member_id: self.shared.member_id.clone(),
             member_epoch: beat.epoch,
             instance_id: options.instance_id.clone(),
             rack: options.rack.clone(),

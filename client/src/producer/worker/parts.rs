@@ -16,12 +16,12 @@ impl Worker<'_> {
         let written = match outcome {
             Ok(response) => {
                 self.trouble = None;
-                self.context.stats.acknowledged(parcel.records());
+                self.context.stats.lock().acknowledged(parcel.records());
                 Ok(response.base_offset)
             }
             // The other records may fit.
             Err(error) if sent == 1 && parcel.is_too_large(&error) => {
-                self.context.stats.failed(sent);
+                self.context.stats.lock().failed += 1;
                 Err(error)
             }
             Err(error) => return Some(Err(error)),

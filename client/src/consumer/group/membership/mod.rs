@@ -47,9 +47,10 @@ pub(super) type Partitions = BTreeSet<PartitionId>;
 /// for a session (10 s), which starts again when the coordinator changes.
 const NAME_PATIENCE_MS: Millis = 30_000;
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 enum Phase {
     /// Not known to the group; it asks to join.
+    #[default]
     Joining,
     /// The group knows it, at this epoch.
     Member { epoch: u32 },
@@ -78,7 +79,7 @@ struct Sent {
 }
 
 /// A member of a group.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 pub(super) struct Membership {
     phase: Phase,
     subscription: Subscription,
@@ -109,20 +110,13 @@ impl Membership {
     /// A member that joins with the first event.
     pub(super) fn new(subscription: Subscription, is_static: bool, now: Millis) -> Self {
         Self {
-            phase: Phase::Joining,
             subscription,
             is_static,
-            assigned: Partitions::new(),
-            reading: Partitions::new(),
-            releasing: Partitions::new(),
             say_held: true,
             say_subscription: true,
-            may_be_known: false,
-            hurry: false,
-            sent: None,
             due: now,
             lease: now,
-            name_taken: None,
+            ..Self::default()
         }
     }
 
