@@ -215,8 +215,7 @@ async fn list(args: &List) -> anyhow::Result<()> {
         return Ok(output::json(&json!({ "acls": acls }))?);
     }
     let head = ["USER", "RULE", "OPERATION", "RESOURCE", "NAME", "HOST"];
-    let mut rows = vec![head.map(str::to_owned).to_vec()];
-    rows.extend(acls.into_iter().map(|acl| {
+    let rows = acls.into_iter().map(|acl| {
         let is_prefix = acl.pattern() == v1::AclPattern::Prefixed;
         vec![
             acl.user.clone(),
@@ -226,8 +225,8 @@ async fn list(args: &List) -> anyhow::Result<()> {
             if is_prefix { format!("{}…", acl.name) } else { acl.name },
             acl.host,
         ]
-    }));
-    Ok(output::line(&table(&rows))?)
+    });
+    Ok(output::line(&table(&head, rows))?)
 }
 
 fn shown_json(acl: &v1::Acl) -> Value {
@@ -257,13 +256,9 @@ async fn check(args: Check) -> anyhow::Result<ExitCode> {
     };
     let answer = args.connection.client().await?.admin().check_access(request).await?;
     let word = if answer.allowed { "allowed" } else { "refused" };
-    match args.connection.format {
-        Format::Text => output::line(&format!("{word}: {}", answer.because))?,
-        Format::Json => output::json(&json!({
-            "allowed": answer.allowed,
-            "because": answer.because,
-            "acl": answer.acl.as_ref().map(shown_json),
-        }))?,
-    }
+    let text = || format!("{word}: {}", answer.because);
+    let acl = answer.acl.as_ref().map(shown_json);
+    let json = || json!({ "allowed": answer.allowed, "because": answer.because, "acl": acl });
+    args.connection.format.print(text, json)?;
     Ok(if answer.allowed { ExitCode::SUCCESS } else { ExitCode::FAILURE })
 }

@@ -117,10 +117,6 @@ impl Command {
             Command::Client(args) => &args.shared,
         }
     }
-
-    pub(crate) fn format(&self) -> Format {
-        self.shared().format
-    }
 }
 
 pub(crate) fn run(command: &Command) -> anyhow::Result<ExitCode> {
@@ -156,7 +152,7 @@ pub(crate) fn run(command: &Command) -> anyhow::Result<ExitCode> {
     let (certificate, key) = write(dir, name, &issued)?;
     let (certificate, key) = (certificate.display().to_string(), key.display().to_string());
     let text = || format!("made {certificate} and {key}");
-    command.format().print(text, || json!({ "certificate": certificate, "key": key }))?;
+    command.shared().format.print(text, || json!({ "certificate": certificate, "key": key }))?;
     Ok(ExitCode::SUCCESS)
 }
 

@@ -95,10 +95,8 @@ fn advice(error: &ClientError) -> Option<&'static str> {
             "`ottla cluster health` shows which replicas are out of sync; \
              --acks 1 writes without waiting for them"
         }
-        Some(R::LeaderNotAvailable | R::ControllerNotAvailable | R::NotLeader) => {
-            "`ottla cluster health` shows which nodes are missing"
-        }
-        Some(R::NotCoordinator | R::CoordinatorNotAvailable) => {
+        Some(R::LeaderNotAvailable | R::ControllerNotAvailable | R::NotLeader)
+        | Some(R::NotCoordinator | R::CoordinatorNotAvailable) => {
             "`ottla cluster health` shows which nodes are missing"
         }
         Some(R::OffsetOutOfRange) => {

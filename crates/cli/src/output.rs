@@ -100,10 +100,11 @@ pub fn again(format: Format) -> io::Result<()> {
     }
 }
 
-/// Aligns the columns of a table. The first row is the heading.
-pub fn table(rows: &[Vec<String>]) -> String {
-    let rows: Vec<Vec<Cow<'_, str>>> =
-        rows.iter().map(|row| row.iter().map(|cell| printable(cell)).collect()).collect();
+/// Aligns the columns of a table under its heading.
+pub fn table(heading: &[&str], rows: impl IntoIterator<Item = Vec<String>>) -> String {
+    let heading = heading.iter().map(|cell| (*cell).to_owned()).collect();
+    let escaped = |row: Vec<String>| row.iter().map(|cell| printable(cell).into_owned()).collect();
+    let rows: Vec<Vec<String>> = std::iter::once(heading).chain(rows).map(escaped).collect();
     let columns = rows.iter().map(Vec::len).max().unwrap_or(0);
     let width = |column: usize| {
         rows.iter().filter_map(|row| row.get(column)).map(|cell| cell.chars().count()).max()
@@ -202,8 +203,11 @@ mod tests {
     #[test]
     fn text_of_others_does_nothing() {
         let row = |cells: &[&str]| cells.iter().map(|cell| (*cell).to_owned()).collect();
-        let rows = vec![row(&["GROUP", "N"]), row(&["\x1b[31mred\nfake  stable  7", "1"])];
-        assert_eq!(table(&rows).lines().nth(1), Some("\\u{1b}[31mred\\nfake  stable  7  1"));
+        let rows = vec![row(&["\x1b[31mred\nfake  stable  7", "1"])];
+        assert_eq!(
+            table(&["GROUP", "N"], rows).lines().nth(1),
+            Some("\\u{1b}[31mred\\nfake  stable  7  1")
+        );
         assert_eq!(printable("Zürich 🏔 a\\b"), "Zürich 🏔 a\\b");
         assert_eq!(printable("\u{feff}alice\u{202e}\u{85}"), "\\u{feff}alice\\u{202e}\\u{85}");
     }
@@ -222,8 +226,8 @@ mod tests {
     #[test]
     fn columns_align() {
         let row = |cells: &[&str]| cells.iter().map(|cell| (*cell).to_owned()).collect();
-        let rows = vec![row(&["NAME", "N"]), row(&["a", "10"]), row(&["longer", ""])];
-        assert_eq!(table(&rows), "NAME    N\na       10\nlonger");
+        let rows = vec![row(&["a", "10"]), row(&["longer", ""])];
+        assert_eq!(table(&["NAME", "N"], rows), "NAME    N\na       10\nlonger");
     }
 
     #[test]

@@ -93,8 +93,7 @@ async fn list(connection: &Connection) -> anyhow::Result<()> {
         return Ok(output::json(&json!({ "transactions": all }))?);
     }
     let heading = ["TRANSACTIONAL ID", "STATE", "OPEN FOR", "PRODUCER", "EPOCH"];
-    let mut rows = vec![heading.map(str::to_owned).to_vec()];
-    rows.extend(all.iter().map(|one| {
+    let rows = all.iter().map(|one| {
         let producer = one.producer.unwrap_or_default();
         vec![
             one.transactional_id.clone(),
@@ -103,8 +102,8 @@ async fn list(connection: &Connection) -> anyhow::Result<()> {
             producer.producer_id.to_string(),
             producer.producer_epoch.to_string(),
         ]
-    }));
-    Ok(output::line(&table(&rows))?)
+    });
+    Ok(output::line(&table(&heading, rows))?)
 }
 
 async fn describe(args: &Named) -> anyhow::Result<()> {
@@ -131,10 +130,8 @@ async fn describe(args: &Named) -> anyhow::Result<()> {
         found.coordinator_id,
     ))?;
     if !found.partitions.is_empty() {
-        let mut rows = vec![["TOPIC", "PARTITION"].map(str::to_owned).to_vec()];
         let row = |at: &v1::TransactionPartition| vec![at.topic.clone(), at.partition.to_string()];
-        rows.extend(found.partitions.iter().map(row));
-        output::line(&table(&rows))?;
+        output::line(&table(&["TOPIC", "PARTITION"], found.partitions.iter().map(row)))?;
     }
     Ok(())
 }

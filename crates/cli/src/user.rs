@@ -141,11 +141,10 @@ async fn list(connection: &Connection) -> anyhow::Result<()> {
         };
         return Ok(output::json(&json!({ "users": users.iter().map(user).collect::<Vec<_>>() }))?);
     }
-    let mut rows = vec![["USER", "PASSWORD", "RIGHTS"].map(str::to_owned).to_vec()];
-    rows.extend(users.into_iter().map(|user| {
+    let rows = users.into_iter().map(|user| {
         let password = if user.credentials.is_empty() { "none" } else { "yes" };
         let rights = if user.superuser { "everything" } else { "by ACLs" };
         vec![user.name, password.to_owned(), rights.to_owned()]
-    }));
-    Ok(output::line(&table(&rows))?)
+    });
+    Ok(output::line(&table(&["USER", "PASSWORD", "RIGHTS"], rows))?)
 }

@@ -98,7 +98,7 @@ impl Filler {
             }
             self.progress.add(batch.len() as u64);
         }
-        sender.end().await
+        sender.settle_all().await
     }
 
     fn patience(&self) -> Duration {
@@ -224,10 +224,6 @@ impl Sender<'_> {
             self.settle_one().await?;
         }
         Ok(())
-    }
-
-    async fn end(mut self) -> anyhow::Result<()> {
-        self.settle_all().await
     }
 }
 

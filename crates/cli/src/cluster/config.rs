@@ -6,7 +6,6 @@ use ottla_cli::output::{setting, table};
 use ottla_client::{ConfigChange, v1};
 use serde_json::{Value, json};
 use std::collections::{BTreeMap, HashMap};
-use std::process::ExitCode;
 
 /// Show the options of the cluster or of a node, or change them while nodes run.
 ///
@@ -43,13 +42,12 @@ pub(crate) struct Config {
     pub(super) connection: Connection,
 }
 
-pub(super) async fn run(args: Config) -> anyhow::Result<ExitCode> {
+pub(super) async fn run(args: Config) -> anyhow::Result<()> {
     let admin = args.connection.client().await?.admin();
     let (node, format) = (args.node, args.connection.format);
     if args.set.is_empty() && args.unset.is_empty() {
         let options = admin.describe_config(node).await?;
-        format.print(|| shown_text(&options), || shown_json(node, &options))?;
-        return Ok(ExitCode::SUCCESS);
+        return Ok(format.print(|| shown_text(&options), || shown_json(node, &options))?);
     }
     let mut set = HashMap::new();
     for (name, value) in args.set {
@@ -60,8 +58,7 @@ pub(super) async fn run(args: Config) -> anyhow::Result<ExitCode> {
     let change = ConfigChange { node, set, unset: args.unset, validate_only: args.dry_run };
     let options = admin.alter_config(change).await?;
     let text = || altered_text(node, &options, args.dry_run);
-    format.print(text, || json!({ "node": node, "set": options }))?;
-    Ok(ExitCode::SUCCESS)
+    Ok(format.print(text, || json!({ "node": node, "set": options }))?)
 }
 
 fn altered_text(node: Option<u64>, options: &BTreeMap<String, String>, dry_run: bool) -> String {
@@ -75,8 +72,7 @@ fn altered_text(node: Option<u64>, options: &BTreeMap<String, String>, dry_run: 
 }
 
 fn shown_text(options: &[v1::ConfigOption]) -> String {
-    let mut rows = vec![["OPTION", "SOURCE", "CHANGES", "VALUE"].map(str::to_owned).to_vec()];
-    rows.extend(options.iter().map(|option| {
+    let rows = options.iter().map(|option| {
         let unset = if option.source() == v1::ConfigSource::Unspecified { "?" } else { "-" };
         let value = option.value.as_ref().map(|value| setting(&option.name, value));
         vec![
@@ -85,8 +81,8 @@ fn shown_text(options: &[v1::ConfigOption]) -> String {
             if option.dynamic { "at once" } else { "restart" }.to_owned(),
             value.unwrap_or_else(|| unset.to_owned()),
         ]
-    }));
-    table(&rows)
+    });
+    table(&["OPTION", "SOURCE", "CHANGES", "VALUE"], rows)
 }
 
 pub(super) fn shown_json(node: Option<u64>, options: &[v1::ConfigOption]) -> Value {

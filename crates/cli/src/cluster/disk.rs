@@ -60,16 +60,13 @@ fn state(directory: &v1::DataDirectory) -> &'static str {
 
 fn text(nodes: &[Probe]) -> String {
     let heading = ["NODE", "STATE", "SIZE", "FREE", "LOGS", "ALERT AT", "REFUSE AT", "DIRECTORY"];
-    let mut rows = vec![heading.map(str::to_owned).to_vec()];
+    let mut rows = Vec::new();
     for Probe { node, answer } in nodes {
         let id = node.node_id.to_string();
-        let info = match answer {
-            Ok(info) => info,
-            Err(_) => {
-                let blank = ["unreachable", "-", "-", "-", "-", "-", "-"];
-                rows.push(std::iter::once(id).chain(blank.map(str::to_owned)).collect());
-                continue;
-            }
+        let Ok(info) = answer else {
+            let blank = ["unreachable", "-", "-", "-", "-", "-", "-"];
+            rows.push(std::iter::once(id).chain(blank.map(str::to_owned)).collect());
+            continue;
         };
         rows.extend(info.data_directories.iter().map(|directory| {
             let level = |bytes| if bytes == 0 { "never".to_owned() } else { size(Some(bytes)) };
@@ -85,7 +82,7 @@ fn text(nodes: &[Probe]) -> String {
             ]
         }));
     }
-    table(&rows)
+    table(&heading, rows)
 }
 
 fn node_json(Probe { node, answer }: &Probe) -> Value {

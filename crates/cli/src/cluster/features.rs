@@ -5,7 +5,6 @@ use crate::connection::Connection;
 use ottla_cli::output::table;
 use ottla_client::{Probe, v1};
 use serde_json::{Value, json};
-use std::process::ExitCode;
 
 /// Show the cluster's feature level and what each node's release supports, or raise it.
 ///
@@ -27,7 +26,7 @@ pub(crate) struct Features {
     pub(super) connection: Connection,
 }
 
-pub(super) async fn run(args: &Features) -> anyhow::Result<ExitCode> {
+pub(super) async fn run(args: &Features) -> anyhow::Result<()> {
     let admin = args.connection.client().await?.admin();
     if let Some(level) = args.upgrade {
         let level = Some(u32::from(level)).filter(|level| *level > 0);
@@ -35,14 +34,12 @@ pub(super) async fn run(args: &Features) -> anyhow::Result<ExitCode> {
         let now = if raised.changed { "is now" } else { "was already" };
         let text = || format!("the feature level {now} {}", raised.level);
         let json = || json!({ "feature_level": raised.level, "changed": raised.changed });
-        args.connection.format.print(text, json)?;
-        return Ok(ExitCode::SUCCESS);
+        return Ok(args.connection.format.print(text, json)?);
     }
     let info = admin.cluster_info().await?;
     let nodes = admin.probe(info.nodes.clone()).await;
     let json = || json(info.feature_level, &nodes);
-    args.connection.format.print(|| text(info.feature_level, &nodes), json)?;
-    Ok(ExitCode::SUCCESS)
+    Ok(args.connection.format.print(|| text(info.feature_level, &nodes), json)?)
 }
 
 fn version(probe: &Probe) -> Option<&str> {
@@ -56,16 +53,15 @@ fn supported(node: &v1::ClusterNode) -> Option<(u32, u32)> {
 
 fn text(finalised: u32, nodes: &[Probe]) -> String {
     let heading = ["NODE", "SUPPORTS", "VERSION"];
-    let mut rows = vec![heading.iter().map(|cell| (*cell).to_owned()).collect()];
-    rows.extend(nodes.iter().map(|probe| {
+    let rows = nodes.iter().map(|probe| {
         let range = supported(&probe.node);
         vec![
             probe.node.node_id.to_string(),
             range.map_or_else(|| "-".to_owned(), |(min, max)| format!("{min} to {max}")),
             version(probe).unwrap_or("-").to_owned(),
         ]
-    }));
-    let mut text = format!("feature level {finalised}\n{}", table(&rows));
+    });
+    let mut text = format!("feature level {finalised}\n{}", table(&heading, rows));
     if let Some(level) = upgrade(finalised, nodes) {
         text.push_str(&format!(
             "\nevery node supports level {level}: `ottla cluster features --upgrade {level}`"

@@ -5,31 +5,24 @@ use super::{address, members, node_json, state};
 use crate::cluster::members::Quorum;
 use crate::connection::Connection;
 use crate::unconfirmed::{Shown, or_known};
-use ottla_cli::output::{self, Format, list, list_or_none, table};
+use ottla_cli::output::{list, list_or_none, table};
 use ottla_client::{Admin, Probe, v1};
 use serde_json::{Value, json};
-use std::process::ExitCode;
 use std::time::Duration;
 
 /// Longest wait for the leader of the metadata quorum once the rest is known.
 const QUORUM_TIMEOUT: Duration = Duration::from_secs(2);
 
-pub(super) async fn run(connection: &Connection) -> anyhow::Result<ExitCode> {
+pub(super) async fn run(connection: &Connection) -> anyhow::Result<()> {
     let admin = connection.client().await?.admin();
     let format = connection.format;
     let Shown { what: info, is_confirmed } =
         or_known(Box::pin(admin.cluster_info()), Box::pin(admin.local_cluster_info()), format)
             .await?;
     let (nodes, quorum) = tokio::join!(admin.probe(info.nodes.clone()), quorum(&admin));
-    match format {
-        Format::Text => output::line(&info_text(&info, &nodes, &quorum))?,
-        Format::Json => {
-            let mut json = info_json(&info, &nodes, &quorum);
-            json["confirmed"] = is_confirmed.into();
-            output::json(&json)?;
-        }
-    }
-    Ok(ExitCode::SUCCESS)
+    let mut json = info_json(&info, &nodes, &quorum);
+    json["confirmed"] = is_confirmed.into();
+    Ok(format.print(|| info_text(&info, &nodes, &quorum), || json)?)
 }
 
 pub(super) async fn quorum(admin: &Admin) -> Quorum {
@@ -54,8 +47,7 @@ fn info_text(info: &v1::GetClusterInfoResponse, nodes: &[Probe], quorum: &Quorum
         header.node_id
     );
     let heading = ["NODE", "ADDRESS", "RACK", "STATE", "REACHABLE", "LEADERS", "REPLICAS"];
-    let mut rows = vec![heading.iter().map(|cell| (*cell).to_owned()).collect()];
-    rows.extend(nodes.iter().map(|Probe { node, answer }| {
+    let rows = nodes.iter().map(|Probe { node, answer }| {
         vec![
             node.node_id.to_string(),
             address(node),
@@ -69,8 +61,8 @@ fn info_text(info: &v1::GetClusterInfoResponse, nodes: &[Probe], quorum: &Quorum
             node.leaders.to_string(),
             node.replicas.to_string(),
         ]
-    }));
-    text.push_str(&table(&rows));
+    });
+    text.push_str(&table(&heading, rows));
     text.push('\n');
     text.push_str(&members::quorum_text(quorum));
     text

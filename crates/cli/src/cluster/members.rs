@@ -6,7 +6,6 @@ use ottla_cli::output::{self, Format, count, list, table};
 use ottla_client::v1::{self, ErrorReason};
 use ottla_client::{Admin, ClientError};
 use serde_json::{Value, json};
-use std::process::ExitCode;
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
 
@@ -78,7 +77,7 @@ pub(crate) struct ReplaceDisk {
     pub(super) connection: Connection,
 }
 
-pub(super) async fn add(args: &Add) -> anyhow::Result<ExitCode> {
+pub(super) async fn add(args: &Add) -> anyhow::Result<()> {
     let admin = args.connection.client().await?.admin();
     let added = admin.add_voter(args.node).await?;
     let how = if added.changed { "votes now" } else { "votes already" };
@@ -89,10 +88,10 @@ pub(super) async fn add(args: &Add) -> anyhow::Result<ExitCode> {
         let (now, fewer) = (added.voters.len(), added.voters.len() - 1);
         diagnose(&format!("ottla: {now} voters survive no more failures than {fewer}"));
     }
-    Ok(ExitCode::SUCCESS)
+    Ok(())
 }
 
-pub(super) async fn remove(args: &Remove) -> anyhow::Result<ExitCode> {
+pub(super) async fn remove(args: &Remove) -> anyhow::Result<()> {
     let admin = args.connection.client().await?.admin();
     let removed = admin.remove_node(args.node, args.force).await?;
     let (node, left) = (args.node, removed.remaining_replicas);
@@ -110,25 +109,21 @@ pub(super) async fn remove(args: &Remove) -> anyhow::Result<ExitCode> {
             list(&removed.voters)
         ))?,
     }
-    Ok(ExitCode::SUCCESS)
+    Ok(())
 }
 
-pub(super) async fn replace_disk(args: &ReplaceDisk) -> anyhow::Result<ExitCode> {
+pub(super) async fn replace_disk(args: &ReplaceDisk) -> anyhow::Result<()> {
     let admin = args.connection.client().await?.admin();
     let replaced = once_stopped(&admin, args.node).await?;
-    match args.connection.format {
-        Format::Json => output::json(&json!({
-            "node": args.node, "replicas": replaced.replicas, "voters": replaced.voters,
-        }))?,
-        Format::Text => output::line(&format!(
-            "the disk of node {} is retired. Start the node with a blank disk: its {} are copied \
-             there. Voters: {}",
-            args.node,
-            count(replaced.replicas.into(), "replica"),
-            list(&replaced.voters)
-        ))?,
-    }
-    Ok(ExitCode::SUCCESS)
+    let (node, voters) = (args.node, replaced.voters);
+    let text = format!(
+        "the disk of node {node} is retired. Start the node with a blank disk: its {} are copied \
+         there. Voters: {}",
+        count(replaced.replicas.into(), "replica"),
+        list(&voters)
+    );
+    let json = || json!({ "node": node, "replicas": replaced.replicas, "voters": voters });
+    Ok(args.connection.format.print(|| text, json)?)
 }
 
 /// Retires a node's disk. A node that has just stopped may still count as running: then it waits
@@ -157,17 +152,16 @@ pub(super) fn quorum_text(quorum: &Quorum) -> String {
         Err(error) => return format!("the metadata quorum does not answer: {error}"),
     };
     let heading = ["MEMBER", "ROLE", "UP", "LAG"];
-    let mut rows = vec![heading.iter().map(|cell| (*cell).to_owned()).collect()];
-    rows.extend(quorum.members.iter().map(|member| {
+    let rows = quorum.members.iter().map(|member| {
         vec![
             member.node_id.to_string(),
             role(quorum, member).to_owned(),
             if member.up { "yes" } else { "no" }.to_owned(),
             member.lag.to_string(),
         ]
-    }));
+    });
     let change = if quorum.changing { "\na change of the members is running" } else { "" };
-    table(&rows) + change
+    table(&heading, rows) + change
 }
 
 /// The quorum as JSON.

@@ -96,29 +96,29 @@ pub(crate) struct NewId {
 
 pub(crate) async fn run(command: Command) -> anyhow::Result<ExitCode> {
     match command {
-        Command::Info(args) => info::run(&args.connection).await,
-        Command::Health(args) if args.watch => watch(&args).await,
+        Command::Info(args) => info::run(&args.connection).await?,
+        Command::Health(args) if args.watch => return watch(&args).await,
         Command::Health(args) => {
             let status = Status::of(&args.connection).await?;
-            status.show(args.connection.format)?;
-            Ok(if status.is_healthy() { ExitCode::SUCCESS } else { ExitCode::FAILURE })
+            args.connection.format.print(|| status.text(), || status.json())?;
+            return Ok(if status.is_healthy() { ExitCode::SUCCESS } else { ExitCode::FAILURE });
         }
-        Command::Config(args) => config::run(args).await,
-        Command::Disk(args) => disk::run(&args).await,
-        Command::Add(args) => members::add(&args).await,
-        Command::Remove(args) => members::remove(&args).await,
-        Command::ReplaceDisk(args) => members::replace_disk(&args).await,
-        Command::Drain(args) => drain::run(&args).await,
-        Command::Rebalance(args) => rebalance::run(&args).await,
-        Command::Features(args) => features::run(&args).await,
-        Command::RestartCheck(args) => restart::run(&args).await,
-        Command::DebugBundle(args) => bundle::run(&args).await,
+        Command::Config(args) => config::run(args).await?,
+        Command::Disk(args) => return disk::run(&args).await,
+        Command::Add(args) => members::add(&args).await?,
+        Command::Remove(args) => members::remove(&args).await?,
+        Command::ReplaceDisk(args) => members::replace_disk(&args).await?,
+        Command::Drain(args) => return drain::run(&args).await,
+        Command::Rebalance(args) => rebalance::run(&args).await?,
+        Command::Features(args) => features::run(&args).await?,
+        Command::RestartCheck(args) => return restart::run(&args).await,
+        Command::DebugBundle(args) => bundle::run(&args).await?,
         Command::NewId(args) => {
             let id = uuid::Uuid::new_v4().to_string();
             args.format.print(|| id.clone(), || json!({ "cluster_id": id }))?;
-            Ok(ExitCode::SUCCESS)
         }
     }
+    Ok(ExitCode::SUCCESS)
 }
 
 fn node_json(Probe { node, answer }: &Probe) -> Value {
@@ -232,10 +232,6 @@ impl Status {
 
     fn is_healthy(&self) -> bool {
         self.health.healthy && self.unreachable().is_empty()
-    }
-
-    fn show(&self, format: Format) -> std::io::Result<()> {
-        format.print(|| self.text(), || self.json())
     }
 
     fn text(&self) -> String {

@@ -5,7 +5,6 @@ use crate::moves::{self, Plan};
 use anyhow::Context as _;
 use ottla_cli::output::{self, Format, count};
 use serde_json::json;
-use std::process::ExitCode;
 
 /// Move partitions so that each node has its share of them, such as after one was added.
 ///
@@ -33,7 +32,7 @@ pub(crate) struct Rebalance {
     pub(super) connection: Connection,
 }
 
-pub(super) async fn run(args: &Rebalance) -> anyhow::Result<ExitCode> {
+pub(super) async fn run(args: &Rebalance) -> anyhow::Result<()> {
     let admin = args.connection.client().await?.admin();
     let nodes = moves::candidates(admin.cluster_info().await?.nodes, &args.without)?;
     let topics = admin.list_topics().await?.into_iter().map(|topic| topic.name);
@@ -58,5 +57,5 @@ pub(super) async fn run(args: &Rebalance) -> anyhow::Result<ExitCode> {
             output::line(&format!("{} {what}", count(moves.len() as u64, "partition")))?;
         }
     }
-    Ok(ExitCode::SUCCESS)
+    Ok(())
 }

@@ -34,8 +34,7 @@ fn text(group: &v1::DescribeGroupResponse, rows: &[Row]) -> String {
     );
     // A member is named by its number here: its id is long.
     let heading = ["MEMBER", "CLIENT ID", "HOST", "PARTITIONS", "INSTANCE"];
-    let mut numbers = vec![heading.map(str::to_owned).to_vec()];
-    numbers.extend(group.members.iter().zip(1..).map(|(member, number)| {
+    let members = group.members.iter().zip(1..).map(|(member, number)| {
         let partitions: usize = member.assigned.iter().map(|topic| topic.partitions.len()).sum();
         let host = Some(member.host.clone()).filter(|host| !host.is_empty());
         vec![
@@ -45,11 +44,12 @@ fn text(group: &v1::DescribeGroupResponse, rows: &[Row]) -> String {
             partitions.to_string(),
             known(member.instance_id.clone()),
         ]
-    }));
+    });
+    let members =
+        if group.members.is_empty() { String::new() } else { table(&heading, members) + "\n\n" };
     let number = |id: &String| group.members.iter().position(|member| member.member_id == *id);
     let heading = ["TOPIC", "PARTITION", "COMMITTED", "END", "LAG", "LAG TIME", "MEMBER"];
-    let mut lines = vec![heading.map(str::to_owned).to_vec()];
-    lines.extend(rows.iter().map(|row| {
+    let lines = rows.iter().map(|row| {
         vec![
             row.topic.clone(),
             row.partition.to_string(),
@@ -59,9 +59,8 @@ fn text(group: &v1::DescribeGroupResponse, rows: &[Row]) -> String {
             known(row.lag.map(|(_, seconds)| format!("{seconds:.1} s"))),
             known(row.member.as_ref().and_then(number).map(|index| index + 1)),
         ]
-    }));
-    let members = if group.members.is_empty() { String::new() } else { table(&numbers) + "\n\n" };
-    format!("{head}\n\n{members}{}", table(&lines))
+    });
+    format!("{head}\n\n{members}{}", table(&heading, lines))
 }
 
 fn to_json(group: &v1::DescribeGroupResponse, rows: &[Row]) -> Value {

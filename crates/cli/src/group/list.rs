@@ -88,9 +88,8 @@ async fn behind(client: &Client, listed: Vec<v1::ListedGroup>) -> Vec<Behind> {
 
 fn text(groups: &[Behind]) -> String {
     let heading = ["GROUP", "STATE", "MEMBERS", "LAG", "LAG TIME"];
-    let mut rows = vec![heading.map(str::to_owned).to_vec()];
     let seconds = |(_, seconds): (u64, f64)| format!("{seconds:.1} s");
-    rows.extend(groups.iter().map(|(group, lag)| {
+    let rows = groups.iter().map(|(group, lag)| {
         vec![
             group.group.clone(),
             state(group.state).to_owned(),
@@ -98,14 +97,15 @@ fn text(groups: &[Behind]) -> String {
             known(lag.map(|(records, _)| records)),
             known(lag.map(seconds)),
         ]
-    }));
+    });
+    let mut rows: Vec<_> = rows.collect();
     if groups.len() > 1 {
         let members: u32 = groups.iter().map(|(group, _)| group.members).sum();
         let records: u64 = groups.iter().filter_map(|(_, lag)| Some(lag.as_ref()?.0)).sum();
         let total = ["total", "", &members.to_string(), &records.to_string()];
         rows.push(total.map(str::to_owned).to_vec());
     }
-    table(&rows)
+    table(&heading, rows)
 }
 
 fn with_lag(groups: &[Behind]) -> Value {

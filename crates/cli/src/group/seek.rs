@@ -5,9 +5,10 @@ use crate::connection::Connection;
 use crate::consume::{doubt, parse_from};
 use anyhow::ensure;
 use ottla_cli::failure::warn;
-use ottla_cli::output::table;
+use ottla_cli::output::{known, table};
 use ottla_client::v1::ErrorReason;
 use ottla_client::{Client, StartPosition, v1};
+use serde::Serialize;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 
@@ -79,6 +80,7 @@ pub(super) async fn run(args: &Seek) -> anyhow::Result<()> {
 }
 
 /// A partition with its old and its new committed offset.
+#[derive(Serialize)]
 struct Row {
     partition: u32,
     committed: Option<u64>,
@@ -109,22 +111,15 @@ async fn committed(client: &Client, args: &Seek) -> anyhow::Result<BTreeMap<u32,
 
 fn text(rows: &[Row], dry_run: bool) -> String {
     let set = if dry_run { "WOULD BE" } else { "IS" };
-    let mut lines = vec![["PARTITION", "WAS", set].map(str::to_owned).to_vec()];
-    lines.extend(rows.iter().map(|row| {
-        let was = row.committed.map_or_else(|| "-".to_owned(), |offset| offset.to_string());
+    let lines = rows.iter().map(|row| {
+        let was = known(row.committed);
         vec![row.partition.to_string(), was, row.offset.to_string()]
-    }));
-    table(&lines)
+    });
+    table(&["PARTITION", "WAS", set], lines)
 }
 
 fn to_json(args: &Seek, rows: &[Row]) -> Value {
-    let row = |Row { partition, committed, offset }: &Row| json!({ "partition": partition, "committed": committed, "offset": offset });
-    json!({
-        "group": args.group,
-        "topic": args.topic,
-        "set": !args.dry_run,
-        "offsets": rows.iter().map(row).collect::<Vec<_>>(),
-    })
+    json!({ "group": args.group, "topic": args.topic, "set": !args.dry_run, "offsets": rows })
 }
 
 /// Resolves `--to`. An explicit offset must lie within the partition, or at its end.

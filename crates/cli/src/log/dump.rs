@@ -190,12 +190,8 @@ impl<W: Write> Dump<'_, W> {
     }
 
     fn counted(&mut self) -> ControlFlow<()> {
-        match &mut self.left {
-            None => ControlFlow::Continue(()),
-            Some(left) => {
-                *left -= 1;
-                if *left == 0 { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
-            }
-        }
+        let Some(left) = &mut self.left else { return ControlFlow::Continue(()) };
+        *left -= 1;
+        if *left == 0 { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
     }
 }

@@ -2,8 +2,7 @@
 
 use crate::consume::json_bytes;
 use ottla_node::inspect::{
-    AbortedEntry, BatchHeader, EndTxnMarker, FileKind, Item, Record, RecordHeader, TimestampType,
-    TxnOutcome,
+    BatchHeader, EndTxnMarker, FileKind, Item, Record, RecordHeader, TimestampType, TxnOutcome,
 };
 use serde_json::{Value, json};
 use std::fmt::Write;
@@ -26,15 +25,14 @@ pub(super) fn json(item: &Item<'_>) -> Value {
         Item::TimeEntry { position, timestamp_ms, offset } => json!({
             "type": "time_entry", "position": position, "timestamp": timestamp_ms, "offset": offset,
         }),
-        Item::TxnEntry { position, aborted } => {
-            let AbortedEntry { producer_id, first_offset, last_offset, last_stable_offset, .. } =
-                aborted;
-            json!({
-                "type": "txn_entry", "position": position, "producer_id": producer_id,
-                "first_offset": first_offset, "last_offset": last_offset,
-                "last_stable_offset": last_stable_offset,
-            })
-        }
+        Item::TxnEntry { position, aborted } => json!({
+            "type": "txn_entry",
+            "position": position,
+            "producer_id": aborted.producer_id,
+            "first_offset": aborted.first_offset,
+            "last_offset": aborted.last_offset,
+            "last_stable_offset": aborted.last_stable_offset,
+        }),
         Item::Epoch { epoch, start } => {
             json!({ "type": "epoch", "epoch": epoch.0, "start_offset": start })
         }

@@ -79,12 +79,11 @@ pub(crate) fn changes(before: Vec<Place>, plan: &Plan) -> Vec<Move> {
 }
 
 pub(crate) fn text(moves: &[Move]) -> String {
-    let mut rows = vec![["TOPIC", "PARTITION", "FROM", "TO"].map(str::to_owned).to_vec()];
-    rows.extend(moves.iter().map(|one| {
+    let rows = moves.iter().map(|one| {
         let Place { topic, partition, replicas } = &one.from;
         vec![topic.clone(), partition.to_string(), list(replicas), list(&one.to)]
-    }));
-    table(&rows)
+    });
+    table(&["TOPIC", "PARTITION", "FROM", "TO"], rows)
 }
 
 pub(crate) fn to_json(moves: &[Move]) -> Value {

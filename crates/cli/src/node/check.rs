@@ -34,13 +34,10 @@ pub(super) fn run(config: &NodeConfig, format: Format) -> anyhow::Result<ExitCod
                 let dirs = blank.join(", ");
                 output::line(&format!("to be formatted first, with `ottla node format`: {dirs}"))?;
             }
+            for open in config.open_ports() {
+                output::line(&format!("warning: {open}"))?;
+            }
         }
-    }
-    if format == Format::Text {
-        config
-            .open_ports()
-            .iter()
-            .try_for_each(|open| output::line(&format!("warning: {open}")))?;
     }
     Ok(ExitCode::SUCCESS)
 }

@@ -101,12 +101,6 @@ pub(crate) struct Args {
     connection: Connection,
 }
 
-impl Args {
-    pub(crate) fn format(&self) -> Format {
-        self.connection.format
-    }
-}
-
 /// Separates the key from the value.
 #[derive(Clone, Debug)]
 struct Separator(Vec<u8>);
@@ -151,7 +145,7 @@ pub(crate) async fn run(args: Args) -> anyhow::Result<ExitCode> {
         Input::Json => Some(Dates::of(&client, &args.topic).await),
         Input::Lines => None,
     };
-    let format = args.format();
+    let format = args.connection.format;
     let sender =
         Sender { shape, progress, topic, deliveries, dates, format, was_told: false, line: 0 };
     let mut terminate = signal(SignalKind::terminate())?;
@@ -175,7 +169,7 @@ pub(crate) async fn run(args: Args) -> anyhow::Result<ExitCode> {
     }
 
     let (stats, took) = (producer.stats(), started.elapsed());
-    match args.format() {
+    match format {
         Format::Text => diagnose(&report.text(stats, took)),
         Format::Json => output::json(&report.json(stats, took))?,
     }

@@ -225,8 +225,7 @@ fn list_text(file: &ProfileFile) -> anyhow::Result<String> {
         "USER",
         "PASSWORD FILE",
     ];
-    let head_len = head.len();
-    let mut rows = vec![head.map(str::to_owned).to_vec()];
+    let mut rows = Vec::new();
     for name in file.names() {
         let mut profile = file.get(&name)?;
         let used = if file.default() == Some(&name) { "yes" } else { "" };
@@ -234,11 +233,10 @@ fn list_text(file: &ProfileFile) -> anyhow::Result<String> {
         rows.push([vec![name, used.to_owned()], settings.to_vec()].concat());
     }
     // Most profiles have few settings.
-    let is_used =
-        |column: usize| column < 2 || rows.iter().skip(1).any(|row| !row[column].is_empty());
-    let used: Vec<usize> = (0..head_len).filter(|column| is_used(*column)).collect();
+    let is_used = |column: usize| column < 2 || rows.iter().any(|row| !row[column].is_empty());
+    let used: Vec<usize> = (0..head.len()).filter(|column| is_used(*column)).collect();
     let rows = rows.iter().map(|row| used.iter().map(|column| row[*column].clone()).collect());
-    Ok(table(&rows.collect::<Vec<_>>()))
+    Ok(table(&used.iter().map(|column| head[*column]).collect::<Vec<_>>(), rows))
 }
 
 fn list_json(file: &ProfileFile) -> anyhow::Result<Value> {

@@ -72,8 +72,7 @@ pub(super) async fn run(args: &List) -> anyhow::Result<()> {
 
 fn text(queues: &[v1::ListedShareGroup]) -> String {
     let heading = ["QUEUE", "WORKERS", "WAITING", "OLDEST", "WORKING", "LATER", "DEAD LETTERS"];
-    let mut rows = vec![heading.map(str::to_owned).to_vec()];
-    rows.extend(queues.iter().map(|queue| {
+    let rows = queues.iter().map(|queue| {
         vec![
             queue.group.clone(),
             queue.workers.to_string(),
@@ -83,8 +82,8 @@ fn text(queues: &[v1::ListedShareGroup]) -> String {
             queue.later.to_string(),
             queue.dead_letters.to_string(),
         ]
-    }));
-    table(&rows)
+    });
+    table(&heading, rows)
 }
 
 fn to_json(queue: &v1::ListedShareGroup) -> Value {
@@ -131,22 +130,20 @@ pub(super) async fn describe(args: &Named) -> anyhow::Result<()> {
     let options = options.into_iter().map(|(name, value)| format!("{name} {value}"));
     output::line(&options.collect::<Vec<_>>().join(", "))?;
     if !found.workers.is_empty() {
-        let mut rows = vec![["WORKER", "CLIENT ID", "HOST"].map(str::to_owned).to_vec()];
-        rows.extend(found.workers.iter().zip(1..).map(|(worker, number)| {
+        let rows = found.workers.iter().zip(1..).map(|(worker, number)| {
             vec![number.to_string(), worker.client_id.clone(), worker.host.clone()]
-        }));
-        output::line(&format!("\n{}", table(&rows)))?;
+        });
+        output::line(&format!("\n{}", table(&["WORKER", "CLIENT ID", "HOST"], rows)))?;
     }
     let heading = ["TOPIC", "PARTITION", "DONE UNTIL", "WAITING", "WORKING", "LATER", "DEAD"];
-    let mut rows = vec![heading.map(str::to_owned).to_vec()];
-    rows.extend(found.partitions.iter().map(|one| {
+    let rows = found.partitions.iter().map(|one| {
         let waiting = one.ready + one.unread;
         let counts = [one.start, waiting, one.leased, one.later, one.dead];
         let mut row = vec![one.topic.clone(), one.partition.to_string()];
         row.extend(counts.iter().map(u64::to_string));
         row
-    }));
-    Ok(output::line(&format!("\n{}", table(&rows)))?)
+    });
+    Ok(output::line(&format!("\n{}", table(&heading, rows)))?)
 }
 
 fn partition(one: &v1::SharePartition) -> Value {

@@ -1,7 +1,7 @@
 //! `ottla queue redrive`: sends dead letters back.
 
 use crate::connection::Connection;
-use ottla_cli::output::{self, Format, count};
+use ottla_cli::output::count;
 use ottla_client::ClientError;
 use ottla_client::processing::redrive;
 use ottla_client::v1::ErrorReason;
@@ -53,9 +53,6 @@ pub(super) async fn run(args: &Redrive) -> anyhow::Result<()> {
         }
     }
     producer.shutdown().await;
-    match args.connection.format {
-        Format::Text => output::line(&format!("{} sent back", count(sent, "job")))?,
-        Format::Json => output::json(&json!({ "sent": sent }))?,
-    }
-    Ok(())
+    let text = || format!("{} sent back", count(sent, "job"));
+    Ok(args.connection.format.print(text, || json!({ "sent": sent }))?)
 }

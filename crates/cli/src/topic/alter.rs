@@ -6,7 +6,7 @@ use crate::connection::Connection;
 use crate::moves::{self, Plan};
 use anyhow::Context as _;
 use ottla_cli::flags::{each_once, key_value};
-use ottla_cli::output::{self, Format, count, setting};
+use ottla_cli::output::{Format, count, setting};
 use ottla_client::{Admin, Grown, TopicChange, v1};
 use serde_json::json;
 use std::collections::BTreeMap;
@@ -82,15 +82,9 @@ pub(super) async fn run(admin: &Admin, args: Alter, format: Format) -> anyhow::R
 
 async fn grow(admin: &Admin, args: &Alter, partitions: u32, format: Format) -> anyhow::Result<()> {
     let grown = admin.create_partitions(&args.name, partitions, args.dry_run).await?;
-    match format {
-        Format::Json => {
-            let mut json = to_json(&grown.topic);
-            json["added"] = grown.added.into();
-            output::json(&json)?;
-        }
-        Format::Text => output::line(&grown_text(&grown, args.dry_run))?,
-    }
-    Ok(())
+    let mut json = to_json(&grown.topic);
+    json["added"] = grown.added.into();
+    Ok(format.print(|| grown_text(&grown, args.dry_run), || json)?)
 }
 
 /// Adds replicas on nodes that have few, or removes some.

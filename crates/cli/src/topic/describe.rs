@@ -83,11 +83,7 @@ fn text(described: &TopicDescription, held: &[Option<Partition>]) -> String {
         format!(", {}, {}", count(held.records, "record"), size(held.log_bytes))
     });
     let head = format!("topic {}: {partitions}{holds}\nid {}", topic.name, uuid(&topic.topic_id));
-    let offsets = ["PARTITION", "START", "END", "RECORDS", "SIZE", "PER SECOND"];
-    let mut sizes = vec![offsets.map(str::to_owned).to_vec()];
-    let mut places = vec![
-        ["PARTITION", "LEADER", "EPOCH", "REPLICAS", "ISR", "ELR"].map(str::to_owned).to_vec(),
-    ];
+    let (mut sizes, mut places) = (Vec::new(), Vec::new());
     for (partition, held) in topic.partitions.iter().zip(held) {
         let index = partition.partition.to_string();
         let extent = held.map(|(extent, _)| extent);
@@ -104,12 +100,14 @@ fn text(described: &TopicDescription, held: &[Option<Partition>]) -> String {
             list_or_none(&partition.elr),
         ]);
     }
-    let mut options = vec![["OPTION", "VALUE", "SOURCE"].map(str::to_owned).to_vec()];
-    options.extend(described.options.iter().map(|option| {
+    let options = described.options.iter().map(|option| {
         let value = setting(&option.name, &option.value);
         vec![option.name.clone(), value, source(option).to_owned()]
-    }));
-    format!("{head}\n\n{}\n\n{}\n\n{}", table(&sizes), table(&places), table(&options))
+    });
+    let sizes = table(&["PARTITION", "START", "END", "RECORDS", "SIZE", "PER SECOND"], sizes);
+    let places = table(&["PARTITION", "LEADER", "EPOCH", "REPLICAS", "ISR", "ELR"], places);
+    let options = table(&["OPTION", "VALUE", "SOURCE"], options);
+    format!("{head}\n\n{sizes}\n\n{places}\n\n{options}")
 }
 
 #[cfg(test)]

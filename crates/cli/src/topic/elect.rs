@@ -2,8 +2,8 @@
 
 use super::partition_json;
 use crate::connection::Connection;
-use ottla_cli::output::{self, Format};
-use ottla_client::{Admin, Election, v1};
+use ottla_cli::output::Format;
+use ottla_client::{Admin, Elected, Election, v1};
 use serde_json::json;
 
 /// Elect a partition's preferred leader, or, with --unclean, any live replica if it has none.
@@ -30,16 +30,11 @@ pub(crate) struct Elect {
 
 pub(super) async fn run(admin: &Admin, args: Elect, format: Format) -> anyhow::Result<()> {
     let election = if args.unclean { Election::Unclean } else { Election::Preferred };
-    let elected = admin.elect_leader(&args.name, args.partition, election).await?;
-    match format {
-        Format::Json => output::json(&json!({
-            "topic": args.name,
-            "partition": partition_json(&elected.partition),
-            "changed": elected.changed,
-        }))?,
-        Format::Text => output::line(&text(&args.name, &elected.partition, elected.changed))?,
-    }
-    Ok(())
+    let Elected { partition, changed } =
+        admin.elect_leader(&args.name, args.partition, election).await?;
+    let json =
+        json!({ "topic": args.name, "partition": partition_json(&partition), "changed": changed });
+    Ok(format.print(|| text(&args.name, &partition, changed), || json)?)
 }
 
 fn text(topic: &str, partition: &v1::PartitionMetadata, changed: bool) -> String {

@@ -105,14 +105,10 @@ impl Command {
             Command::Reassign(args) => &args.connection,
         }
     }
-
-    pub(crate) fn format(&self) -> Format {
-        self.connection().format
-    }
 }
 
 pub(crate) async fn run(command: Command) -> anyhow::Result<ExitCode> {
-    let format = command.format();
+    let format = command.connection().format;
     let client = command.connection().client().await?;
     let admin = client.admin();
     match command {
@@ -197,14 +193,13 @@ fn list_text(topics: &[v1::TopicSummary], held: Option<&[Option<Held>]>) -> Stri
     if held.is_some() {
         heading.extend(["RECORDS", "SIZE", "PER SECOND"]);
     }
-    let mut rows = vec![heading.into_iter().map(str::to_owned).collect::<Vec<_>>()];
-    rows.extend(topics.iter().enumerate().map(|(index, topic)| {
+    let rows = topics.iter().enumerate().map(|(index, topic)| {
         let (partitions, replicas) = (topic.partitions, topic.replication_factor);
         let mut row = vec![topic.name.clone(), partitions.to_string(), replicas.to_string()];
         row.extend(held.into_iter().flat_map(|held| Held::cells(held[index])));
         row
-    }));
-    table(&rows)
+    });
+    table(&heading, rows)
 }
 
 pub(crate) fn summaries(topics: &[v1::TopicSummary]) -> Vec<Value> {

@@ -3,7 +3,7 @@
 use super::to_json;
 use crate::connection::Connection;
 use anyhow::bail;
-use ottla_cli::output::{self, Format, list, table};
+use ottla_cli::output::{Format, list, table};
 use ottla_client::{Admin, Reassigned, v1};
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
@@ -73,15 +73,9 @@ pub(super) async fn run(admin: &Admin, args: Reassign, format: Format) -> anyhow
         let what = if args.dry_run { "would move" } else { "moving" };
         (admin.reassign(&args.name, wanted, args.dry_run).await?, what)
     };
-    match format {
-        Format::Json => {
-            let mut json = to_json(&outcome.topic);
-            json["changed"] = outcome.changed.into();
-            output::json(&json)?;
-        }
-        Format::Text => output::line(&changed_text(&outcome, what))?,
-    }
-    Ok(())
+    let mut json = to_json(&outcome.topic);
+    json["changed"] = outcome.changed.clone().into();
+    Ok(format.print(|| changed_text(&outcome, what), || json)?)
 }
 
 fn pairs(partitions: Vec<u32>, replicas: Vec<Nodes>) -> anyhow::Result<BTreeMap<u32, Vec<u64>>> {
@@ -124,7 +118,7 @@ fn status_text(topic: &str, under_way: &[v1::Reassignment]) -> String {
         return format!("no partition of {topic} is being moved");
     }
     let heading = ["PARTITION", "FROM", "TO", "LEADER", "IN SYNC", "NEW", "LAG", "LIMIT"];
-    let mut rows = vec![heading.iter().map(|cell| (*cell).to_owned()).collect::<Vec<_>>()];
+    let mut rows = Vec::new();
     for moving in under_way {
         let adding = moving.to.iter().filter(|node| !moving.from.contains(node));
         let new: Vec<u64> = adding.copied().collect();
@@ -140,7 +134,7 @@ fn status_text(topic: &str, under_way: &[v1::Reassignment]) -> String {
             limit_text(moving.limit_bytes_per_second),
         ]);
     }
-    table(&rows)
+    table(&heading, rows)
 }
 
 /// How many offsets a new replica is behind; `?` if its leader did not report it.

@@ -14,7 +14,6 @@ use ottla_cli::http::HttpClient;
 use ottla_cli::output::{self, Format, count};
 use serde_json::json;
 use std::path::PathBuf;
-use std::process::ExitCode;
 use std::time::{Duration, SystemTime};
 
 /// Timeout of one HTTP request.
@@ -57,7 +56,7 @@ fn http_address(text: &str) -> Result<(u64, String), String> {
     Ok((node, address))
 }
 
-pub(super) async fn run(args: &DebugBundle) -> anyhow::Result<ExitCode> {
+pub(super) async fn run(args: &DebugBundle) -> anyhow::Result<()> {
     let now = humantime::format_rfc3339_seconds(SystemTime::now()).to_string();
     let root = format!("ottla-debug-{}", now.replace([':', '-'], ""));
     let path = args.output.clone().unwrap_or_else(|| format!("{root}.tar.gz").into());
@@ -94,5 +93,5 @@ pub(super) async fn run(args: &DebugBundle) -> anyhow::Result<ExitCode> {
             }))?;
         }
     }
-    Ok(ExitCode::SUCCESS)
+    Ok(())
 }
