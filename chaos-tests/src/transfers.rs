@@ -36,6 +36,12 @@ const AMOUNTS: [i64; 3] = [-7, -3, 10];
 /// One transfer in so many is aborted by its teller.
 const ABORTED_ONE_IN: u32 = 5;
 
+/// One transfer in so many has a record that its partition rejects, so it must not commit.
+const REJECTED_ONE_IN: u32 = 11;
+
+/// The year 2200: beyond `message.timestamp.after.max.ms`.
+const FAR_FUTURE_MS: i64 = 7_258_118_400_000;
+
 /// Pause between two transfers of a teller.
 const PAUSE: Duration = Duration::from_millis(20);
 
@@ -219,8 +225,12 @@ impl Teller {
         for (account, amount) in (number..).zip(AMOUNTS) {
             let account = account % ACCOUNTS;
             let value = format!("{}-{number} {amount}", self.name);
-            let record =
-                ProducerRecord { partition: Some(account), ..ProducerRecord::value(value.clone()) };
+            let is_rejected = number % REJECTED_ONE_IN == 1 && sent.is_empty();
+            let record = ProducerRecord {
+                partition: Some(account),
+                timestamp_ms: is_rejected.then_some(FAR_FUTURE_MS),
+                ..ProducerRecord::value(value.clone())
+            };
             sent.push((key(account), value, self.accounts.send(record).await));
         }
         for (key, value, delivery) in sent {
