@@ -5,11 +5,14 @@
 //! CPU, a distant node) no leader could be elected or stay in office. The Raft client applies its
 //! own timeouts instead.
 
-use crate::quorum::network::raft_client::CALL_TIMEOUT;
 use openraft::OptionalSend;
 use openraft::type_config::AsyncRuntime;
 use openraft_rt_tokio::TokioRuntime;
 use std::time::Duration;
+
+/// Timeout of appends, votes and leadership transfers. It covers a new connection, a few MiB of
+/// entries and an fdatasync on a busy disk.
+pub(crate) const CALL_TIMEOUT: Duration = Duration::from_secs(2);
 
 #[derive(Debug)]
 pub(crate) struct RaftRuntime(TokioRuntime);

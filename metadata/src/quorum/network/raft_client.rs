@@ -6,6 +6,7 @@
 
 use crate::quorum::network::addresses::Endpoints;
 use crate::quorum::network::channel;
+use crate::quorum::runtime::CALL_TIMEOUT;
 use crate::quorum::storage::snapshot::SnapshotBytes;
 use crate::quorum::types::{self, Peer, SnapshotMeta, TypeConfig, Vote};
 use openraft::RPCTypes;
@@ -27,10 +28,6 @@ use std::sync::Arc;
 use std::time::Duration;
 use tonic::transport::Channel;
 use tonic::{Response, Status};
-
-/// Timeout of appends, votes and leadership transfers. It covers a new connection, a few MiB of
-/// entries and an fdatasync on a busy disk.
-pub(crate) const CALL_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Timeout of a heartbeat, in heartbeat intervals. openraft sends one at a time, so the next must
 /// leave before the follower's election timeout ends, whether or not this one is acknowledged.
