@@ -199,6 +199,8 @@ pub struct NodeConfig {
     pub disk_refuse_free_bytes: u64,
     /// Memory for the newest records, which are then read without the disk. 0: none.
     pub hot_tail_bytes: u32,
+    /// Size of the write-ahead journal in each data directory. 0: none.
+    pub journal_bytes: u64,
     /// How long a stopping node tries to hand its leaderships over.
     pub shutdown_timeout_ms: u64,
     /// Every option with a value, as text, and where it was set.

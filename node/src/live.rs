@@ -66,6 +66,7 @@ impl InForce {
             disk_refuse_free_bytes: set
                 .disk_refuse_free_bytes
                 .unwrap_or(config.disk_refuse_free_bytes),
+            journal_bytes: config.journal_bytes,
             ..Limits::default()
         };
         let log_level = set.log_level.as_ref().map_or(&config.log_level[..], |l| l.as_str());

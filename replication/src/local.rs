@@ -9,13 +9,16 @@
 //! | `isr_proposals`, `offline_replicas` | reports to the controller |
 //! | `quiesce` | finishes writes before a planned change of the leader |
 //! | `opening`, `leaving` | opens logs at the start, deletes them after an assignment ends |
+//! | `small_appends`, `journals` | write and sync the logs of a data directory together |
 //! | `watermarks` | high watermarks that survive a restart |
 //! | `disks`, `maintenance`, `holds` | free space, compaction, retention and what it leaves |
 
+mod batch_queue;
 pub(crate) mod disks;
 pub(crate) mod follow;
 pub(crate) mod holds;
 pub(crate) mod isr_proposals;
+pub(crate) mod journals;
 pub(crate) mod leaving;
 pub(crate) mod maintenance;
 pub(crate) mod manager;
@@ -25,6 +28,7 @@ mod outbox;
 pub(crate) mod partition;
 pub(crate) mod quiesce;
 pub(crate) mod serve;
+pub(crate) mod small_appends;
 pub(crate) mod watermarks;
 pub(crate) mod wire;
 
@@ -35,11 +39,13 @@ use crate::local::disks::Disks;
 use crate::local::follow::Links;
 use crate::local::holds::Holds;
 use crate::local::isr_proposals::IsrProposals;
+use crate::local::journals::Journals;
 use crate::local::leaving::Leaving;
 use crate::local::offline_replicas::OfflineReports;
 use crate::local::opening::Opening;
 use crate::local::partition::Partition;
 use crate::local::serve::{Sessions, Traffics};
+use crate::local::small_appends::SmallAppends;
 use crate::options::Limits;
 use ottla_commitlog::Shared;
 use ottla_commitlog::data_dir::DataDirs;
@@ -68,6 +74,8 @@ pub(crate) struct Context {
     pub(crate) shared: Arc<Shared>,
     /// Does writes to the page cache.
     pub(crate) inline_io: InlineIo,
+    /// One for each data directory.
+    pub(crate) small_appends: Vec<Arc<SmallAppends>>,
     pub(crate) network: Arc<dyn Network>,
     pub(crate) tracer: Tracer,
     pub(crate) cluster: Arc<dyn Cluster>,
@@ -84,6 +92,7 @@ pub(crate) struct Context {
     /// High watermarks from the last run.
     pub(crate) old_watermarks: HashMap<PartitionId, Offset>,
     pub(crate) opening: Opening,
+    pub(crate) journals: Journals,
     pub(crate) sessions: Sessions,
     /// Bytes sent to followers, and their rate limits.
     pub(crate) traffics: Traffics,

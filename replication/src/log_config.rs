@@ -78,6 +78,7 @@ mod tests {
             min_dirty_permille: 250,
             flush_ms: Some(3),
             flush_messages: Some(2),
+            journaled: false,
         };
         assert_eq!(log_config(&TopicConfig::parse(options).expect("options")), expected);
     }

@@ -2,7 +2,7 @@
 
 use crate::Cluster;
 use ottla_commitlog::data_dir::DataDirs;
-use ottla_commitlog::{DEFAULT_KEY_MAP_BYTES, Shared};
+use ottla_commitlog::{DEFAULT_JOURNAL_BYTES, DEFAULT_KEY_MAP_BYTES, Shared};
 use ottla_host::Network;
 use ottla_proto::NodeId;
 use ottla_trace::Tracer;
@@ -76,6 +76,9 @@ pub struct Limits {
     /// Interval of the check for free space. A second: at 500 MB/s, half of the default of
     /// `disk_refuse_free_bytes` is written in that time.
     pub disk_check: Duration,
+    /// Size of the journal of each data directory; 0: logs sync their own segments. Read at the
+    /// start.
+    pub journal_bytes: u64,
 }
 
 const GIB: u64 = 1024 * 1024 * 1024;
@@ -97,6 +100,7 @@ impl Default for Limits {
             disk_alert_free_bytes: 20 * GIB,
             disk_refuse_free_bytes: GIB,
             disk_check: Duration::from_secs(1),
+            journal_bytes: DEFAULT_JOURNAL_BYTES,
         }
     }
 }
@@ -110,6 +114,9 @@ pub enum ReplicasError {
         /// Number of logs that could not be opened or synced.
         partitions: usize,
     },
+    /// A journal still holds records, which the next start has to replay.
+    #[error("a journal could not be emptied")]
+    JournalNotEmpty,
     /// The last run did not end cleanly, and this one ended before it opened the logs, so they
     /// still need recovery.
     #[error("the logs of the run before were not opened")]

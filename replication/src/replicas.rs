@@ -18,6 +18,7 @@ use crate::local::disks::{self, DiskStatus, Disks, LocalLog};
 use crate::local::follow::Links;
 use crate::local::holds::Needs;
 use crate::local::isr_proposals::{self, IsrProposals};
+use crate::local::journals::Journals;
 use crate::local::leaving::Leaving;
 use crate::local::offline_replicas;
 use crate::local::opening::{self, Opening, OpeningProgress};
@@ -92,6 +93,8 @@ impl Replicas {
                 options.data_dirs.first().path(),
             ),
             opening: Opening::new(options.data_dirs.count()),
+            small_appends: (0..options.data_dirs.count()).map(|_| Arc::default()).collect(),
+            journals: Journals::new(options.data_dirs.count()),
             data_dirs: options.data_dirs,
             disks,
             shared: options.shared,
@@ -358,7 +361,9 @@ impl Replicas {
         self.context.tasks.wait().await;
         let offline =
             |p: &&Arc<Partition>| matches!(*p.state().borrow(), LocalPartition::Offline { .. });
+        let is_journal_empty = self.context.journals.empty().await;
         match partitions.iter().filter(offline).count() {
+            0 if !is_journal_empty => Err(ReplicasError::JournalNotEmpty),
             0 if opened || self.context.clean_start => Ok(()),
             0 => Err(ReplicasError::NotRecovered),
             partitions => Err(ReplicasError::NotSynced { partitions }),

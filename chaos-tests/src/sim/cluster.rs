@@ -195,6 +195,8 @@ fn config(
         ("advertise", format!("{}:{GRPC_PORT}", name(node))),
         ("voters", voters.join(",")),
         ("replica_lag_max_ms", lag_ms.to_string()),
+        // Small, so that its files take turns several times in a run.
+        ("journal_bytes", "65536".to_owned()),
         // The shortest, so that a member's death is noticed within a run.
         ("group_session_timeout_ms", "4000".to_owned()),
     ];

@@ -191,7 +191,9 @@ impl Found {
             _ if test.starts_with("model_tests::exhaustive") => "model".to_owned(),
             _ if test.starts_with("model_tests") => "walk".to_owned(),
             _ if test.starts_with("script_tests") => return, // scripts are named one by one
-            _ if test.starts_with("shell_tests") => short.to_owned(),
+            _ if test.starts_with("shell_tests") || test.starts_with("log::journal") => {
+                short.to_owned()
+            }
             _ => format!("c/{short}"),
         };
         self.catchers.entry(who).or_default();

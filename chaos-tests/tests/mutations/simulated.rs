@@ -4,7 +4,7 @@
 //! whole simulation takes minutes, which is why there is one for all bugs and not one for
 //! each, as for mutations.
 //!
-//! A bug that is too rare in whole clusters is caught by a test of `ottla-replication`, which
+//! A bug that is too rare in whole clusters is caught by a test of replication or the log, which
 //! the bug's file names (`caught by`) and which must fail. If the file names none, a seed or a
 //! scenario must fail. With `caught by seeds` a random seed must fail.
 //!
@@ -33,8 +33,13 @@ const WITHOUT: u64 = 20;
 /// The variable that switches a bug on.
 pub(super) const VARIABLE: &str = "OTTLA_BUG";
 
-/// Tests of `ottla-replication` that are no scripts.
-const SHELL_TESTS: &str = "replication/src/shell_tests";
+/// The package whose tests a bug's file can name, and their directory.
+fn tests_for(bug: &Mutation) -> (&'static str, &'static str) {
+    match bug.file.starts_with("crates/commitlog/") {
+        true => ("ottla-commitlog", "crates/commitlog/src/log/journal"),
+        false => ("ottla-replication", "replication/src/shell_tests"),
+    }
+}
 
 /// The crate that all others depend on.
 const BOTTOM: &str = "proto/src/lib.rs";
@@ -71,13 +76,13 @@ fn every_bug_applies_beside_the_others_and_has_its_switch() {
         assert!(bug.replace.contains(&switch), "{}: no {switch}", bug.name);
         for catcher in bug.caught_by.iter().filter(|catcher| *catcher != RANDOM_SEEDS) {
             let is_story = root().join(SCRIPTS).join(format!("{catcher}.txt")).is_file();
-            assert!(is_story || is_shell_test(catcher), "{}: there is no `{catcher}`", bug.name);
+            assert!(is_story || is_test(bug, catcher), "{}: there is no `{catcher}`", bug.name);
         }
     }
 }
 
-fn is_shell_test(name: &str) -> bool {
-    let files = std::fs::read_dir(root().join(SHELL_TESTS)).expect("tests");
+fn is_test(bug: &Mutation, name: &str) -> bool {
+    let files = std::fs::read_dir(root().join(tests_for(bug).1)).expect("tests");
     let mut texts = files.map(|file| read(&file.expect("a file").path()));
     texts.any(|text| text.contains(&format!("fn {name}(")))
 }
@@ -162,9 +167,9 @@ fn is_bad(program: &Path, bug: &str, options: &[&str]) -> bool {
 
 /// Scripts and tests that fail with a bug.
 fn noticed_by(copy: &Copied, bug: &Mutation) -> Vec<String> {
-    let shell_tests = bug.caught_by.iter().map(String::as_str).filter(|name| is_shell_test(name));
-    let tests: Vec<&str> = ["script_tests"].into_iter().chain(shell_tests).collect();
+    let named = bug.caught_by.iter().map(String::as_str).filter(|name| is_test(bug, name));
+    let tests: Vec<&str> = ["script_tests"].into_iter().chain(named).collect();
     let mut found = Found::default();
-    found.add(&copy.tests_of("ottla-replication", &tests, &bug.name));
+    found.add(&copy.tests_of(tests_for(bug).0, &tests, &bug.name));
     found.catchers.into_keys().collect()
 }

@@ -57,6 +57,8 @@ pub struct LogConfig {
     /// `flush.messages`: most records that stay unsynced if no caller requests a sync. `None`:
     /// no limit.
     pub flush_messages: Option<u64>,
+    /// Whether small appends are kept for the [`Journal`](crate::Journal) until they are synced.
+    pub journaled: bool,
 }
 
 /// What happens to old records. With neither, they are kept for ever.
@@ -96,6 +98,7 @@ impl Default for LogConfig {
             min_dirty_permille: 500,
             flush_ms: None,
             flush_messages: None,
+            journaled: false,
         }
     }
 }

@@ -33,6 +33,8 @@ pub use config::{Cleanup, LogConfig};
 #[cfg(feature = "storage")]
 pub use error::{LogError, lacks_room};
 #[cfg(feature = "storage")]
+pub use log::journal::{Commit, DEFAULT_JOURNAL_BYTES, Journal};
+#[cfg(feature = "storage")]
 pub use log::{
     Appended, Bounds, Cleaner, Compacted, CompactionEnd, DEFAULT_KEY_MAP_BYTES, Dirtiness,
     EpochEnd, Held, Log, MAX_APPEND_BYTES, MAX_OFFSET, OpenMode, Placement, Recovery, Retained,

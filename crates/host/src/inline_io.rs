@@ -26,7 +26,7 @@ const RECOVERY_CHECKS: u32 = 40;
 const IDLE_CHECKS: u32 = 40;
 
 /// Runs the fast disk operations of one node.
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub struct InlineIo(Arc<State>);
 
 #[derive(Debug, Default)]

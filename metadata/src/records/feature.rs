@@ -39,6 +39,10 @@ impl FeatureLevel {
     /// From this level on a queue stores its topics, not only their partitions.
     pub const QUEUE_TOPICS: Self = Self(5);
 
+    /// From this level on small appends are synced through a journal, which older releases would
+    /// not replay.
+    pub const JOURNAL: Self = Self(5);
+
     /// The newest level that this release supports.
     #[expect(clippy::cast_possible_truncation, reason = "a handful")]
     pub const NEWEST: Self = Self(NEWEST_VERSIONS.len() as u16);

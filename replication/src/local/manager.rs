@@ -4,10 +4,11 @@ use crate::core::{Durability, Member, Millis, View};
 use crate::local::Context;
 use crate::local::partition::{Partition, Start};
 use crate::log_config::log_config;
+use ottla_commitlog::LogConfig;
 use ottla_commitlog::data_dir::{Place, Wanted};
 use ottla_host::blocking;
 use ottla_metadata::image::{self, Delta, Image, Topic};
-use ottla_metadata::records;
+use ottla_metadata::records::{self, FeatureLevel};
 use ottla_proto::{NodeId, PartitionId, TopicId};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -101,6 +102,9 @@ async fn apply(
             }
         }
     }
+    if before.feature_level != after.feature_level {
+        touched.extend(context.partitions.read().keys());
+    }
     let comes_back =
         |id: &PartitionId| is_here(context, after, *id) && context.leaving.contains(*id);
     let waiting: BTreeSet<PartitionId> = touched.extract_if(.., comes_back).collect();
@@ -161,7 +165,10 @@ fn settle(context: &Arc<Context>, image: &Image, id: PartitionId, start: Option<
         return;
     };
     let view = view(image, topic, id, partition, lag_max(context));
-    let config = log_config(&topic.config);
+    let journaled = view.durability == Durability::Disk
+        && image.feature_level >= FeatureLevel::JOURNAL
+        && context.limits().journal_bytes > 0;
+    let config = LogConfig { journaled, ..log_config(&topic.config) };
     if let Some(known) = context.partition(id) {
         known.configure(config);
         known.set_adding(partition.adding());

@@ -67,7 +67,8 @@ async fn a_disk_that_is_missing_at_a_start_takes_only_its_own_logs_offline() {
     three.end().await;
 }
 
-/// A failed log makes its directory suspect, so new logs go to the other one.
+/// A failed journal affects only its own directory, which becomes suspect. New logs go to the other
+/// one, and work.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn new_logs_avoid_a_directory_whose_disk_failed() {
     let three = Three::with_directories(Limits::default(), 2).await;
@@ -78,7 +79,7 @@ async fn new_logs_avoid_a_directory_whose_disk_failed() {
     assert_eq!(directory(&three, leader, bad), disks[0]);
     three.machine(leader).vfs.fail(FaultRule {
         operation: Operation::Sync,
-        path_ends_with: format!("{bad}/00000000000000000000.log"),
+        path_ends_with: disks[0].join("journal-0").display().to_string(),
         skip: 0,
         times: 1,
         fault: Fault::Eio,
@@ -90,6 +91,9 @@ async fn new_logs_avoid_a_directory_whose_disk_failed() {
         let id = three.quorum.create_topic(name, &[]);
         three.node(leader).until_state(id, "open", |state| state.status().is_some()).await;
         assert_eq!(directory(&three, leader, id), disks[1]);
+        three.node(three.quorum.leader(id)).produce(name, "one").await.expect("acknowledged");
+        let synced = |state: &LocalPartition| state.status().is_some_and(|now| now.synced == 1);
+        three.node(leader).until_state(id, "synced", synced).await;
     }
     let states = three.node(leader).data_dirs.statuses();
     assert!(matches!(states[0].state, DirectoryState::Suspect { .. }), "{states:?}");

@@ -43,6 +43,11 @@ async fn acknowledged_records_survive_a_power_loss_of_all() {
     }
 }
 
+/// A value whose write syncs its segment.
+fn too_large_for_the_journal() -> String {
+    "two".repeat(50_000)
+}
+
 /// Makes the next such operation on this log fail on that node.
 fn fail_writes(three: &Three, node: NodeId, id: PartitionId, operation: Operation) {
     let dir = three.node(node).partition(id).log().expect("open").dir().to_owned();
@@ -68,7 +73,8 @@ async fn another_replica_leads_when_the_disk_under_the_leader_fails() {
         three.node(leader).produce("bad", "one").await.expect("acknowledged");
         fail_writes(&three, leader, bad, operation);
         let node = three.node(leader);
-        let error = node.produce("bad", "two").await.expect_err("the disk failed");
+        let error =
+            node.produce("bad", &too_large_for_the_journal()).await.expect_err("the disk failed");
         assert_eq!((error.reason, error.is_indefinite()), (R::LeadershipLost, true));
         let offline = |state: &LocalPartition| matches!(state, LocalPartition::Offline { .. });
         node.until_state(bad, "offline", offline).await;
@@ -123,7 +129,11 @@ async fn the_last_in_sync_replica_is_waited_for() {
     three.until_isr(id, &[leader]).await;
     three.node(leader).produce("t", "one").await.expect("acknowledged");
     fail_writes(&three, leader, id, Operation::Sync);
-    three.node(leader).produce("t", "two").await.expect_err("the disk failed");
+    three
+        .node(leader)
+        .produce("t", &too_large_for_the_journal())
+        .await
+        .expect_err("the disk failed");
     let nobody = |image: &Arc<Image>| image.partitions[&id].leader.is_none();
     three.quorum.until("nobody leads", nobody).await;
     for follower in three.quorum.image().partitions[&id].replicas.clone() {

@@ -5,6 +5,7 @@
 //! meta.properties        JSON: version, cluster_id, node_id, directory_id
 //! lock                   held with flock while a process uses the directory
 //! clean-shutdown         the broker epoch; only between two runs
+//! journal-0, journal-1   the write-ahead journal
 //! partitions/<topic id>-<index>/
 //! ```
 //!

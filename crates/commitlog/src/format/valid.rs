@@ -110,7 +110,7 @@ impl ValidBatch {
         Self { premise, ..self }
     }
 
-    /// The batch with this sequence was refused, and comes again. A log that does not know the
+    /// The batch with this sequence is unacknowledged, and may come again. A log that does not know the
     /// producer, and so takes any sequence from it, must not take a later one before that.
     #[must_use]
     pub fn waiting_for(self, sequence: Option<i32>) -> Self {

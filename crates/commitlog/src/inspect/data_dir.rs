@@ -49,7 +49,25 @@ pub fn verify_data_dir(dir: &Path, owner: Owner) -> io::Result<Vec<Problem>> {
         problems.add(&path, 0, severity, reason, outcome);
     }
     check_partitions(&dir.join("partitions"), owner, &mut problems)?;
+    if owner != Owner::Running {
+        check_journal(dir, &mut problems);
+    }
     Ok(problems.0)
+}
+
+fn check_journal(dir: &Path, problems: &mut Problems) {
+    match crate::log::journal::unapplied(&RealVfs, dir) {
+        Ok(segments) => {
+            for (path, position) in segments {
+                let reason = "records from here on are only in the journal";
+                problems.add(&path, position, Severity::Torn, reason, "restored by the next start");
+            }
+        }
+        Err(error) => {
+            let outcome = "the partitions of this directory are offline";
+            problems.add(dir, 0, Severity::Damage, error.to_string(), outcome);
+        }
+    }
 }
 
 fn check_partitions(dir: &Path, owner: Owner, problems: &mut Problems) -> io::Result<()> {

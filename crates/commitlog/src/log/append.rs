@@ -124,6 +124,17 @@ impl Log {
         Ok(Appended { first_offset: first, end_offset: last, placed, append_time: None })
     }
 
+    /// Whether appending `bytes` in `epoch` is expected to need neither a new segment nor a new
+    /// checkpoint of epochs, which are synced. Does not block.
+    #[must_use]
+    pub fn appends_without_sync(&self, bytes: usize, epoch: LeaderEpoch) -> bool {
+        let Some(writer) = self.writer.try_lock() else { return false };
+        let (limit, state) = (self.config().segment_bytes, self.state.read());
+        !(writer.epochs_stale || writer.epoch_begun)
+            && state.epochs.last() == Some(epoch)
+            && state.active().size + bytes as u64 <= limit
+    }
+
     /// Notes that `epoch` starts at the log end offset. A new leader calls this before its
     /// first append, which makes the note durable before a record of the epoch can be read. An
     /// epoch without records is never durable, and need not be: no replica has anything of it.
@@ -190,10 +201,13 @@ impl Log {
             return Err(self.undo_write(&slot, error));
         }
         note_in_index(&slot, headers, config.index_interval_bytes);
+        let is_journaled = config.journaled && self.journal.is_some();
+        let chunks = is_journaled.then(|| runs.iter().map(|run| run.bytes.clone()).collect());
         // Memory first: a reader that sees the new end finds the data there.
         self.tail.push(runs);
         let noted = self.note_producers(&slot.segment, steps, |state| {
             assert_eq!(state.end, first.base_offset, "only the writer moves the end");
+            state.keep_for_journal(chunks, size as u64, last.next_offset());
             let active = state.slots.last_mut().expect("a log has at least one segment");
             active.size += size as u64;
             state.end = last.next_offset();

@@ -36,6 +36,7 @@ mod append;
 mod compact;
 pub(crate) mod epochs;
 mod index;
+pub(crate) mod journal;
 mod open;
 mod open_producers;
 mod opening;
@@ -73,6 +74,7 @@ use crate::shared::Tail;
 use crate::vfs::Vfs;
 use crate::{LogConfig, LogError, Shared};
 use epochs::Epochs;
+use journal::{Membership, UnsyncedTail};
 use ottla_proto::{LeaderEpoch, Offset};
 use parking_lot::{Mutex, RwLock};
 use recovery_point::Points;
@@ -143,6 +145,7 @@ pub struct Log {
     state: RwLock<State>,
     /// The newest records, in memory.
     tail: Tail,
+    journal: Option<Membership>,
 }
 
 /// State that only a change of the log needs.
@@ -172,6 +175,8 @@ struct State {
     /// only if it has not changed.
     generation: u64,
     unsynced: Unsynced,
+    /// Some bytes of the active segment may be durable only in the journal.
+    depends_on_journal: bool,
     /// Everything below this offset is compacted.
     clean_to: Offset,
     /// Compaction has met corrupt data.
@@ -181,12 +186,14 @@ struct State {
 }
 
 /// Appended data that is not synced yet.
-#[derive(Clone, Copy, Default)]
+#[derive(Default)]
 struct Unsynced {
     appends: u64,
     bytes: u64,
     /// Append time of the oldest part, ms; `None` if it was not given.
     since_ms: Option<i64>,
+    /// The data itself, if the journal can take it.
+    tail: Option<UnsyncedTail>,
 }
 
 #[derive(Clone)]
@@ -350,15 +357,20 @@ impl Log {
     pub fn close(&self) -> Result<(), LogError> {
         let writer = self.writer.lock();
         self.sync()?;
+        self.sync_journaled()?;
         self.write_out(&writer);
         self.state.write().offline.get_or_insert_with(|| "it is closed".to_owned());
         Ok(())
     }
 
-    /// To be called before the log is deleted from the disk: it takes no more changes, and
-    /// writes nothing when it is dropped.
+    /// To be called before the log is deleted from the disk: it takes no more changes, writes
+    /// nothing when it is dropped, and is never restored from the journal.
     pub fn discard(&self) {
         self.state.write().offline.get_or_insert_with(|| "it is being deleted".to_owned());
+        if let Some(member) = &self.journal {
+            // After a failure the journal opens no more logs, so none can inherit the records.
+            let _ = member.journal.forget(&member.name);
+        }
     }
 
     /// Writes derived data that is only in memory, which the next start would have to read

@@ -79,6 +79,7 @@ impl Log {
             snapshot,
             generation: 0,
             unsynced: Unsynced::default(),
+            depends_on_journal: false,
             clean_to: compact::read_clean(shared.vfs(), dir, end)?,
             uncleanable: false,
             offline: None,
@@ -110,6 +111,7 @@ impl Log {
             points: Mutex::new(points),
             state: RwLock::new(state),
             tail: shared.tail(),
+            journal: None,
         }
     }
 }
@@ -127,6 +129,7 @@ impl State {
             snapshot: None,
             generation: 0,
             unsynced: Unsynced::default(),
+            depends_on_journal: false,
             clean_to: 0,
             uncleanable: false,
             offline: None,

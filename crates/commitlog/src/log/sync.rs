@@ -6,6 +6,8 @@
 //! queues, and goes into one append and one sync. So steps grow with the load, and no lock is
 //! held while a disk is waited for.
 //!
+//! Small appends are synced through the data directory's journal instead (`journal`).
+//!
 //! Rejected: a few writer threads that each own a share of the partitions. A disk that hangs,
 //! or one long sync, would stop every partition of its thread, also those on other disks. It
 //! would save some thread hand-overs, but many partitions are no slower than few.
@@ -44,7 +46,7 @@ impl Log {
 
     fn sync_to(&self, wanted: Offset, generation: u64) -> Result<Offset, LogError> {
         let _gate = self.gate.lock();
-        let segment = {
+        {
             let state = self.state.read();
             state.check_online()?;
             // Another caller's sync covered this one, unless a truncation has changed what the
@@ -53,7 +55,15 @@ impl Log {
             if served || state.synced == state.end {
                 return Ok(state.synced);
             }
-            // Earlier segments were synced when they were finished.
+        }
+        self.sync_with_gate()
+    }
+
+    /// Syncs the active segment unconditionally. Earlier ones were synced when they were finished.
+    pub(super) fn sync_with_gate(&self) -> Result<Offset, LogError> {
+        let segment = {
+            let state = self.state.read();
+            state.check_online()?;
             state.active().segment.clone()
         };
         let point = self.next_recovery_point();
@@ -69,15 +79,19 @@ impl Log {
     /// caller holds the gate, so that the segment stays the active one.
     pub(super) fn sync_active(&self, segment: &Segment) -> Result<Offset, LogError> {
         // Data that is appended from here on may be covered or not.
-        let (covered, end) = {
+        let (covered, end, depended) = {
             let mut state = self.state.write();
-            (std::mem::take(&mut state.unsynced), state.end)
+            let depended = std::mem::take(&mut state.depends_on_journal);
+            (std::mem::take(&mut state.unsynced), state.end, depended)
         };
-        self.sync_file(segment)?;
+        // After a failure the journal has the only durable copy, and must keep it.
+        self.sync_file(segment)
+            .inspect_err(|_| self.state.write().depends_on_journal |= depended)?;
         let mut state = self.state.write();
-        assert!(state.synced <= end && end <= state.end, "the gate keeps truncations out");
-        let records = end - state.synced;
-        state.synced = end;
+        assert!(end <= state.end, "the gate keeps truncations out");
+        // The journal may have covered more meanwhile.
+        let records = end.saturating_sub(state.synced);
+        state.synced += records;
         drop(state);
         let figures = self.shared.figures();
         figures.sync_appends.add(covered.appends);

@@ -20,6 +20,9 @@ impl Log {
     /// epochs.
     pub fn truncate_to(&self, end: Offset) -> Result<(), LogError> {
         let mut writer = self.writer.lock();
+        if end < self.bounds().end {
+            self.leave_journal()?;
+        }
         let _gate = self.gate.lock();
         let _shape = self.shape.lock();
         let (target, start) = {
@@ -109,6 +112,7 @@ impl Log {
     /// old start), `Io` (offline now), `Offline`.
     pub fn reset_to(&self, start: Offset) -> Result<(), LogError> {
         let mut writer = self.writer.lock();
+        self.leave_journal()?;
         let _gate = self.gate.lock();
         let _shape = self.shape.lock();
         let (first, backward, old_start) = {

@@ -124,6 +124,14 @@ pub(super) const FIXED: &[NodeOption] = &[
         "Where `tls` is on: whether probes and metrics are also answered without it.",
     ),
     fixed(
+        "journal_bytes",
+        NodeValue::Number(0, 1024 * 1024 * 1024),
+        NodeDefault::Number(64 * 1024 * 1024),
+        "Size of the journal in each data directory, through which small writes to many \
+         partitions share one sync. A start after a crash reads it into memory. 0: every \
+         partition syncs its own files.",
+    ),
+    fixed(
         "kafka_advertise",
         NodeValue::Address,
         NodeDefault::None,

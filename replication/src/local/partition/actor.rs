@@ -8,6 +8,7 @@ use crate::core::{
     Event, FollowRefusal, LogState, Replica, ReplicaConfig, ReplicaStatus, RoleKind, View,
 };
 use crate::local::Context;
+use crate::local::journals::{GroupCommit, Syncing};
 use crate::local::partition::ops::{
     self, CopiedBatches, Done, Op, OpQueue, Placed, Running, Write,
 };
@@ -21,7 +22,7 @@ use bytes::Bytes;
 use effects::Payload;
 use ottla_commitlog::format::batch_headers;
 use ottla_commitlog::{Log, LogError};
-use ottla_host::{Blocking, blocking};
+use ottla_host::blocking;
 use ottla_proto::Offset;
 use std::sync::Arc;
 use std::time::Duration;
@@ -49,7 +50,8 @@ pub(super) struct Actor {
     replica: Replica,
     ops: OpQueue,
     running: Option<Running>,
-    syncing: Option<Blocking<Result<Offset, LogError>>>,
+    commits: Arc<GroupCommit>,
+    syncing: Option<Syncing>,
     sync_wanted: bool,
     /// Set after a full disk: when the next operation may begin.
     blocked_until: Option<Instant>,
@@ -74,6 +76,7 @@ impl Actor {
         context: Arc<Context>,
         partition: Arc<Partition>,
         log: Arc<Log>,
+        commits: Arc<GroupCommit>,
         view: View,
     ) -> Self {
         let config = ReplicaConfig { me: context.node_id, retry_backoff: millis(RETRY_BACKOFF) };
@@ -88,6 +91,7 @@ impl Actor {
             replica,
             ops: OpQueue::default(),
             running: None,
+            commits,
             syncing: None,
             sync_wanted: false,
             blocked_until: None,
@@ -151,13 +155,10 @@ impl Actor {
                 self.running = None;
                 Woken::Op(done)
             }
-            synced = async { syncing.as_mut().expect("guarded").await }, if syncing.is_some() => {
+            synced = async { syncing.as_mut().expect("guarded").done().await },
+                if syncing.is_some() => {
                 self.syncing = None;
-                Woken::Sync(match synced {
-                    Ok(Ok(up_to)) => Ok(up_to),
-                    Ok(Err(error)) => Err(error.to_string()),
-                    Err(lost) => Err(lost.to_string()),
-                })
+                Woken::Sync(synced)
             }
             _ = mailbox.recv_many(messages, MESSAGES_PER_TURN) => Woken::Messages,
             _ = directives.changed() => {
@@ -266,9 +267,12 @@ impl Actor {
                     self.on_done(Done::CopyRejected { stage, reason: LogError::DiskFull { path } });
                 }
                 Some(op) => {
-                    let is_brief = op.is_brief(self.replica.durability(), self.syncing.is_some());
-                    let inline_io = is_brief.then_some(&self.context.inline_io);
-                    self.running = Some(Running::begin(&self.log, op, inline_io));
+                    let syncs_segment = matches!(self.syncing, Some(Syncing::Segment(_)));
+                    let directory = self.partition.directory().expect("its log is open");
+                    let (disk, durability) =
+                        ((&*self.context, directory), self.replica.durability());
+                    self.running =
+                        Some(Running::begin(disk, &self.log, op, durability, syncs_segment));
                 }
                 None => break,
             }
@@ -276,8 +280,7 @@ impl Actor {
         let may_sync = !self.running.as_ref().is_some_and(|running| running.removes);
         if self.sync_wanted && self.syncing.is_none() && may_sync && self.failure.is_none() {
             self.sync_wanted = false;
-            let log = Arc::clone(&self.log);
-            self.syncing = Some(blocking(move || log.sync()));
+            self.syncing = Some(self.commits.sync(&self.context, Arc::clone(&self.log)));
         }
     }
 
@@ -394,9 +397,9 @@ impl Actor {
         if let Some(mut running) = self.running.take() {
             running.done().await;
         }
-        if let Some(syncing) = self.syncing.take() {
+        if let Some(mut syncing) = self.syncing.take() {
             // Closing the log finds the same error.
-            let _ = syncing.await;
+            let _ = syncing.done().await;
         }
         let log = Arc::clone(&self.log);
         match blocking(move || log.close()).await {

@@ -5,14 +5,17 @@ use crate::core::{Durability, LogState, RequestId, Stage};
 use crate::local::outbox::Credit;
 use crate::local::partition::fit::fit;
 use crate::local::partition::{Admission, is_full};
+use crate::local::{Context, small_appends};
 use bytes::Bytes;
-use ottla_commitlog::format::ValidBatch;
+use futures::future::Either;
+use ottla_commitlog::format::{ValidBatch, batch_headers};
 use ottla_commitlog::{Log, LogError, Placement, ProducerRefusal};
 use ottla_host::wall_clock_ms;
-use ottla_host::{Blocking, InlineIo, WorkLost, blocking};
+use ottla_host::{Blocking, blocking};
 use ottla_proto::{LeaderEpoch, Offset};
 use std::collections::VecDeque;
 use std::sync::Arc;
+use tokio::sync::oneshot;
 
 /// Most bytes that are appended by the runtime's own threads: about a millisecond's worth.
 const BRIEF_BYTES: usize = 2 * 1024 * 1024;
@@ -98,17 +101,19 @@ impl Op {
         }
     }
 
-    /// Whether it only appends, and not much. `syncing`: it may have to wait for that sync.
-    pub(super) fn is_brief(&self, durability: Durability, syncing: bool) -> bool {
-        let bytes: usize = match self {
-            Self::Write(_, _, writes) => writes.iter().map(|write| write.batch.len()).sum(),
-            Self::Copy(_, copies) => copies.iter().map(|copy| copy.batches.len()).sum(),
-            _ => return false,
+    /// Its size, if it only writes to the page cache.
+    fn plain_append_bytes(&self, log: &Log) -> Option<usize> {
+        let (bytes, epoch) = match self {
+            Self::Write(_, epoch, writes) => {
+                (writes.iter().map(|write| write.batch.len()).sum(), *epoch)
+            }
+            Self::Copy(_, copies) => {
+                let (last, _) = batch_headers(&copies.last()?.batches).last()?.ok()?;
+                (copies.iter().map(|copy| copy.batches.len()).sum(), last.leader_epoch)
+            }
+            _ => return None,
         };
-        match durability {
-            Durability::Memory => bytes <= BRIEF_BYTES,
-            Durability::Disk => bytes <= BRIEF_SYNCED_BYTES && !syncing,
-        }
+        log.appends_without_sync(bytes, epoch).then_some(bytes)
     }
 
     /// Whether no sync may run at the same time: what a sync reports must still be in the log.
@@ -157,24 +162,42 @@ impl OpQueue {
 
 pub(super) struct Running {
     pub(super) removes: bool,
-    work: Blocking<Done>,
+    work: Either<Blocking<Done>, oneshot::Receiver<Done>>,
 }
 
 impl Running {
-    /// Runs `op` through `inline_io`, or on the blocking pool if that is `None`.
-    pub(super) fn begin(log: &Arc<Log>, op: Op, inline_io: Option<&InlineIo>) -> Self {
+    /// Starts `op` on the log in `directory`. `syncs_segment`: it may have to wait for that sync.
+    pub(super) fn begin(
+        (context, directory): (&Context, usize),
+        log: &Arc<Log>,
+        op: Op,
+        durability: Durability,
+        syncs_segment: bool,
+    ) -> Self {
+        let inline_bytes = match durability {
+            Durability::Memory => BRIEF_BYTES,
+            Durability::Disk if syncs_segment => 0,
+            Durability::Disk => BRIEF_SYNCED_BYTES,
+        };
+        let brief = op.plain_append_bytes(log).filter(|bytes| *bytes <= inline_bytes);
         let (removes, log) = (op.removes(), Arc::clone(log));
         let work = move || carry_out(&log, op);
-        let work = match inline_io {
-            Some(inline_io) => inline_io.run(work),
-            None => blocking(work),
+        let work = match brief {
+            Some(..=small_appends::MAX_BYTES) => {
+                Either::Right(context.small_appends[directory].run(&context.inline_io, work))
+            }
+            Some(_) => Either::Left(context.inline_io.run(work)),
+            None => Either::Left(blocking(work)),
         };
         Self { removes, work }
     }
 
     pub(super) async fn done(&mut self) -> Done {
-        let done: Result<Done, WorkLost> = (&mut self.work).await;
-        done.unwrap_or_else(|lost| Done::Failed(lost.to_string()))
+        let done = match &mut self.work {
+            Either::Left(work) => work.await.map_err(|lost| lost.to_string()),
+            Either::Right(result) => result.await.map_err(|_| "an append panicked".to_owned()),
+        };
+        done.unwrap_or_else(Done::Failed)
     }
 }
 

@@ -5,6 +5,7 @@
 
 use crate::core::{DeletionRefusal, FollowRefusal, ProduceRefusal, SessionRef, View};
 use crate::local::Context;
+use crate::local::journals::{GroupCommit, Journals};
 use crate::local::partition::actor::Actor;
 use crate::local::partition::{Directive, Message, Partition, Start, is_full, requests};
 use futures::FutureExt;
@@ -42,8 +43,9 @@ pub(super) async fn run(
     let delete = matches!(*directives.borrow(), Directive::Delete);
     if delete {
         partition.is_gone();
-        if let Some(log) = partition.log() {
-            log.discard();
+        if let Some(log) = partition.log().map(Arc::clone) {
+            // A panic has been logged, and the files must go in any case.
+            let _ = blocking(move || log.discard()).await;
         }
         delete_data(&context, partition.id).await;
         context.leaving.end(partition.id);
@@ -72,17 +74,18 @@ async fn take_part(
         Err(reason) => Err(reason),
     };
     if start.at_start {
-        context.opening.opened(opened.as_ref().ok().map(|(_, recovery)| recovery));
+        context.opening.opened(opened.as_ref().ok().map(|(_, recovery, _)| recovery));
     }
     match opened {
-        Ok((log, recovery)) => {
+        Ok((log, recovery, commits)) => {
             tracing::debug!(partition = %partition.id, ?recovery, "log opened");
             let log = Arc::new(log);
             partition.opened(&log);
             let directive = directives.borrow_and_update().clone();
             if let Directive::Run(view) = directive {
                 let view = View::clone(&view);
-                let actor = Actor::new(Arc::clone(context), Arc::clone(partition), log, view);
+                let actor =
+                    Actor::new(Arc::clone(context), Arc::clone(partition), log, commits, view);
                 actor.run(messages, directives).await;
             }
         }
@@ -133,7 +136,7 @@ async fn open(
     place: Place,
     config: LogConfig,
     directives: &mut watch::Receiver<Directive>,
-) -> Option<Result<(Log, Recovery), String>> {
+) -> Option<Result<(Log, Recovery, Arc<GroupCommit>), String>> {
     let mode = if context.clean_start { OpenMode::Clean } else { OpenMode::Recover };
     let mut told = false;
     loop {
@@ -142,8 +145,13 @@ async fn open(
             () = context.stop.cancelled() => return None,
             slot = context.opening.slot(place.directory) => slot.expect("never closed"),
         };
-        let (shared, path) = (Arc::clone(&context.shared), place.path.clone());
-        let opened = blocking(move || Log::open(&shared, &path, config, mode)).await;
+        let (commits, path) = (Journals::open(context, place.directory).await, place.path.clone());
+        let opened = blocking(move || {
+            let commits = commits?;
+            let (log, recovery) = commits.journal.open_log(&path, config, mode)?;
+            Ok((log, recovery, commits))
+        });
+        let opened = opened.await;
         drop(slot);
         let full = match opened {
             Ok(Err(error)) if is_full(&error) => error.to_string(),

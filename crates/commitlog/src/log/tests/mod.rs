@@ -24,13 +24,13 @@ use bytes::{Bytes, BytesMut};
 const DIR: &str = "/data/log";
 
 /// The time that the log is given.
-const NOW: i64 = 1_000_000;
+pub(super) const NOW: i64 = 1_000_000;
 
 fn dir() -> &'static Path {
     Path::new(DIR)
 }
 
-fn batch(values: &[&str]) -> ValidBatch {
+pub(super) fn batch(values: &[&str]) -> ValidBatch {
     let records: Vec<NewRecord> = values
         .iter()
         .zip(1..)
@@ -49,7 +49,7 @@ fn open(vfs: &SimVfs, config: LogConfig, mode: OpenMode) -> (Log, Recovery) {
 }
 
 /// Small segments, and an index entry for nearly every batch.
-fn small() -> LogConfig {
+pub(super) fn small() -> LogConfig {
     LogConfig {
         segment_bytes: 400,
         index_interval_bytes: 60,
@@ -58,7 +58,7 @@ fn small() -> LogConfig {
     }
 }
 
-fn values(log: &Log) -> Vec<(u64, String)> {
+pub(super) fn values(log: &Log) -> Vec<(u64, String)> {
     let bounds = log.bounds();
     let mut next = bounds.start;
     let mut all = Vec::new();
@@ -84,7 +84,7 @@ fn fill(log: &Log, count: usize, epoch: u32) {
     }
 }
 
-fn rule(operation: Operation, path: &str, fault: Fault) -> FaultRule {
+pub(super) fn rule(operation: Operation, path: &str, fault: Fault) -> FaultRule {
     FaultRule { operation, path_ends_with: path.to_owned(), skip: 0, times: 1, fault }
 }
 

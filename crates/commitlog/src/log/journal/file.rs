@@ -1,0 +1,119 @@
+//! One of the journal's two files.
+//!
+//! It is extended with zeros ahead of its frames, and overwritten in later turns, so that most
+//! syncs change no file system metadata.
+
+use super::frame::HEADER_BYTES;
+use crate::vfs::{Vfs, VfsFile};
+use crate::{Log, LogError, Shared};
+use std::collections::BTreeMap;
+use std::io;
+use std::path::{Path, PathBuf};
+use std::sync::{Arc, Weak};
+use std::time::Instant;
+
+/// The number of steps in which a file grows to its full size.
+const GROWTH_STEPS: u64 = 64;
+
+pub(super) type Logs = BTreeMap<Arc<str>, Weak<Log>>;
+
+pub(super) struct JournalFile {
+    path: PathBuf,
+    /// Created by the first append.
+    file: Option<Arc<dyn VfsFile>>,
+    /// The end of the last frame.
+    len: u64,
+    /// The length of the file.
+    allocated: u64,
+    first_sequence: u64,
+    /// The logs whose records replay would apply.
+    pub(super) logs: Logs,
+}
+
+impl JournalFile {
+    pub(super) fn new(path: PathBuf) -> Self {
+        Self { path, file: None, len: 0, allocated: 0, first_sequence: 0, logs: Logs::new() }
+    }
+
+    pub(super) fn len(&self) -> u64 {
+        self.len
+    }
+
+    pub(super) fn first_sequence(&self) -> Option<u64> {
+        (self.len > 0).then_some(self.first_sequence)
+    }
+
+    /// Writes and syncs a frame. After `DiskFull` the next frame takes its place.
+    pub(super) fn append(
+        &mut self,
+        shared: &Shared,
+        frame: &[u8],
+        sequence: u64,
+        full_bytes: u64,
+    ) -> Result<(), LogError> {
+        let file = match &self.file {
+            Some(file) => file,
+            None => self.file.insert(create(shared.vfs(), &self.path)?),
+        };
+        let end = self.len + frame.len() as u64;
+        let padding = if end > self.allocated { full_bytes / GROWTH_STEPS } else { 0 };
+        file.write_all_at(self.len, &[frame, &vec![0; padding as usize]])
+            .map_err(|error| LogError::io("write", &self.path, error))?;
+        let started = Instant::now();
+        let synced = file.sync_data();
+        shared.figures().sync_micros.add_duration(started.elapsed());
+        synced.map_err(|error| failure("fdatasync", &self.path, error))?;
+        if self.len == 0 {
+            self.first_sequence = sequence;
+        }
+        (self.len, self.allocated) = (end, self.allocated.max(end + padding));
+        Ok(())
+    }
+
+    /// Durably discards the frames, and keeps the file's blocks if it can.
+    pub(super) fn invalidate(&mut self) -> Result<(), LogError> {
+        let Some(file) = &self.file else { return Ok(()) };
+        if file.write_all_at(0, &[&[0; HEADER_BYTES]]).is_err() {
+            return self.truncate();
+        }
+        file.sync_data().map_err(|error| failure("fdatasync", &self.path, error))?;
+        self.len = 0;
+        self.logs.clear();
+        Ok(())
+    }
+
+    /// Durably discards the frames and the file's blocks.
+    pub(super) fn truncate(&mut self) -> Result<(), LogError> {
+        if let Some(file) = &self.file {
+            truncate(&**file, &self.path)?;
+        }
+        (self.len, self.allocated) = (0, 0);
+        self.logs.clear();
+        Ok(())
+    }
+}
+
+fn create(vfs: &dyn Vfs, path: &Path) -> Result<Arc<dyn VfsFile>, LogError> {
+    let file = vfs.create(path).map_err(|error| LogError::io("create", path, error))?;
+    let dir = path.parent().unwrap_or(path);
+    vfs.sync_dir(dir).map_err(|error| LogError::io("sync", dir, error))?;
+    Ok(file)
+}
+
+pub(super) fn truncate(file: &dyn VfsFile, path: &Path) -> Result<(), LogError> {
+    let truncated = file.set_len(0).and_then(|()| file.sync_data());
+    truncated.map_err(|error| failure("truncate", path, error))
+}
+
+/// An error that cannot be retried, even if its cause is a full disk.
+fn failure(operation: &'static str, path: &Path, source: io::Error) -> LogError {
+    LogError::Io { operation, path: path.to_owned(), source }
+}
+
+/// Syncs the segments of all logs, so that they no longer depend on the journal.
+pub(super) fn sync_segments(logs: &Logs) -> Result<(), LogError> {
+    logs.iter().try_for_each(|(name, log)| match log.upgrade() {
+        Some(log) => log.sync_journaled(),
+        None => Err(LogError::Offline { reason: format!("{name} was dropped without a sync") }),
+    })
+}

@@ -1,0 +1,108 @@
+//! A log's side of the journal: the bytes that wait for it, and what it covers.
+
+use crate::LogError;
+use crate::log::{Log, State, Unsynced};
+use bytes::Bytes;
+use ottla_proto::Offset;
+use std::time::Duration;
+
+/// A log with more unsynced bytes syncs its segment, which costs less than writing them twice.
+const MAX_JOURNALED_BYTES: u64 = 128 * 1024;
+
+/// The unsynced end of the active segment.
+pub(in crate::log) struct UnsyncedTail {
+    pub(super) segment: Offset,
+    pub(super) position: u64,
+    pub(super) chunks: Vec<Bytes>,
+    start: Offset,
+    end: Offset,
+}
+
+impl State {
+    /// Keeps an append for the journal, unless too much is unsynced. Call before the state counts
+    /// the append, which ends at `end`.
+    pub(in crate::log) fn keep_for_journal(
+        &mut self,
+        chunks: Option<Vec<Bytes>>,
+        size: u64,
+        end: Offset,
+    ) {
+        let (segment, position) = (self.active().segment.base, self.active().size);
+        let Unsynced { appends, bytes, tail, .. } = &mut self.unsynced;
+        match (chunks.filter(|_| *bytes + size <= MAX_JOURNALED_BYTES), &mut *tail) {
+            (Some(chunks), Some(tail)) => {
+                tail.chunks.extend(chunks);
+                tail.end = end;
+            }
+            (Some(chunks), None) if *appends == 0 => {
+                *tail = Some(UnsyncedTail { segment, position, chunks, start: self.end, end });
+            }
+            _ => *tail = None,
+        }
+    }
+
+    /// False while an earlier sync is in flight: the tail then does not start at `synced`.
+    fn fits_journal(&self) -> bool {
+        let tail = self.unsynced.tail.as_ref();
+        self.offline.is_none() && tail.is_some_and(|tail| tail.start == self.synced)
+    }
+}
+
+impl Log {
+    /// Whether [`Journal::commit`](crate::Journal::commit) would take the unsynced appends now.
+    #[must_use]
+    pub fn fits_journal(&self) -> bool {
+        self.state.read().fits_journal()
+    }
+
+    pub(super) fn take_tail(&self) -> Option<UnsyncedTail> {
+        let mut state = self.state.write();
+        if !state.fits_journal() {
+            return None;
+        }
+        state.depends_on_journal = true;
+        let Unsynced { appends, bytes, tail, .. } = std::mem::take(&mut state.unsynced);
+        drop(state);
+        self.shared.figures().sync_appends.add(appends);
+        self.shared.figures().sync_bytes.add(bytes);
+        tail
+    }
+
+    /// Records that `tail` is durable. The caller holds the journal's lock, which keeps
+    /// truncations out.
+    pub(super) fn mark_journaled(
+        &self,
+        tail: &UnsyncedTail,
+        waited: Duration,
+    ) -> Result<Offset, LogError> {
+        self.shared.figures().sync_records.add(tail.end - tail.start);
+        self.shared.figures().sync_wait_micros.add_duration(waited);
+        let mut state = self.state.write();
+        state.check_online()?;
+        state.synced = state.synced.max(tail.end);
+        Ok(state.synced)
+    }
+
+    pub(super) fn fail_with_journal(&self, error: &LogError) -> LogError {
+        self.offline(LogError::Offline { reason: error.to_string() })
+    }
+
+    /// Syncs the active segment if some of its bytes are durable only in the journal.
+    pub(in crate::log) fn sync_journaled(&self) -> Result<(), LogError> {
+        let _gate = self.gate.lock();
+        if !self.state.read().depends_on_journal {
+            return Ok(());
+        }
+        self.sync_with_gate().map(drop)
+    }
+
+    /// Makes the log independent of the journal before bytes are cut from it. The caller holds
+    /// `writer` but not `gate`.
+    pub(in crate::log) fn leave_journal(&self) -> Result<(), LogError> {
+        let Some(member) = &self.journal else { return Ok(()) };
+        // Without its tail, no commit can add a record after the one that forgets.
+        self.state.write().unsynced.tail = None;
+        self.sync_journaled()?;
+        member.journal.forget(&member.name).map_err(|error| self.offline(error))
+    }
+}

@@ -1,0 +1,129 @@
+//! Reads the journal after a crash, and restores the ends of the segments from it.
+
+use super::FILE_NAMES;
+use super::file::truncate;
+use super::frame::{Append, Frame};
+use crate::LogError;
+use crate::log::segment::{bases, log_path};
+use crate::vfs::Vfs;
+use std::collections::BTreeMap;
+use std::io::{self, ErrorKind::NotFound};
+use std::path::{Component, Path, PathBuf};
+
+/// More frames than a file holds. It tells later frames from arbitrary bytes.
+const MAX_SEQUENCE_GAP: u64 = 1 << 24;
+
+/// Writes the journal's appends to their segments, syncs those, and truncates the journal.
+pub(super) fn replay(vfs: &dyn Vfs, dir: &Path) -> Result<(), LogError> {
+    let files = read_files(vfs, dir)?;
+    let segments = appends_by_segment(vfs, dir, &files)?;
+    for (path, appends) in &segments {
+        let restore = || {
+            let file = vfs.open(path)?;
+            appends.iter().try_for_each(|one| file.write_all_at(one.position, &[one.bytes]))?;
+            file.sync_data()
+        };
+        restore().map_err(|error| LogError::io("replay the journal", path, error))?;
+    }
+    // The older file first: alone, it would lack the records that cancel some of its own.
+    for (path, _) in &files {
+        let file = vfs.open(path).map_err(|error| LogError::io("open", path, error))?;
+        truncate(&*file, path)?;
+    }
+    if !segments.is_empty() {
+        tracing::info!(dir = %dir.display(), logs = segments.len(), "replayed the journal");
+    }
+    Ok(())
+}
+
+/// The segments that lack bytes of the journal, each with the position of the first such append.
+pub(crate) fn unapplied(vfs: &dyn Vfs, dir: &Path) -> Result<Vec<(PathBuf, u64)>, LogError> {
+    let (files, mut found) = (read_files(vfs, dir)?, Vec::new());
+    for (path, appends) in appends_by_segment(vfs, dir, &files)? {
+        let first_missing = || -> io::Result<Option<u64>> {
+            let file = vfs.open_read_only(&path)?;
+            for Append { position, bytes, .. } in appends {
+                let mut stored = Vec::new();
+                file.read_at(position, bytes.len(), &mut stored)?;
+                if stored != bytes {
+                    return Ok(Some(position));
+                }
+            }
+            Ok(None)
+        };
+        let position = first_missing().map_err(|error| LogError::io("read", &path, error))?;
+        found.extend(position.map(|position| (path, position)));
+    }
+    Ok(found)
+}
+
+/// The contents of the journal's files, the older one first.
+fn read_files(vfs: &dyn Vfs, dir: &Path) -> Result<Vec<(PathBuf, Vec<u8>)>, LogError> {
+    let mut files = Vec::new();
+    for path in FILE_NAMES.map(|name| dir.join(name)) {
+        let mut bytes = Vec::new();
+        let file = vfs.open_read_only(&path);
+        match file.and_then(|file| file.read_at(0, file.len()? as usize, &mut bytes)) {
+            Ok(_) => files.push((path, bytes)),
+            Err(error) if error.kind() == NotFound => {}
+            Err(error) => return Err(LogError::io("read", &path, error)),
+        }
+    }
+    files.sort_by_cached_key(|(_, bytes)| Frame::parse(bytes, |_| true).map(|one| one.sequence));
+    Ok(files)
+}
+
+/// The frames of a file's current turn. Frames of earlier turns have lower sequences.
+fn frames(mut bytes: &[u8]) -> Vec<Frame<'_>> {
+    let mut frames = Vec::new();
+    let mut next = Frame::parse(bytes, |_| true).map(|frame| (0, frame));
+    while let Some((skipped, frame)) = next {
+        bytes = &bytes[skipped + frame.len()..];
+        let last = frame.sequence;
+        let is_later = |sequence: u64| (1..MAX_SEQUENCE_GAP).contains(&sequence.wrapping_sub(last));
+        // Normally the next frame follows directly. Searching finds those after a corrupt one.
+        next = (0..bytes.len()).find_map(|at| Some((at, Frame::parse(&bytes[at..], is_later)?)));
+        frames.push(frame);
+    }
+    frames
+}
+
+/// The appends to replay. Only the last segment of a log needs any: the others were synced when
+/// they were finished, and may have been compacted since.
+fn appends_by_segment<'a>(
+    vfs: &dyn Vfs,
+    dir: &Path,
+    files: &'a [(PathBuf, Vec<u8>)],
+) -> Result<Vec<(PathBuf, Vec<Append<'a>>)>, LogError> {
+    let (mut logs, mut expected) = (BTreeMap::<&str, Vec<Append<'_>>>::new(), None);
+    for frame in files.iter().flat_map(|(_, bytes)| frames(bytes)) {
+        if expected.is_some_and(|expected| expected != frame.sequence) {
+            // The missing frames may have cancelled any of the earlier records.
+            tracing::error!(dir = %dir.display(), "the journal is corrupt: skipping its older part");
+            logs.clear();
+        }
+        expected = Some(frame.sequence.wrapping_add(1));
+        for (log, append) in frame.records() {
+            match append {
+                Some(append) => logs.entry(log).or_default().push(append),
+                None => drop(logs.remove(log)),
+            }
+        }
+    }
+    let mut segments = Vec::new();
+    for (name, mut appends) in logs {
+        if !Path::new(name).components().all(|part| matches!(part, Component::Normal(_))) {
+            continue;
+        }
+        let log = dir.join(name);
+        let last = match bases(vfs, &log, "log") {
+            Err(LogError::Io { source, .. }) if source.kind() == NotFound => None,
+            bases => bases?.pop(),
+        };
+        appends.retain(|append| Some(append.segment) == last);
+        if let Some(first) = appends.first() {
+            segments.push((log_path(&log, first.segment), appends));
+        }
+    }
+    Ok(segments)
+}

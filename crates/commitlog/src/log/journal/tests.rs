@@ -1,0 +1,268 @@
+//! The journal on a simulated disk that loses power, fills up and fails.
+
+use super::*;
+use crate::log::segment::log_path;
+use crate::log::tests::{NOW, batch, rule, small, values};
+use crate::vfs::{Fault, FaultRule, Operation, SimVfs, Vfs};
+use ottla_proto::LeaderEpoch;
+use rand::rngs::StdRng;
+use rand::{RngExt as _, SeedableRng as _};
+
+const DIR: &str = "/data";
+const LARGE: u64 = 1 << 20;
+
+fn open(vfs: &SimVfs, bytes: u64) -> Arc<Journal> {
+    Journal::open(&Shared::new(Arc::new(vfs.clone())), Path::new(DIR), bytes).expect("replays")
+}
+
+fn log_dir(index: usize) -> PathBuf {
+    Path::new(DIR).join(format!("partitions/{index}"))
+}
+
+fn try_log(journal: &Arc<Journal>, index: usize, config: LogConfig) -> Result<Arc<Log>, LogError> {
+    let config = LogConfig { journaled: true, ..config };
+    Ok(Arc::new(journal.open_log(&log_dir(index), config, OpenMode::Recover)?.0))
+}
+
+fn log(journal: &Arc<Journal>, index: usize) -> Arc<Log> {
+    try_log(journal, index, LogConfig::default()).expect("opens")
+}
+
+fn append(log: &Log, value: &str) -> Result<(), LogError> {
+    log.append_as_leader(vec![batch(&[value])], LeaderEpoch(1), NOW).map(drop)
+}
+
+/// Appends and commits a record. Returns whether the journal took it.
+fn write(journal: &Journal, log: &Arc<Log>, value: &str) -> bool {
+    append(log, value).expect("appends");
+    let synced = journal.commit(std::slice::from_ref(log)).synced.remove(0);
+    synced.map(|synced| assert_eq!(synced.expect("commits"), log.bounds().end)).is_some()
+}
+
+fn contents(log: &Log) -> Vec<String> {
+    values(log).into_iter().map(|(_, value)| value).collect()
+}
+
+/// Loses the unsynced part of a log's first segment, whatever a crash would have left of it.
+fn lose_tail(vfs: &SimVfs, index: usize) {
+    vfs.close_all();
+    vfs.fail(rule(Operation::Sync, ".log", Fault::Eio));
+    let file = vfs.open(&log_path(&log_dir(index), 0)).expect("opens");
+    file.sync_data().expect_err("drops the dirty pages");
+    vfs.crash(0);
+}
+
+#[test]
+fn one_sync_covers_many_logs() {
+    let vfs = SimVfs::new();
+    let journal = open(&vfs, LARGE);
+    let logs: Vec<_> = (0..20).map(|index| log(&journal, index)).collect();
+    assert!(logs.iter().all(|log| write(&journal, log, "first")));
+    logs.iter().for_each(|log| append(log, "second").expect("appends"));
+    let before = vfs.changes();
+    let commit = journal.commit(&logs);
+    assert_eq!(vfs.changes() - before, 2, "a write and a sync");
+    assert!(commit.synced.iter().all(|synced| matches!(synced, Some(Ok(2)))));
+    lose_tail(&vfs, 3);
+    let missing = unapplied(&vfs, Path::new(DIR)).expect("reads");
+    assert!(missing.contains(&(log_path(&log_dir(3), 0), 0)), "{missing:?}");
+    let journal = open(&vfs, LARGE);
+    assert_eq!(unapplied(&vfs, Path::new(DIR)).expect("reads"), []);
+    (0..20).for_each(|index| assert_eq!(contents(&log(&journal, index)), ["first", "second"]));
+}
+
+#[test]
+fn large_appends_bypass_it() {
+    let vfs = SimVfs::new();
+    let journal = open(&vfs, LARGE);
+    let log = log(&journal, 0);
+    assert!(!write(&journal, &log, &"x".repeat(200_000)));
+    assert!(!write(&journal, &log, "behind an unsynced large one"));
+    log.sync().expect("syncs");
+    assert!(write(&journal, &log, "small"));
+}
+
+#[test]
+fn full_files_wait_for_a_checkpoint_and_do_not_grow() {
+    let vfs = SimVfs::new();
+    let journal = open(&vfs, 2_000);
+    let log = log(&journal, 0);
+    for _ in 0..5 {
+        assert!((1..20).contains(&(0..).take_while(|_| write(&journal, &log, "value")).count()));
+        log.sync().expect("syncs");
+        assert!(journal.commit(&[]).needs_checkpoint);
+        journal.checkpoint().expect("checkpoints");
+    }
+    for name in FILE_NAMES {
+        let file = vfs.open(&Path::new(DIR).join(name)).expect("exists");
+        assert!(file.len().expect("has one") < 1_200);
+    }
+}
+
+#[test]
+fn a_full_disk_neither_takes_logs_offline_nor_prevents_deletion() {
+    let vfs = SimVfs::new();
+    let journal = open(&vfs, LARGE);
+    let (kept, deleted) = (log(&journal, 0), log(&journal, 1));
+    assert!(write(&journal, &kept, "a") && write(&journal, &deleted, "old"));
+    vfs.fail(FaultRule { times: u64::MAX, ..rule(Operation::Write, "journal-0", Fault::Enospc) });
+    assert!(!write(&journal, &kept, "b"));
+    deleted.discard();
+    vfs.heal();
+    kept.sync().expect("syncs");
+    assert!(write(&journal, &kept, "c"));
+    lose_tail(&vfs, 1);
+    let journal = open(&vfs, LARGE);
+    assert_eq!(contents(&log(&journal, 0)), ["a", "b", "c"]);
+    assert_eq!(contents(&log(&journal, 1)), [""; 0]);
+}
+
+#[test]
+fn a_failed_sync_of_the_journal_is_never_retried() {
+    let vfs = SimVfs::new();
+    let journal = open(&vfs, LARGE);
+    let logs = [log(&journal, 0), log(&journal, 1)];
+    vfs.fail(rule(Operation::Sync, "journal-0", Fault::Eio));
+    for log in &logs {
+        append(log, "value").expect("appends");
+        assert!(matches!(journal.commit(std::slice::from_ref(log)).synced[..], [Some(Err(_))]));
+        assert!(log.offline_reason().is_some_and(|reason| reason.contains("journal-0")));
+    }
+    assert!(try_log(&journal, 2, LogConfig::default()).is_err() && journal.empty().is_err());
+}
+
+#[test]
+fn the_journal_keeps_what_a_failed_checkpoint_lost() {
+    let vfs = SimVfs::new();
+    let journal = open(&vfs, 200);
+    let failing = log(&journal, 0);
+    assert!(write(&journal, &failing, "a") && write(&journal, &failing, "b"));
+    vfs.fail(rule(Operation::Sync, ".log", Fault::Eio));
+    journal.checkpoint().expect_err("the segment's sync fails");
+    journal.checkpoint().expect_err("and is not retried");
+    vfs.crash(0);
+    assert_eq!(contents(&log(&open(&vfs, 200), 0)), ["a", "b"]);
+}
+
+#[test]
+fn a_corrupt_frame_does_not_bring_truncated_records_back() {
+    let vfs = SimVfs::new();
+    let journal = open(&vfs, LARGE);
+    let (cut, other) = (log(&journal, 0), log(&journal, 1));
+    assert!(write(&journal, &cut, "old"));
+    let forget_frame = journal.state.lock().active.len();
+    cut.truncate_to(0).expect("truncates");
+    assert!(write(&journal, &other, "later"));
+    vfs.corrupt(&Path::new(DIR).join("journal-0"), forget_frame, 1).expect("exists");
+    lose_tail(&vfs, 1);
+    let journal = open(&vfs, LARGE);
+    assert_eq!(contents(&log(&journal, 0)), [""; 0]);
+    assert_eq!(contents(&log(&journal, 1)), ["later"]);
+}
+
+/// What a log must contain after a crash: a prefix of `written`, of at least `durable` records.
+#[derive(Default)]
+struct Model {
+    written: Vec<String>,
+    durable: usize,
+    /// `None` after an error, until the next start.
+    log: Option<Arc<Log>>,
+    /// Its files were removed only in part, which a node avoids by renaming the directory.
+    is_abandoned: bool,
+}
+
+impl Model {
+    fn act(&mut self, journal: &Arc<Journal>, index: usize, rng: &mut StdRng) -> Option<()> {
+        let log = self.log.take()?;
+        match rng.random_range(0..20) {
+            0 => self.durable = log.sync().ok()? as usize,
+            1 | 2 => {
+                let end = rng.random_range(0..=self.written.len());
+                self.durable = self.durable.min(end);
+                log.truncate_to(end as u64).ok()?;
+                self.written.truncate(end);
+            }
+            3 => {
+                self.durable = 0;
+                log.reset_to(0).ok()?;
+                self.written.clear();
+            }
+            4 => {
+                log.discard();
+                *self = Self { is_abandoned: true, ..Self::default() };
+                let (vfs, dir) = (log.vfs(), log.dir());
+                let names = vfs.list(dir).ok()?;
+                names.iter().try_for_each(|name| vfs.remove_file(&dir.join(name))).ok()?;
+                vfs.sync_dir(dir).ok()?;
+                self.is_abandoned = false;
+                self.log = try_log(journal, index, small()).ok();
+                return Some(());
+            }
+            // Values of one length, so that a stale one would fit where it does not belong.
+            _ => {
+                self.written.push(format!("{:08x}", rng.random::<u32>()));
+                append(&log, self.written.last()?).ok()?;
+            }
+        }
+        self.log = Some(log);
+        Some(())
+    }
+}
+
+fn commit(journal: &Journal, models: &mut [Model]) {
+    let logs: Vec<_> = models.iter().filter_map(|model| model.log.clone()).collect();
+    let open = models.iter_mut().filter(|model| model.log.is_some());
+    for ((model, log), synced) in open.zip(&logs).zip(journal.commit(&logs).synced) {
+        match synced.unwrap_or_else(|| log.sync()) {
+            Ok(end) => model.durable = end as usize,
+            Err(_) => model.log = None,
+        }
+    }
+}
+
+#[test]
+fn committed_records_survive_and_removed_ones_stay_away() {
+    for seed in 0..400 {
+        let (vfs, mut rng) = (SimVfs::new(), StdRng::seed_from_u64(seed));
+        let bytes = [600, 3_000, LARGE][seed as usize % 3];
+        let mut models: [Model; 3] = Default::default();
+        for _ in 0..5 {
+            let journal = open(&vfs, bytes);
+            for (index, model) in models.iter_mut().enumerate().filter(|(_, m)| !m.is_abandoned) {
+                let log = try_log(&journal, index, small()).expect("opens");
+                let found = contents(&log);
+                assert!(model.written.starts_with(&found), "seed {seed}: {found:?} is not written");
+                assert!(found.len() >= model.durable, "seed {seed}: lost after {found:?}");
+                (model.durable, model.written, model.log) = (found.len(), found, Some(log));
+            }
+            match rng.random_range(0..4) {
+                0 => vfs.fail_one_in(60, rng.random()),
+                1 => vfs.power_fails_after(rng.random_range(0..200)),
+                2 => {
+                    let fault = Fault::ShortWrite(rng.random_range(0..150));
+                    let (skip, times) = (rng.random_range(0..10), rng.random_range(1..10));
+                    vfs.fail(FaultRule {
+                        skip,
+                        times,
+                        ..rule(Operation::Write, "journal-0", fault)
+                    });
+                }
+                _ => {}
+            }
+            for _ in 0..rng.random_range(1..80) {
+                let index = rng.random_range(0..models.len());
+                match rng.random_range(0..10) {
+                    0 => drop(journal.checkpoint()),
+                    1..=3 => commit(&journal, &mut models),
+                    _ => drop(models[index].act(&journal, index, &mut rng)),
+                }
+            }
+            vfs.heal();
+            vfs.crash(rng.random());
+            // A replay that is interrupted can be repeated.
+            vfs.power_fails_after(rng.random_range(0..12));
+            drop(Journal::open(&Shared::new(Arc::new(vfs.clone())), Path::new(DIR), bytes));
+            vfs.crash(rng.random());
+        }
+    }
+}
