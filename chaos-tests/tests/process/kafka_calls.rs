@@ -3,6 +3,7 @@
 use anyhow::ensure;
 use ottla_chaos::kafka::Connection;
 use ottla_chaos::process::{Cluster, wait_until};
+use ottla_commitlog::format::{BatchOptions, NewRecord, ProducerSequence, encode_batch};
 use ottla_kafka::messages::*;
 use ottla_kafka::{ErrorCode, Handling, Request, handling};
 
@@ -35,4 +36,19 @@ pub(crate) async fn call<R: Request>(
     })
     .await?;
     Ok(decided.expect("waited for"))
+}
+
+/// One record with acks=all, from an idempotent producer unless `base_sequence` is negative.
+pub(crate) fn produce(
+    topic: &str,
+    index: i32,
+    base_sequence: i32,
+) -> anyhow::Result<ProduceRequest> {
+    let producer =
+        (base_sequence >= 0).then_some(ProducerSequence { id: 7, epoch: 0, base_sequence });
+    let record = NewRecord { value: Some("v".into()), ..NewRecord::default() };
+    let batch = encode_batch(&[record], &BatchOptions { producer, ..BatchOptions::default() })?;
+    let partitions = vec![ProducePartition { index, records: Some(batch.freeze()) }];
+    let topics = vec![ProduceTopic { name: topic.to_owned(), partitions }];
+    Ok(ProduceRequest { acks: -1, timeout_ms: 30_000, topics, ..Default::default() })
 }

@@ -2,7 +2,7 @@
 
 use crate::admin::NodeSettings;
 use crate::auth::{Authorizer, Principal, Session};
-use crate::connection::Connection;
+use crate::connection::{Budget, Connection};
 use crate::group::{GroupCoordinator, LagHistory, LagMeter};
 use crate::log::Partitions;
 use crate::metrics::RequestMetrics;
@@ -43,6 +43,8 @@ pub struct Broker {
     /// Limits concurrent metadata snapshots. A large one takes milliseconds, and a burst of
     /// requests would otherwise delay writes.
     pub(crate) snapshots: Semaphore,
+    /// The memory of cached fetch sessions.
+    pub(crate) fetch_sessions: Budget,
 }
 
 impl Broker {

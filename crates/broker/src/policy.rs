@@ -46,7 +46,7 @@ policies! { op =>
     Produce: produce(&op.request), not_audited;
     Fetch: P::topic(Read, &op.0.topic), not_audited;
     Consume: P::topic(Read, &op.0.topic), not_audited;
-    FetchMany: P::PerResource, not_audited;
+    FetchMany<'_>: P::PerResource, not_audited;
     v1::SearchRequest: P::topic(Read, &op.topic), not_audited;
     ListOffset: P::topic(Describe, &op.topic), not_audited;
     EndOfEpoch: P::topic(Describe, &op.topic), not_audited;

@@ -3,9 +3,10 @@
 use crate::admin::NodeSettings;
 use crate::audit::{AuditLog, Event};
 use crate::auth::{AccessMode, AuthOptions, Authorizer};
+use crate::connection::Budget;
 use crate::forward::Router;
 use crate::group::{GroupCoordinator, LagMeter, Lags};
-use crate::log::Partitions;
+use crate::log::{Partitions, SESSION_CACHE_BYTES};
 use crate::quotas::Quotas;
 use crate::share::{self, JobRecords, Shares};
 use crate::transaction::{Markers, ProducerIds, Transactions};
@@ -99,6 +100,7 @@ impl BrokerRuntime {
             shares: Shares { router, records, redrives: Default::default() },
             config_changes: Default::default(),
             snapshots: Semaphore::new((cpus / 2).max(1)),
+            fetch_sessions: Budget::new(SESSION_CACHE_BYTES),
         });
         Self { broker, audit_events: Mutex::new(Some(events)), backlog: watch::Sender::default() }
     }

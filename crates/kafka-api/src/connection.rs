@@ -4,17 +4,19 @@ use super::Handler;
 use super::abandoned::OnClose;
 use super::cluster::{api_versions, api_versions_for};
 use super::errors::{code, for_response};
-use super::produce::RejectedBatches;
+use super::fetch::CachedSession;
+use super::produce::ProduceState;
+use super::responses::ResponseQueue;
 use super::sasl::{Sasl, mechanisms};
 use super::shares::SharedSessions;
 use super::socket::Socket;
 use bytes::Bytes;
+use futures::future::ready;
 use futures::{FutureExt as _, StreamExt as _};
 use ottla_broker::Broker;
 use ottla_broker::auth::{Principal, Session};
 use ottla_broker::connection::{ClientStream, Connection, LimitedListener};
 use ottla_broker::metrics::RequestKind;
-use ottla_broker::quotas::Throttle;
 use ottla_kafka::messages::*;
 use ottla_kafka::{
     AnyRequest, ErrorCode, Malformed, Request, RequestHeader, Wire as _, encode_response, header,
@@ -23,6 +25,7 @@ use ottla_proto::{ApiError, MAX_GRPC_MESSAGE_BYTES};
 use std::io;
 use std::sync::Arc;
 use thiserror::Error;
+use tokio::io::ReadHalf;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
@@ -67,8 +70,8 @@ pub async fn serve(broker: Arc<Broker>, mut incoming: LimitedListener, stop: Can
             broker: Arc::clone(&broker),
             connection,
             shares: SharedSessions::default(),
-            rejected: RejectedBatches::default(),
-            throttle: Throttle::default(),
+            produce: ProduceState::default(),
+            fetch_session: None,
             sasl: Sasl::default(),
             login_failed: false,
         };
@@ -89,9 +92,8 @@ struct Client {
     broker: Arc<Broker>,
     connection: Arc<Connection>,
     shares: SharedSessions,
-    rejected: RejectedBatches,
-    /// Announced in the last Produce response. The next Produce request waits for it (KIP-219).
-    throttle: Throttle,
+    produce: ProduceState,
+    fetch_session: Option<CachedSession>,
     sasl: Sasl,
     principal: Arc<Principal>,
     /// Whether authentication failed. The connection closes after that response.
@@ -100,19 +102,32 @@ struct Client {
 
 impl Client {
     async fn run(&mut self, stream: ClientStream) -> Result<(), CloseReason> {
+        let (reader, writer) = tokio::io::split(stream);
+        let (responses, writing) = ResponseQueue::new(writer);
+        // However reading ends, the queued responses are still written.
+        let reading = self.read_requests(Socket::new(reader), responses).map(Ok);
+        tokio::try_join!(reading, writing)?.0
+    }
+
+    async fn read_requests(
+        &mut self,
+        mut socket: Socket<ReadHalf<ClientStream>>,
+        responses: ResponseQueue<CloseReason>,
+    ) -> Result<(), CloseReason> {
         let authorizer = Arc::clone(self.broker.authorizer());
-        let mut socket = Socket::new(stream);
         while let Some(announced) = socket.next_length().await? {
             let is_anonymous = authorizer.is_enforced() && self.principal.is_anonymous();
             let limit = if is_anonymous { MAX_ANONYMOUS_REQUEST_BYTES } else { MAX_REQUEST_BYTES };
             let length = usize::try_from(announced).ok().filter(|length| *length <= limit);
             let length = length.ok_or(CloseReason::TooLarge(announced))?;
-            let _reservation = self.connection.incoming.reserve(length).await;
+            let reservation = self.connection.incoming.reserve(length).await;
             let frame = socket.frame(length).await?;
             if self.sasl.is_raw() {
                 let token = self.log_in(&frame).await.map_err(|_| CloseReason::Unauthenticated)?;
                 let length = (token.len() as u32).to_be_bytes();
-                socket.send(vec![[&length[..], &token].concat().into()]).await?;
+                responses
+                    .push(ready(Ok(vec![[&length[..], &token].concat().into()])).boxed())
+                    .await;
                 continue;
             }
             let (header, body) = header(frame)?;
@@ -129,7 +144,16 @@ impl Client {
             }
             let handler =
                 self.handler(header.version, header.client_id.as_deref().unwrap_or_default());
-            let request = AnyRequest::decode(&header, body);
+            let request = match AnyRequest::decode(&header, body) {
+                Ok(AnyRequest::ProduceRequest(request)) => {
+                    let response = self.produce(&header, request, &handler).await;
+                    responses.push(response.inspect(|_| drop(reservation)).boxed()).await;
+                    continue;
+                }
+                request => request,
+            };
+            // Earlier writes must be complete: this may end their transaction or change the user.
+            responses.drained().await;
             let on_close = request.as_ref().map_or(OnClose::Execute, OnClose::of);
             if on_close == OnClose::Skip && socket.closed().now_or_never().is_some() {
                 continue;
@@ -139,9 +163,7 @@ impl Client {
                 () = socket.closed(), if on_close == OnClose::Cancel => continue,
                 response = self.respond(&header, request, handler) => response?,
             };
-            if let Some(pieces) = response {
-                socket.send(pieces).await?;
-            }
+            responses.push(ready(Ok(response)).boxed()).await;
             if self.login_failed {
                 return Err(CloseReason::Unauthenticated);
             }
@@ -224,12 +246,13 @@ impl Client {
         header: &RequestHeader,
         request: Result<AnyRequest, Malformed>,
         handler: Handler,
-    ) -> Result<Option<Vec<Bytes>>, CloseReason> {
+    ) -> Result<Vec<Bytes>, CloseReason> {
         let (version, id) = (header.version, header.correlation_id);
         let request = match request {
             // Report the supported versions in a version 0 response.
             Err(Malformed::Unknown { api_key, .. }) if api_key == ApiVersionsRequest::API.key => {
-                return Ok(encode_response::<ApiVersionsRequest>(id, 0, &api_versions(false)));
+                let encoded = encode_response::<ApiVersionsRequest>(id, 0, &api_versions(false));
+                return encoded.ok_or(CloseReason::ResponseTooLarge);
             }
             request => request?,
         };
@@ -241,7 +264,11 @@ impl Client {
         macro_rules! dispatch {
             ($($request:ident => $method:ident, $kind:expr;)*) => {
                 match request {
-                    AnyRequest::ProduceRequest(request) => return self.write(id, version, request, &handler).await,
+                    AnyRequest::ProduceRequest(request) => return self.produce(header, request, &handler).await.await,
+                    AnyRequest::FetchRequest(request) => {
+                        let response = handler.fetch(request, &mut self.fetch_session).boxed().await;
+                        encode::<FetchRequest>(id, version, response)
+                    }
                     AnyRequest::SaslHandshakeRequest(request) => {
                         let response = self.choose_mechanism(version, &request);
                         encode_response::<SaslHandshakeRequest>(id, version, &response)
@@ -266,7 +293,6 @@ impl Client {
             };
         }
         let encoded = dispatch! {
-            FetchRequest => fetch, None;
             ListOffsetsRequest => list_offsets, METADATA;
             MetadataRequest => metadata, METADATA;
             OffsetCommitRequest => commit_offsets, GROUP;
@@ -315,31 +341,29 @@ impl Client {
             ShareAcknowledgeRequest => share_acknowledge, GROUP;
             DescribeShareGroupOffsetsRequest => describe_share_offsets, GROUP;
         };
-        encoded.map(Some).ok_or(CloseReason::ResponseTooLarge)
+        encoded.ok_or(CloseReason::ResponseTooLarge)
     }
 
-    async fn write(
+    /// Queues a write, and returns the future of its response.
+    async fn produce(
         &mut self,
-        id: i32,
-        version: i16,
+        header: &RequestHeader,
         request: ProduceRequest,
         handler: &Handler,
-    ) -> Result<Option<Vec<Bytes>>, CloseReason> {
-        let awaited = request.acks != 0;
-        let response =
-            handler.produce(request, &mut self.rejected, &mut self.throttle).boxed().await;
+    ) -> impl Future<Output = Result<Vec<Bytes>, CloseReason>> + use<> {
+        let (version, id, awaited) = (header.version, header.correlation_id, request.acks != 0);
         let fails = |topic: &ProducedTopic| {
             topic.partitions.iter().any(|one| one.error_code != ErrorCode::None)
         };
-        match awaited {
+        let response = handler.produce(request, &mut self.produce).boxed().await;
+        response.map(move |response| match awaited {
             // With acks=0, closing the connection is the only way to report an error.
             false if response.topics.iter().any(fails) => Err(CloseReason::ProduceRejected),
-            false => Ok(None),
+            false => Ok(Vec::new()),
             true => {
-                let encoded = encode::<ProduceRequest>(id, version, response);
-                encoded.map(Some).ok_or(CloseReason::ResponseTooLarge)
+                encode::<ProduceRequest>(id, version, response).ok_or(CloseReason::ResponseTooLarge)
             }
-        }
+        })
     }
 }
 

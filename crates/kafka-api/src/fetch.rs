@@ -1,49 +1,96 @@
-//! Fetch. Fetch sessions (KIP-227) are never created, so every request names all its partitions.
+//! Fetch, with incremental fetch sessions (KIP-227).
+//!
+//! A session belongs to its connection, which has at most one. Clients start a new session when
+//! they reconnect or get an error, and keep sending full requests if they are given none.
 
 use super::errors::code;
-use super::{
-    Handler, expected_epoch, fetch_deadline, int32, isolation, offset_number, partition_index,
+use super::{Handler, expected_epoch, fetch_deadline, int32, isolation, offset_number};
+use ottla_broker::log::{
+    self, FetchMany, FetchParams, FetchSession, Isolation, PartitionResult, ReadFrom,
 };
-use ottla_broker::log::{self, FetchMany, FetchParams, Isolation, ReadFrom};
 use ottla_kafka::ErrorCode;
 use ottla_kafka::messages::*;
 use ottla_proto::{ApiError, v1};
 use std::time::Duration;
 
+const NO_SESSION: i32 = 0;
+
+/// The epoch of a full request that asks for a session.
+const INITIAL_EPOCH: i32 = 0;
+
+/// The epoch of a full request that closes its session, or has none.
+const FINAL_EPOCH: i32 = -1;
+
+/// The session of a connection.
+pub(super) struct CachedSession {
+    id: i32,
+    /// Expected in the next request.
+    epoch: i32,
+    session: FetchSession,
+}
+
 impl Handler {
-    pub(super) async fn fetch(&self, request: FetchRequest) -> FetchResponse {
-        // A client may close a session that another broker gave it.
-        if request.session_id != 0 && request.session_epoch != -1 {
-            return FetchResponse {
-                error_code: ErrorCode::FetchSessionIdNotFound,
-                ..Default::default()
-            };
-        }
-        let isolation = isolation(request.isolation_level);
-        let partitions = request.topics.iter().flat_map(|topic| {
-            topic.partitions.iter().map(|one| requested(&topic.name, one, isolation))
-        });
-        let fetch = FetchMany {
-            partitions: partitions.collect(),
-            min_bytes: size(request.min_bytes),
-            max_bytes: size(request.max_bytes),
+    pub(super) async fn fetch(
+        &self,
+        request: FetchRequest,
+        cached: &mut Option<CachedSession>,
+    ) -> FetchResponse {
+        let failed = |error_code| FetchResponse { error_code, ..Default::default() };
+        let epoch = request.session_epoch;
+        let is_full = matches!(epoch, INITIAL_EPOCH | FINAL_EPOCH);
+        let named =
+            cached.take_if(|known| known.id == request.session_id || epoch == INITIAL_EPOCH);
+        let (id, mut session) = match named.filter(|_| !is_full) {
+            None if is_full => (rand::random_range(1..=i32::MAX), FetchSession::default()),
+            None => return failed(ErrorCode::FetchSessionIdNotFound),
+            Some(known) if known.epoch == epoch => (known.id, known.session),
+            Some(known) => {
+                *cached = Some(known);
+                return failed(ErrorCode::InvalidFetchSessionEpoch);
+            }
         };
+        let isolation = isolation(request.isolation_level);
+        for FetchTopic { name, partitions } in &request.topics {
+            partitions.iter().for_each(|one| session.update(requested(name, one, isolation)));
+        }
+        for ForgottenTopic { name, partitions } in
+            request.forgotten_topics.iter().filter(|_| !is_full)
+        {
+            partitions.iter().for_each(|index| session.remove(name, index.cast_unsigned()));
+        }
+        let is_cached = epoch != FINAL_EPOCH && session.cache(&self.broker);
+        let (min_bytes, max_bytes) = (size(request.min_bytes), size(request.max_bytes));
+        let fetch = FetchMany { session: &mut session, min_bytes, max_bytes };
         let response = match self.call_until(fetch, fetch_deadline(request.max_wait_ms)).await {
             Ok(response) => response,
-            Err(error) => return FetchResponse { error_code: code(&error), ..Default::default() },
+            Err(error) => return failed(code(&error)),
         };
-        let throttle_time_ms = int32(response.throttle_ms);
-        // Over its quota a client gets no records, only the time to wait (KIP-219).
-        let Some(mut results) = response.partitions.map(Vec::into_iter) else {
-            return FetchResponse { throttle_time_ms, ..Default::default() };
-        };
-        let topics = request.topics.into_iter().map(|topic| {
-            let partitions = topic.partitions.iter().zip(&mut results);
-            let partitions = partitions.map(|(one, result)| fetched(one.index, result, isolation));
-            FetchedTopic { partitions: partitions.collect(), name: topic.name }
-        });
-        FetchResponse { throttle_time_ms, topics: topics.collect(), ..Default::default() }
+        // Over its quota a client gets no partitions, only the time to wait (KIP-219). A session
+        // has to start with all of them.
+        let is_kept = is_cached && (response.partitions.is_some() || !is_full);
+        if is_kept {
+            *cached = Some(CachedSession { id, epoch: epoch.checked_add(1).unwrap_or(1), session });
+        }
+        FetchResponse {
+            throttle_time_ms: int32(response.throttle_ms),
+            session_id: if is_kept { id } else { NO_SESSION },
+            topics: topics(response.partitions.unwrap_or_default(), isolation),
+            ..Default::default()
+        }
     }
+}
+
+/// Nests adjacent partitions of a topic, and keeps their order.
+fn topics(results: Vec<PartitionResult>, isolation: Isolation) -> Vec<FetchedTopic> {
+    let mut topics: Vec<FetchedTopic> = Vec::new();
+    for PartitionResult { topic, partition, result } in results {
+        let partition = fetched(partition.cast_signed(), result, isolation);
+        match topics.last_mut().filter(|last| last.name == topic) {
+            Some(last) => last.partitions.push(partition),
+            None => topics.push(FetchedTopic { name: topic, partitions: vec![partition] }),
+        }
+    }
+    topics
 }
 
 fn size(bytes: i32) -> usize {
@@ -54,7 +101,8 @@ fn requested(topic: &str, partition: &FetchPartition, isolation: Isolation) -> l
     let params = FetchParams {
         topic: topic.to_owned(),
         topic_id: None,
-        partition: partition_index(partition.index),
+        // A negative index becomes one that no topic has.
+        partition: partition.index.cast_unsigned(),
         // A negative offset is out of range in every log.
         offset: u64::try_from(partition.fetch_offset).unwrap_or(u64::MAX),
         max_bytes: size(partition.max_bytes),

@@ -1,8 +1,8 @@
 //! The Kafka port: translates Kafka's requests into the broker's operations.
 //!
 //! It contains only what belongs to the protocol: framing, SASL, sessions, request versions, error
-//! codes and Kafka's names for options. As in Kafka, the requests of a connection are executed and
-//! answered in order.
+//! codes and Kafka's names for options. The requests of a connection take effect and are answered
+//! in order. Only Produce requests overlap: one is queued while earlier ones wait for replication.
 
 // The futures of the broker's operations are nested deeply.
 #![recursion_limit = "256"]
@@ -22,7 +22,9 @@ mod options;
 mod produce;
 mod quotas;
 mod replicas;
+mod responses;
 mod sasl;
+mod sequences;
 mod shares;
 mod socket;
 mod topics;

@@ -20,23 +20,32 @@ const IDLE_TIMEOUT: Duration = Duration::from_secs(600);
 /// How long a client may take to send the rest of a request, or to read a response.
 const IO_TIMEOUT: Duration = Duration::from_secs(60);
 
+/// The reading half of a connection.
 pub(super) struct Socket<S> {
     stream: S,
     read_ahead: BytesMut,
 }
 
-impl<S: AsyncRead + AsyncWrite + Unpin> Socket<S> {
+impl<S: AsyncRead + Unpin> Socket<S> {
     pub(super) fn new(stream: S) -> Self {
         Self { stream, read_ahead: BytesMut::new() }
     }
 
     /// The length of the next request; `None` if the connection is closed or idle.
     pub(super) async fn next_length(&mut self) -> io::Result<Option<i32>> {
-        match timeout(IDLE_TIMEOUT, self.read(size_of::<i32>())).await {
-            Err(_) => Ok(None),
-            Ok(Err(error)) if error.kind() == io::ErrorKind::UnexpectedEof => Ok(None),
-            Ok(length) => Ok(Some(length?.get_i32())),
+        while self.read_ahead.len() < size_of::<i32>() {
+            // One read usually brings the request too, and small ones behind it.
+            self.read_ahead.reserve(INITIAL_BUFFER_BYTES);
+            let mut buffer = (&mut self.read_ahead).limit(INITIAL_BUFFER_BYTES);
+            match timeout(IDLE_TIMEOUT, self.stream.read_buf(&mut buffer)).await {
+                Ok(Ok(1..)) => {}
+                Ok(Err(error)) if error.kind() != io::ErrorKind::UnexpectedEof => {
+                    return Err(error);
+                }
+                _ => return Ok(None),
+            }
         }
+        Ok(Some(self.read_ahead.get_i32()))
     }
 
     pub(super) async fn frame(&mut self, length: usize) -> io::Result<Bytes> {
@@ -58,15 +67,6 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Socket<S> {
         Ok(frame.freeze())
     }
 
-    pub(super) async fn send(&mut self, pieces: Vec<Bytes>) -> io::Result<()> {
-        let sent = async {
-            self.stream.write_all_buf(&mut Pieces(pieces.into())).await?;
-            // TLS keeps what did not fit into the socket until it is flushed.
-            self.stream.flush().await
-        };
-        timeout(IO_TIMEOUT, sent).await?
-    }
-
     /// Resolves when the client has closed the connection; on the first poll if it already has.
     /// Cancel safe.
     pub(super) async fn closed(&mut self) {
@@ -81,6 +81,18 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Socket<S> {
         }
         std::future::pending().await
     }
+}
+
+pub(super) async fn send(
+    stream: &mut (impl AsyncWrite + Unpin),
+    pieces: Vec<Bytes>,
+) -> io::Result<()> {
+    let sent = async {
+        stream.write_all_buf(&mut Pieces(pieces.into())).await?;
+        // TLS keeps what did not fit into the socket until it is flushed.
+        stream.flush().await
+    };
+    timeout(IO_TIMEOUT, sent).await?
 }
 
 /// A response in pieces, for vectored writes.
@@ -122,8 +134,8 @@ mod tests {
     #[tokio::test]
     async fn a_response_does_not_stay_in_a_buffering_stream() {
         let (mut client, server) = duplex(64);
-        let mut socket = Socket::new(BufWriter::new(server));
-        socket.send(vec!["ab".into(), "cd".into()]).await.unwrap();
+        let mut socket = BufWriter::new(server);
+        send(&mut socket, vec!["ab".into(), "cd".into()]).await.unwrap();
         let mut response = [0; 4];
         client.read_exact(&mut response).now_or_never().expect("flushed").unwrap();
         assert_eq!(&response, b"abcd");

@@ -51,7 +51,7 @@ fn first_version(api: &str, code: ErrorCode) -> i16 {
         // KIP-207
         ("ListOffsets", OffsetNotAvailable) => 5,
         // KIP-227
-        ("Fetch", FetchSessionIdNotFound) => 7,
+        ("Fetch", FetchSessionIdNotFound | InvalidFetchSessionEpoch) => 7,
         // KIP-320
         ("Fetch", FencedLeaderEpoch | UnknownLeaderEpoch) => 9,
         ("ListOffsets", FencedLeaderEpoch | UnknownLeaderEpoch) => 4,
@@ -128,7 +128,7 @@ fn partition_api(api: &str, code: ErrorCode) -> Handling {
         ("Fetch" | "ShareFetch", FencedLeaderEpoch | UnknownLeaderEpoch) => Retry,
         ("Fetch" | "ShareFetch", OffsetNotAvailable | UnknownTopicId) => Retry,
         ("Fetch" | "ShareFetch", CorruptMessage | UnknownServerError) => Report,
-        ("Fetch", FetchSessionIdNotFound) => Retry,
+        ("Fetch", FetchSessionIdNotFound | InvalidFetchSessionEpoch) => Retry,
         ("Fetch", OffsetOutOfRange) => Recover,
         ("Fetch", _) => Unexpected,
 

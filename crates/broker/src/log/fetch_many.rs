@@ -1,25 +1,26 @@
 //! A read of many partitions under one byte limit and one wait.
 //!
-//! It reads what is available. If that is less than `min_bytes`, it watches all partitions and
-//! reads again when one of them grows.
+//! It reads the session's pending partitions. If they have less than `min_bytes`, it waits, and
+//! reads those that change.
 
 use super::fetch::{ClientRead, aborted_transactions, read};
+use super::fetch_session::{FetchPartition, FetchSession, LeaderState, Slot};
 use super::placeholders::without_placeholders;
 use super::{FetchParams, check_epoch};
+use crate::Broker;
 use crate::auth::Permission;
 use crate::connection::Reservation;
 use crate::metrics::RequestKind;
 use crate::operation::{Call, Operation};
 use crate::quotas::Quota;
 use bytes::Bytes;
-use futures::FutureExt as _;
-use futures::future::select_all;
 use ottla_access::Operation::Read;
 use ottla_proto::v1::{self, ErrorReason};
 use ottla_proto::{ApiError, LeaderEpoch, MAX_BATCH_BYTES, Offset};
 use ottla_replication::{Isolation, LocalPartition};
+use std::collections::BTreeMap;
 use std::time::Duration;
-use tokio::time::{Instant, sleep_until, timeout_at};
+use tokio::time::{Instant, timeout_at};
 
 /// Shortest delay of an empty response to a client over its quota, so that it cannot spin.
 const MIN_THROTTLE: Duration = Duration::from_millis(100);
@@ -28,21 +29,23 @@ const MIN_THROTTLE: Duration = Duration::from_millis(100);
 const BUDGET_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Waits for records until the deadline of the call.
-pub struct FetchMany {
-    pub partitions: Vec<FetchPartition>,
+pub struct FetchMany<'a> {
+    pub session: &'a mut FetchSession,
     pub min_bytes: usize,
     pub max_bytes: usize,
 }
 
-pub struct FetchPartition {
-    pub params: FetchParams,
-    pub leader_epoch: Option<LeaderEpoch>,
+pub struct FetchManyResponse {
+    /// The partitions that are new in the session, have changed, or have records or an error.
+    /// `None` if the client is still over its quota.
+    pub partitions: Option<Vec<PartitionResult>>,
+    pub throttle_ms: u32,
 }
 
-pub struct FetchManyResponse {
-    /// In request order. `None` if the client is still over its quota.
-    pub partitions: Option<Vec<Result<FetchedPartition, ApiError>>>,
-    pub throttle_ms: u32,
+pub struct PartitionResult {
+    pub topic: String,
+    pub partition: u32,
+    pub result: Result<FetchedPartition, ApiError>,
 }
 
 #[derive(Default)]
@@ -55,10 +58,26 @@ pub struct FetchedPartition {
     pub last_stable_offset: Offset,
     /// Where the client will continue.
     next: Offset,
+    leader_epoch: LeaderEpoch,
+    /// Whether the byte limit left no room to read it.
+    is_skipped: bool,
     _reservation: Option<Reservation>,
 }
 
-impl Operation for FetchMany {
+impl FetchedPartition {
+    fn is_at_end(&self) -> bool {
+        self.next >= self.last_stable_offset
+    }
+
+    fn state(&self) -> LeaderState {
+        let Self { leader_epoch: epoch, log_start, high_watermark, .. } = *self;
+        LeaderState { epoch, log_start, high_watermark }
+    }
+}
+
+type Results = BTreeMap<Slot, Result<FetchedPartition, ApiError>>;
+
+impl Operation for FetchMany<'_> {
     type Response = FetchManyResponse;
 
     async fn execute(self, call: Call<'_>) -> Result<FetchManyResponse, ApiError> {
@@ -69,34 +88,72 @@ impl Operation for FetchMany {
             return Ok(FetchManyResponse { partitions: None, throttle_ms: throttle_ms().max(1) });
         }
         quota.charge(Quota::Requests, 1);
-        let Self { partitions, min_bytes, max_bytes } = self;
+        let Self { session, min_bytes, max_bytes } = self;
+        // One batch is always returned, whatever its size.
+        let limit = quota.limit_read(max_bytes.min(MAX_BATCH_BYTES)).max(1);
+        let (mut results, mut bytes) = (Results::new(), 0);
         loop {
-            // One batch is always returned, whatever its size.
-            let mut left = quota.limit_read(max_bytes.min(MAX_BATCH_BYTES)).max(1);
-            let (mut results, mut bytes) = (Vec::with_capacity(partitions.len()), 0);
-            for partition in &partitions {
-                let result = read_partition(call, partition, left).await;
+            let (pending, mut is_complete) = (session.take_pending(), false);
+            for &slot in &pending {
+                if let Some(Ok(earlier)) = results.remove(&slot) {
+                    bytes -= earlier.batches.len();
+                }
+                let partition = &session.entry(slot).partition;
+                let result = read_partition(call, partition, limit.saturating_sub(bytes)).await;
                 match &result {
-                    Ok(FetchedPartition { batches, .. }) => {
-                        bytes += batches.len();
-                        left = left.saturating_sub(batches.len());
-                    }
+                    Ok(fetched) => bytes += fetched.batches.len(),
                     Err(error) => call.broker.metrics.failed(RequestKind::Fetch, error),
                 }
-                results.push(result);
+                // If a limit cut the read short, waiting would only read the same records again.
+                is_complete |= !result.as_ref().is_ok_and(FetchedPartition::is_at_end);
+                results.insert(slot, result);
             }
-            // If a limit cut the read short, waiting would only read the same records again.
-            let is_at_end = |one: &FetchedPartition| one.next >= one.last_stable_offset;
-            let is_complete = bytes >= min_bytes.min(MAX_BATCH_BYTES)
-                || !results.iter().all(|result| result.as_ref().is_ok_and(is_at_end));
-            if is_complete || !wait_for_more(call, &partitions, &results).await {
-                return Ok(FetchManyResponse {
-                    partitions: Some(results),
-                    throttle_ms: throttle_ms(),
-                });
+            if is_complete
+                || bytes >= min_bytes.min(MAX_BATCH_BYTES)
+                || Instant::now() >= call.deadline
+            {
+                break;
+            }
+            for slot in pending {
+                if let Some(Ok(fetched)) = results.get(&slot) {
+                    session.watch(call.broker, slot, fetched.state());
+                }
+            }
+            if timeout_at(call.deadline, session.changed()).await.is_err() {
+                break;
             }
         }
+        let partitions = Some(report(call.broker, session, results));
+        Ok(FetchManyResponse { partitions, throttle_ms: throttle_ms() })
     }
+}
+
+/// Selects what the client does not know yet, and prepares the session for its next fetch.
+fn report(broker: &Broker, session: &mut FetchSession, results: Results) -> Vec<PartitionResult> {
+    let mut partitions = Vec::new();
+    for (slot, result) in results {
+        let entry = session.entry(slot);
+        let read = result.as_ref().ok().filter(|fetched| !fetched.is_skipped);
+        let has_records = read.is_some_and(|fetched| !fetched.batches.is_empty());
+        let state = read.map(FetchedPartition::state);
+        let idle = state.filter(|_| !has_records && read.is_some_and(FetchedPartition::is_at_end));
+        let has_changed = state.is_some() && state != entry.reported;
+        if has_records || has_changed || result.is_err() || entry.reported.is_none() {
+            entry.reported = state;
+            let FetchParams { topic, partition, .. } = &entry.partition.params;
+            partitions.push(PartitionResult {
+                topic: topic.clone(),
+                partition: *partition,
+                result,
+            });
+        }
+        match idle {
+            _ if !session.is_cached() => {}
+            Some(state) => session.watch(broker, slot, state),
+            None => session.read_again(slot, has_records),
+        }
+    }
+    partitions
 }
 
 async fn read_partition(
@@ -118,6 +175,8 @@ async fn read_partition(
             high_watermark: status.high_watermark,
             last_stable_offset: status.high_watermark,
             next: requested.offset,
+            leader_epoch: status.leader_epoch,
+            is_skipped: true,
             ..FetchedPartition::default()
         });
     }
@@ -148,27 +207,9 @@ async fn read_partition(
             log_start: fetched.log_start,
             high_watermark: fetched.high_watermark,
             last_stable_offset,
+            leader_epoch: fetched.leader_epoch,
+            is_skipped: false,
             _reservation: reservation,
         });
     }
-}
-
-/// Returns whether a partition grew or failed before the deadline.
-async fn wait_for_more(
-    Call { broker, deadline, .. }: Call<'_>,
-    partitions: &[FetchPartition],
-    results: &[Result<FetchedPartition, ApiError>],
-) -> bool {
-    let (wait, mut waits) = (deadline - Instant::now(), Vec::new());
-    for (partition, fetched) in partitions.iter().zip(results.iter().flatten()) {
-        let params =
-            FetchParams { offset: fetched.next, max_bytes: 1, wait, ..partition.params.clone() };
-        waits.push(async move { broker.partitions.fetch(&params, async { Ok(()) }).await }.boxed());
-    }
-    if waits.is_empty() {
-        sleep_until(deadline).await;
-        return false;
-    }
-    let first = timeout_at(deadline, select_all(waits)).await;
-    first.is_ok_and(|(result, ..)| !result.is_ok_and(|fetched| fetched.batches.is_empty()))
 }

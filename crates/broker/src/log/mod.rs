@@ -3,6 +3,7 @@
 mod decompression;
 mod fetch;
 mod fetch_many;
+mod fetch_session;
 mod offsets;
 mod partitions;
 mod payload;
@@ -12,7 +13,8 @@ mod produce;
 mod search;
 
 pub use fetch::{Consume, Consumer, Fetch, FetchResult};
-pub use fetch_many::{FetchMany, FetchManyResponse, FetchPartition, FetchedPartition};
+pub use fetch_many::{FetchMany, FetchManyResponse, FetchedPartition, PartitionResult};
+pub use fetch_session::{FetchPartition, FetchSession};
 pub use offsets::{EndOfEpoch, ListOffset};
 pub use ottla_replication::{INVALID_RECORDS, Isolation, ListedOffset, OffsetPosition};
 pub use partitions::{FetchParams, ReadFrom};
@@ -21,6 +23,7 @@ pub use produce::{PendingAppend, Produce};
 pub use search::Search;
 
 pub(crate) use fetch::read;
+pub(crate) use fetch_session::SESSION_CACHE_BYTES;
 pub(crate) use partitions::{Partitions, Records};
 pub(crate) use positions::Position;
 

@@ -19,12 +19,12 @@ pub struct Produce {
     /// Whether the write adds its partition to the transaction (KIP-890).
     pub adds_partition: bool,
     /// See [`ValidBatch::waiting_for`].
-    pub rejected_sequence: Option<i32>,
+    pub waits_for: Option<i32>,
 }
 
 impl From<v1::ProduceRequest> for Produce {
     fn from(request: v1::ProduceRequest) -> Self {
-        Self { request, adds_partition: true, rejected_sequence: None }
+        Self { request, adds_partition: true, waits_for: None }
     }
 }
 
@@ -77,8 +77,7 @@ impl Operation for Produce {
         let options =
             ProduceOptions { acks, deadline, leader_epoch: None, trace_parent: span.traceparent() };
         let queued = async {
-            let mut batch =
-                recompress(broker, &topic, batch.waiting_for(self.rejected_sequence)).await?;
+            let mut batch = recompress(broker, &topic, batch.waiting_for(self.waits_for)).await?;
             if is_transactional {
                 let transaction = TransactionRef {
                     id: transactional_id.into(),

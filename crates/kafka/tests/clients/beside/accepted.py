@@ -36,7 +36,6 @@ class Accepted:
 
 SERVED = "not every request is served, nor in its newest versions"
 FEATURES = "features of the cluster are not named"
-SESSIONS = "there are no fetch sessions: every request and every answer is whole"
 LIMITS = "every partition gives a whole batch, however low its limit is"
 DETAILS = "some answers have fewer details"
 CLEARER = "some errors have a clearer number"
@@ -63,7 +62,6 @@ ALL = [
     Accepted("api versions", "*.ApiKeys.*", SERVED, ours=ABSENT),
     Accepted("api versions", "*.ApiKeys.*.MaxVersion", SERVED),
     Accepted("api versions", "*Features*", FEATURES, ours=ABSENT),
-    Accepted("fetch in a session", "begin.SessionId", SESSIONS, ours=0),
     Accepted("fetch within limits", "one byte of each.*.Records", LIMITS, ""),
     Accepted("produce*", "*.PartitionResponses.*.LogStartOffset", DETAILS, 0, -1),
     Accepted("produce refused", "*compress*.ErrorCode", CLEARER, -1),

@@ -79,13 +79,28 @@ def fetch_that_waits(peer: Peer, version: int) -> None:
 
 @case("Fetch", lowest=7)
 def fetch_in_a_session(peer: Peer, version: int) -> None:
-    topic = peer.topic()
+    topic = peer.topic(partitions=2)
     produced(peer, topic, TWO)
     begun = peer.ask("begin", "Fetch", version, SessionId=0, SessionEpoch=0, **read(topic, 0))
     nothing = {"MaxWaitMs": 0, "MinBytes": 0, "Topics": []}
-    if begun["SessionId"]:
-        ended = {"SessionId": begun["SessionId"], "SessionEpoch": -1}
-        peer.quietly("Fetch", version, **ended, **nothing)
+
+    def then(step: str, epoch: int, fields: dict[str, Any]) -> None:
+        peer.ask(step, "Fetch", version, SessionId=begun["SessionId"], SessionEpoch=epoch, **fields)
+
+    def forget(*partitions: int) -> dict[str, Any]:
+        return nothing | {"ForgottenTopicsData": [{"Topic": topic, "Partitions": [*partitions]}]}
+
+    then("same position", 1, nothing)
+    then("moved to the end", 2, read(topic, 2))
+    then("wrong epoch", 2, nothing)
+    then("added", 3, read(topic, 0, partition=1))
+    then("idle", 4, nothing)
+    produced(peer, topic, TWO, partition=1)
+    then("grown", 5, nothing)
+    then("forgotten", 6, forget(1))
+    then("out of range", 7, read(topic, 9))
+    then("emptied", 8, forget(0))
+    then("after its end", 9, nothing)
     peer.ask("unknown", "Fetch", version, SessionId=123, SessionEpoch=5, **nothing)
     peer.ask("end of an unknown one", "Fetch", version, SessionId=123, SessionEpoch=-1, **nothing)
     whole = read(topic, 0)

@@ -1,0 +1,173 @@
+//! The partitions that a client fetches again and again, and which of them need reading.
+//!
+//! A partition that was read to its end is watched, and is not touched until it changes or the
+//! client moves its position. So a fetch costs work only for active partitions.
+
+use super::FetchParams;
+use crate::Broker;
+use crate::connection::Reservation;
+use futures::future::{AbortHandle, Abortable, BoxFuture};
+use futures::stream::FuturesUnordered;
+use futures::{FutureExt as _, StreamExt as _};
+use ottla_proto::{LeaderEpoch, Offset};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
+
+/// Memory for all sessions that a node keeps between fetches: about 100,000 partitions.
+pub(crate) const SESSION_CACHE_BYTES: u32 = 64 * 1024 * 1024;
+
+/// The memory of an entry and its watch, without the topic name.
+const ENTRY_BYTES: usize = 600;
+
+/// Identifies a partition within a session. Partitions are read in this order.
+pub(super) type Slot = u64;
+
+pub struct FetchPartition {
+    pub params: FetchParams,
+    pub leader_epoch: Option<LeaderEpoch>,
+}
+
+/// What a reader sees of a partition's state.
+#[derive(Clone, Copy, Default, PartialEq, Eq)]
+pub(super) struct LeaderState {
+    pub(super) epoch: LeaderEpoch,
+    pub(super) log_start: Offset,
+    pub(super) high_watermark: Offset,
+}
+
+pub(super) struct Entry {
+    pub(super) partition: FetchPartition,
+    /// The state in the last response.
+    pub(super) reported: Option<LeaderState>,
+    watch: Option<Watch>,
+}
+
+/// Ends a watch when it is dropped.
+struct Watch(AbortHandle);
+
+impl Drop for Watch {
+    fn drop(&mut self) {
+        self.0.abort();
+    }
+}
+
+#[derive(Default)]
+pub struct FetchSession {
+    slots: HashMap<(String, u32), Slot>,
+    entries: BTreeMap<Slot, Entry>,
+    next_slot: Slot,
+    /// The partitions to read next.
+    pending: BTreeSet<Slot>,
+    watches: FuturesUnordered<Abortable<BoxFuture<'static, Slot>>>,
+    bytes: usize,
+    /// The session's share of the cache, and its size.
+    cached: Option<(Reservation, usize)>,
+}
+
+fn entry_bytes(topic: &str) -> usize {
+    ENTRY_BYTES + 2 * topic.len()
+}
+
+impl FetchSession {
+    /// Adds a partition, or changes its parameters.
+    pub fn update(&mut self, partition: FetchPartition) {
+        let key = (partition.params.topic.clone(), partition.params.partition);
+        let slot = *self.slots.entry(key).or_insert_with_key(|(topic, _)| {
+            self.bytes += entry_bytes(topic);
+            self.next_slot += 1;
+            self.next_slot
+        });
+        let reported = self.entries.get(&slot).and_then(|entry| entry.reported);
+        self.entries.insert(slot, Entry { partition, reported, watch: None });
+        self.pending.insert(slot);
+    }
+
+    pub fn remove(&mut self, topic: &str, partition: u32) {
+        if let Some(slot) = self.slots.remove(&(topic.to_owned(), partition)) {
+            self.bytes -= entry_bytes(topic);
+            self.entries.remove(&slot);
+            self.pending.remove(&slot);
+        }
+    }
+
+    /// Reserves the memory to keep the session after its next fetch. Returns false if the session
+    /// is empty or the node's cache is full.
+    pub fn cache(&mut self, broker: &Broker) -> bool {
+        if self.cached.as_ref().is_none_or(|(_, bytes)| *bytes != self.bytes) {
+            self.cached = None;
+            if (1..=SESSION_CACHE_BYTES as usize).contains(&self.bytes) {
+                let reservation = broker.fetch_sessions.try_reserve(self.bytes);
+                self.cached = reservation.map(|reservation| (reservation, self.bytes));
+            }
+        }
+        self.is_cached()
+    }
+
+    pub(super) fn is_cached(&self) -> bool {
+        self.cached.is_some()
+    }
+
+    pub(super) fn entry(&mut self, slot: Slot) -> &mut Entry {
+        self.entries.get_mut(&slot).expect("slots do not change during a fetch")
+    }
+
+    /// Takes the partitions that are new, have changed, or were not read to their end.
+    pub(super) fn take_pending(&mut self) -> BTreeSet<Slot> {
+        // Unconstrained, because a cooperative yield would look like the last change.
+        while tokio::task::unconstrained(self.changed()).now_or_never().is_some() {}
+        std::mem::take(&mut self.pending)
+    }
+
+    /// Waits until a watched partition has become pending. Cancel safe.
+    pub(super) async fn changed(&mut self) {
+        while let Some(watched) = self.watches.next().await {
+            if let Ok(slot) = watched {
+                self.entry(slot).watch = None;
+                self.pending.insert(slot);
+                return;
+            }
+        }
+        std::future::pending().await
+    }
+
+    /// Makes a partition pending once its state differs from `seen`.
+    pub(super) fn watch(&mut self, broker: &Broker, slot: Slot, seen: LeaderState) {
+        let entry = self.entry(slot);
+        if entry.watch.is_some() {
+            return;
+        }
+        let FetchParams { topic, partition, .. } = &entry.partition.params;
+        let id = broker.catalog().partition_id(topic, *partition);
+        let replica = id.and_then(|id| broker.replicas.watch(id));
+        let changed = async move {
+            if let Some(mut replica) = replica {
+                let differs = replica.wait_for(|now| {
+                    now.leading().is_none_or(|now| {
+                        (now.leader_epoch, now.log_start, now.high_watermark)
+                            != (seen.epoch, seen.log_start, seen.high_watermark)
+                    })
+                });
+                // An error means that the replica is gone, which the next read reports.
+                let _ = differs.await;
+            }
+            slot
+        };
+        let (handle, registration) = AbortHandle::new_pair();
+        entry.watch = Some(Watch(handle));
+        self.watches.push(Abortable::new(changed.boxed(), registration));
+    }
+
+    /// Reads a partition again in the next fetch. One that returned records goes last, so that a
+    /// byte limit starves none.
+    pub(super) fn read_again(&mut self, mut slot: Slot, had_records: bool) {
+        self.entry(slot).watch = None;
+        if had_records && let Some(entry) = self.entries.remove(&slot) {
+            self.pending.remove(&slot);
+            self.next_slot += 1;
+            slot = self.next_slot;
+            let FetchParams { topic, partition, .. } = &entry.partition.params;
+            self.slots.insert((topic.clone(), *partition), slot);
+            self.entries.insert(slot, entry);
+        }
+        self.pending.insert(slot);
+    }
+}
