@@ -118,12 +118,7 @@ class Kafka(Librdkafka):
         return self.load(self.addresses, [one.pid for one in self.brokers], args)
 
     def start(self) -> None:
-        jars = HERE.parent / "target" / "bench-peers" / f"kafka-{VERSION}"
-        if not jars.exists():
-            fetch = ["mvn", "-q", "-B", "-f", str(HERE / "kafka.xml"), f"-Dkafka={VERSION}"]
-            fetch += ["dependency:copy-dependencies", f"-DoutputDirectory={jars}"]
-            subprocess.run(fetch, check=True, stdout=subprocess.DEVNULL)
-        java = ["java", "-Xms1g", "-Xmx1g", "-cp", f"{jars}/*"]
+        java = ["java", "-Xms1g", "-Xmx1g", "-cp", f"{jars()}/*"]
         self.folder = Path(tempfile.mkdtemp(prefix="kafka-peer-", dir=self.args.dir))
         ports = free_ports(6)
         self.addresses = [f"127.0.0.1:{port}" for port in ports[:3]]
@@ -150,6 +145,16 @@ class Kafka(Librdkafka):
         stop(self.brokers)
         if self.folder:
             shutil.rmtree(self.folder, ignore_errors=True)
+
+
+def jars() -> Path:
+    """The directory with Kafka's broker and clients, downloaded on first use."""
+    folder = HERE.parent / "target" / "bench-peers" / f"kafka-{VERSION}"
+    if not folder.exists():
+        fetch = ["mvn", "-q", "-B", "-f", str(HERE / "kafka.xml"), f"-Dkafka={VERSION}"]
+        fetch += ["dependency:copy-dependencies", f"-DoutputDirectory={folder}"]
+        subprocess.run(fetch, check=True, stdout=subprocess.DEVNULL)
+    return folder
 
 
 def configuration(node: int, clients: list[int], controllers: list[int], folder: Path) -> str:

@@ -1,0 +1,197 @@
+"""Ottla and Kafka in turn, with default topic and client settings and keyed 1 KiB records.
+
+Ottla syncs every write; Kafka does not. Prints one JSON line of medians per case and system.
+"""
+
+import argparse
+import json
+import os
+import statistics
+import subprocess
+import tempfile
+import time
+from contextlib import ExitStack
+from functools import partial
+from pathlib import Path
+from typing import NamedTuple
+
+from confluent_kafka import Producer
+from confluent_kafka.admin import AdminClient
+from confluent_kafka.cimpl import NewTopic
+from kafka import WARM_BYTES, Kafka, OttlaAtKafkaPort, jars
+from servers import cpu_seconds, peak_bytes
+
+HERE = Path(__file__).resolve().parent
+RECORD_BYTES = 1024
+
+
+class Case(NamedTuple):
+    client: str
+    partitions: int
+    producers: int
+    rate: int  # records per second; 0 is unlimited
+    consumes: bool = False  # latency is then end to end
+
+
+CASES = {
+    "java-1": Case("java", 1, 1, 0),
+    "java-100": Case("java", 100, 1, 0),
+    "services": Case("java", 100, 10, 3000, consumes=True),
+    "librdkafka-100": Case("librdkafka", 100, 1, 3000),
+    "wide-reader": Case("java", 1500, 1, 100, consumes=True),
+}
+
+
+class Result(NamedTuple):
+    sent: float
+    completed: float
+    seconds: float
+    p50_ms: float
+    p99_ms: float
+
+
+class Cluster:
+    def __init__(self, addresses: list[str], pids: list[int]) -> None:
+        self.bootstrap, self.pids = ",".join(addresses), pids
+
+    def create(self, topic: str, case: Case) -> None:
+        admin = AdminClient({"bootstrap.servers": self.bootstrap})
+        new = NewTopic(topic, case.partitions, 3, config={"min.insync.replicas": "2"})
+        admin.create_topics([new])[topic].result()
+        # Kafka responds before the replicas have opened their logs.
+        time.sleep(2 + case.partitions / 100)
+
+    def delete(self, topic: str) -> None:
+        admin = AdminClient({"bootstrap.servers": self.bootstrap})
+        admin.delete_topics([topic])[topic].result()
+
+
+class Clients:
+    def __init__(self) -> None:
+        command = ["java", "-Xmx1g", "-Dorg.slf4j.simpleLogger.defaultLogLevel=error"]
+        command += ["-cp", f"{jars()}/*", str(HERE / "Load.java")]
+        pipe = subprocess.PIPE
+        self.jvm = subprocess.Popen(command, stdin=pipe, stdout=pipe, text=True)
+
+    def run(self, cluster: Cluster, topic: str, case: Case, seconds: int) -> Result:
+        load = self.java if case.client == "java" else librdkafka
+        result = load(cluster.bootstrap, topic, case, seconds)
+        if result.sent != result.completed:
+            raise SystemExit(f"{topic}: {result.completed} of {result.sent} records completed")
+        return result
+
+    def java(self, bootstrap: str, topic: str, case: Case, seconds: int) -> Result:
+        assert self.jvm.stdout
+        words = [bootstrap, topic, case.producers, case.rate, seconds, int(case.consumes)]
+        print(*words, file=self.jvm.stdin, flush=True)
+        return Result(*map(float, self.jvm.stdout.readline().split()))
+
+
+def librdkafka(bootstrap: str, topic: str, case: Case, seconds: int) -> Result:
+    producer, value = Producer({"bootstrap.servers": bootstrap}), os.urandom(RECORD_BYTES)
+    latencies: list[float] = []
+
+    def delivered(due: float, error: object, _message: object) -> None:
+        if not error:
+            latencies.append(time.monotonic() - due)
+
+    producer.produce(topic, value)
+    producer.flush()
+    start, count = time.monotonic(), case.rate * seconds
+    for number in range(count):
+        due = start + number / case.rate
+        while due > time.monotonic():
+            producer.poll(0.001)
+        producer.produce(topic, value, str(number), on_delivery=partial(delivered, due))
+    producer.flush(120)
+    elapsed = time.monotonic() - start
+    latencies.sort()
+    p50, p99 = (latencies[int(len(latencies) * share)] * 1e3 for share in (0.5, 0.99))
+    return Result(count, len(latencies), elapsed, p50, p99)
+
+
+def warm(clients: Clients, kafka: Cluster, total_bytes: float) -> None:
+    """Runs the JVMs until they have compiled the paths of large and small batches, and fetches."""
+    cases = {f"warm-{name}": case for name, case in CASES.items() if case.partitions <= 100}
+    for topic, case in cases.items():
+        kafka.create(topic, case)
+    written = 0.0
+    while written < total_bytes:
+        for topic, case in cases.items():
+            seconds = 5 if case.rate else 20
+            written += clients.run(kafka, topic, case, seconds).completed * RECORD_BYTES
+    for topic in cases:
+        kafka.delete(topic)
+
+
+def compare(
+    clients: Clients, clusters: dict[str, Cluster], name: str, args: argparse.Namespace
+) -> None:
+    case = CASES[name]
+    runs: dict[str, list[dict[str, float]]] = {system: [] for system in clusters}
+    for cluster in clusters.values():
+        cluster.create(name, case)
+    for _ in range(args.rounds + 1):
+        for system, cluster in clusters.items():
+            # The other system's dirty pages must not be written during this run.
+            os.sync()
+            before = cpu_seconds(cluster.pids)
+            result = clients.run(cluster, name, case, args.seconds)
+            cpu_us = (cpu_seconds(cluster.pids) - before) * 1e6
+            runs[system].append(
+                {
+                    "records_per_second": result.completed / result.seconds,
+                    "p50_ms": result.p50_ms,
+                    "p99_ms": result.p99_ms,
+                    "node_cpu_us_per_record": cpu_us / result.completed,
+                }
+            )
+    for system, cluster in clusters.items():
+        # The first round warms up the topic.
+        series = {key: [run[key] for run in runs[system][1:]] for key in runs[system][0]}
+        medians = {key: round(statistics.median(values), 1) for key, values in series.items()}
+        ranges = {key: [round(min(values)), round(max(values))] for key, values in series.items()}
+        peak_mb = round(peak_bytes(cluster.pids) / 1e6)
+        line = {"case": name, "system": system, **medians, "peak_mb": peak_mb, "ranges": ranges}
+        print(json.dumps(line), flush=True)
+        cluster.delete(name)
+
+
+def delay_syncs(folder: Path, milliseconds: float) -> None:
+    library = folder / "slow_sync.so"
+    build = ["cc", "-shared", "-fPIC", "-O2", f"-DDELAY_US={round(milliseconds * 1000)}"]
+    subprocess.run([*build, "-o", library, HERE / "slow_sync.c"], check=True)
+    os.environ["LD_PRELOAD"] = str(library)
+
+
+def main() -> None:
+    parser = argparse.ArgumentParser(prog="bench/defaults/run", description=__doc__)
+    parser.add_argument("--ottla", default=HERE.parent.parent / "target/release/ottla")
+    parser.add_argument("--dir", help="where the clusters store their data")
+    parser.add_argument("--cases", nargs="+", choices=CASES, default=list(CASES))
+    parser.add_argument("--rounds", type=int, default=5)
+    parser.add_argument("--seconds", type=int, default=6)
+    parser.add_argument("--warm-bytes", type=float, default=WARM_BYTES, help="written to Kafka")
+    parser.add_argument("--without-kafka", action="store_true")
+    parser.add_argument("--sync-delay-ms", type=float, help="added to every sync")
+    args = parser.parse_args()
+    with ExitStack() as stack:
+        folder = Path(stack.enter_context(tempfile.TemporaryDirectory(dir=args.dir)))
+        if args.sync_delay_ms:
+            delay_syncs(folder, args.sync_delay_ms)
+        clients = Clients()
+        stack.callback(clients.jvm.kill)
+        clusters = {}
+        if not args.without_kafka:
+            kafka = Kafka(args)
+            stack.callback(kafka.close)
+            kafka.start()
+            clusters["kafka"] = Cluster(kafka.addresses, [one.pid for one in kafka.brokers])
+            warm(clients, clusters["kafka"], args.warm_bytes)
+        clusters["ottla"] = Cluster(*stack.enter_context(OttlaAtKafkaPort(args).servers(folder)))
+        for name in args.cases:
+            compare(clients, clusters, name, args)
+
+
+if __name__ == "__main__":
+    main()
