@@ -127,7 +127,7 @@ class Kafka(Librdkafka):
             config = self.folder / f"{node + 1}.properties"
             config.write_text(configuration(node, ports[:3], ports[3:], self.folder))
             format_it = [*java, "kafka.tools.StorageTool", "format", "-t", CLUSTER_ID]
-            subprocess.run([*format_it, "-c", config], check=True, stdout=subprocess.DEVNULL)
+            subprocess.run([*format_it, "-c", config], check=True, capture_output=True)
             logs.append(self.folder / f"{node + 1}.log")
             with logs[-1].open("wb") as log:
                 broker = subprocess.Popen([*java, "kafka.Kafka", config], stdout=log, stderr=log)
