@@ -36,7 +36,7 @@ const AMOUNTS: [i64; 3] = [-7, -3, 10];
 /// One transfer in so many is aborted by its teller.
 const ABORTED_ONE_IN: u32 = 5;
 
-/// One transfer in so many has a record that its partition rejects, so it must not commit.
+/// Every nth transfer has a record that its partition rejects, so it must not commit.
 const REJECTED_ONE_IN: u32 = 11;
 
 /// The year 2200: beyond `message.timestamp.after.max.ms`.

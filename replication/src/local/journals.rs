@@ -30,7 +30,7 @@ impl Journals {
         Self((0..directories).map(|_| OnceCell::new()).collect())
     }
 
-    /// Fails with `DiskFull` if replay needs space, and with `Offline` for good after other errors.
+    /// Fails with `DiskFull` if replay needs space. Other errors are permanent: `Offline`.
     pub(crate) async fn open(
         context: &Context,
         directory: usize,
