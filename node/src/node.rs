@@ -42,7 +42,7 @@ impl Default for Host {
     /// The operating system's.
     fn default() -> Self {
         Self {
-            network: Arc::new(Tcp::default()),
+            network: Arc::new(Tcp::resetting_on_close()),
             disk: Arc::new(RealVfs),
             databases: Arc::new(SledDatabases),
             metadata_log: LogLimits::DEFAULT,

@@ -12,7 +12,10 @@ use tokio::net::{TcpListener, TcpStream};
 /// The network in production. Connections send at once (`TCP_NODELAY`), as data that belongs
 /// together is written in one call.
 #[derive(Clone)]
-pub struct Tcp(Names);
+pub struct Tcp {
+    names: Names,
+    resets_on_close: bool,
+}
 
 /// The resolver of the operating system.
 struct System;
@@ -26,24 +29,37 @@ impl Lookup for System {
 
 impl Default for Tcp {
     fn default() -> Self {
-        Self(Names::new(System))
+        Self { names: Names::new(System), resets_on_close: false }
+    }
+}
+
+impl Tcp {
+    /// Outgoing connections discard their unsent data when they are closed. Otherwise the kernel
+    /// keeps retransmitting an abandoned request, and may deliver it long after its retry.
+    #[must_use]
+    pub fn resetting_on_close() -> Self {
+        Self { resets_on_close: true, ..Self::default() }
     }
 }
 
 impl Network for Tcp {
     fn connect(&self, host: &str, port: u16) -> BoxFuture<'static, io::Result<Stream>> {
-        let (names, host) = (self.0.clone(), host.to_owned());
+        let (names, host) = (self.names.clone(), host.to_owned());
+        let resets_on_close = self.resets_on_close;
         async move {
             let addresses = names.find(&host, port).await?;
             let stream = TcpStream::connect(&addresses[..]).await?;
             stream.set_nodelay(true)?;
+            if resets_on_close {
+                stream.set_zero_linger()?;
+            }
             Ok(Stream::new(stream))
         }
         .boxed()
     }
 
     fn look_up(&self, host: &str) -> BoxFuture<'static, ()> {
-        let (names, host) = (self.0.clone(), host.to_owned());
+        let (names, host) = (self.names.clone(), host.to_owned());
         async move { names.find(&host, 0).await.map_or((), drop) }.boxed()
     }
 
@@ -86,5 +102,16 @@ mod tests {
         drop(listener);
         let refused = tcp.connect("127.0.0.1", port).await.map(drop).expect_err("nobody listens");
         assert_eq!(refused.kind(), io::ErrorKind::ConnectionRefused);
+    }
+
+    #[tokio::test]
+    async fn a_resetting_connection_does_not_close_gracefully() {
+        let tcp = Tcp::resetting_on_close();
+        let mut listener = tcp.bind(([127, 0, 0, 1], 0).into()).await.expect("a port");
+        let port = listener.local_addr().port();
+        let (dialled, accepted) = tokio::join!(tcp.connect("127.0.0.1", port), listener.accept());
+        drop(dialled.expect("out"));
+        let read = accepted.expect("in").0.read_u8().await;
+        assert_eq!(read.expect_err("closed").kind(), io::ErrorKind::ConnectionReset);
     }
 }
