@@ -33,6 +33,10 @@ fn produce_code(response: &ProduceResponse) -> ErrorCode {
     response.topics[0].partitions[0].error_code
 }
 
+fn commit_code(response: &TxnOffsetCommitResponse) -> ErrorCode {
+    response.topics[0].partitions[0].error_code
+}
+
 impl Producer {
     async fn start(nodes: u64) -> anyhow::Result<Self> {
         let cluster = Cluster::start_with(nodes, KAFKA_LISTEN).await?;
@@ -90,6 +94,33 @@ impl Producer {
         let request = self.produce_request(value)?;
         let (written, _) = call(self.live(), 9, &request, produce_code).await?;
         ensure!(produce_code(&written) == ErrorCode::None, "{written:?}");
+        Ok(())
+    }
+
+    fn commit_request(&self, committed_offset: i64) -> TxnOffsetCommitRequest {
+        let partitions = vec![TxnOffsetCommitPartition { committed_offset, ..Default::default() }];
+        TxnOffsetCommitRequest {
+            transactional_id: ID.to_owned(),
+            group_id: ID.to_owned(),
+            producer_id: self.id,
+            producer_epoch: self.epoch,
+            generation_id: -1,
+            topics: vec![TxnOffsetCommitTopic { name: TOPIC.to_owned(), partitions }],
+            ..Default::default()
+        }
+    }
+
+    async fn send_offset(&self, offset: i64) -> anyhow::Result<()> {
+        let add = AddOffsetsToTxnRequest {
+            transactional_id: ID.to_owned(),
+            producer_id: self.id,
+            producer_epoch: self.epoch,
+            group_id: ID.to_owned(),
+        };
+        let (added, _) = call(self.live(), 3, &add, |r| r.error_code).await?;
+        ensure!(added.error_code == ErrorCode::None, "{added:?}");
+        let (sent, _) = call(self.live(), 3, &self.commit_request(offset), commit_code).await?;
+        ensure!(commit_code(&sent) == ErrorCode::None, "{sent:?}");
         Ok(())
     }
 
@@ -162,6 +193,37 @@ async fn a_request_on_a_closed_connection_is_dropped() -> anyhow::Result<()> {
     producer.send("credit").await?;
     assert_eq!(producer.end(3, true).await?, ErrorCode::None);
     assert_eq!(producer.committed().await?, ["debit", "credit"]);
+    Ok(())
+}
+
+/// The network delivers a request late, and the close of its connection later still.
+#[tokio::test]
+async fn a_late_end_on_an_open_connection_is_rejected() -> anyhow::Result<()> {
+    let mut producer = Producer::start(1).await?;
+    producer.send("first").await?;
+    let mut stale = connect(&producer.cluster, 1).await?;
+    assert_eq!(producer.end(3, true).await?, ErrorCode::None);
+    producer.send("debit").await?;
+    let late = stale.ask(3, &producer.end_request(true)).await?;
+    assert_eq!(late.error_code, ErrorCode::CoordinatorNotAvailable);
+    producer.send("credit").await?;
+    assert_eq!(producer.end(3, false).await?, ErrorCode::None);
+    assert_eq!(producer.committed().await?, ["first"]);
+    Ok(())
+}
+
+#[tokio::test]
+async fn a_late_offset_commit_on_an_open_connection_is_rejected() -> anyhow::Result<()> {
+    let producer = Producer::start(1).await?;
+    let mut stale = connect(&producer.cluster, 1).await?;
+    producer.send_offset(1).await?;
+    assert_eq!(producer.end(3, true).await?, ErrorCode::None);
+    producer.send_offset(2).await?;
+    let late = stale.ask(3, &producer.commit_request(1)).await?;
+    assert_eq!(commit_code(&late), ErrorCode::CoordinatorNotAvailable);
+    // Only a client that is still connected retries.
+    let retried = stale.ask(3, &producer.commit_request(3)).await?;
+    assert_eq!(commit_code(&retried), ErrorCode::None);
     Ok(())
 }
 

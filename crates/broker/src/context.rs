@@ -7,7 +7,7 @@ use ottla_access::{Operation, Resource, Rights};
 use ottla_proto::ApiError;
 use std::net::IpAddr;
 use std::sync::Arc;
-use tokio::time::sleep;
+use tokio::time::{Instant, sleep};
 
 /// The caller of a request or stream. See [`Broker::context`](crate::Broker::context).
 #[derive(Clone)]
@@ -33,6 +33,10 @@ impl RequestContext {
     /// The client's address.
     pub fn host(&self) -> String {
         self.host.map_or_else(String::new, |host| host.to_string())
+    }
+
+    pub(crate) fn connected_at(&self) -> Option<Instant> {
+        self.connection.as_ref().map(|connection| connection.accepted_at)
     }
 
     pub(crate) fn authorize(&self, permission: &Permission<'_>) -> Result<(), ApiError> {

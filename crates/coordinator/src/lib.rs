@@ -12,6 +12,7 @@
 //!
 //! Not its job: gRPC, forwarding requests, and creating the topics.
 
+mod connection_fence;
 pub mod group;
 mod records;
 mod request;

@@ -7,6 +7,7 @@ use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering::Relaxed};
+use tokio::time::Instant;
 
 /// Limits of a port.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -38,6 +39,7 @@ struct Open {
 #[derive(Debug)]
 pub struct Connection {
     id: u64,
+    pub(crate) accepted_at: Instant,
     registry: Arc<Connections>,
     /// The value of `Connections::activity` when data last arrived.
     activity: AtomicU64,
@@ -110,6 +112,7 @@ impl Connections {
         open.next += 1;
         let connection = Arc::new(Connection {
             id,
+            accepted_at: Instant::now(),
             registry: Arc::clone(self),
             activity: AtomicU64::new(self.activity.fetch_add(1, Relaxed)),
             is_closed: AtomicBool::new(false),

@@ -64,6 +64,7 @@ impl Operation<CoordinatorError> for CommitOffsets {
         };
         let (asked_at, coordinator_epoch) =
             broker.transactions.admit_offsets(partition, producer, &transaction, deadline).await?;
+        let connected_at = call.context.connected_at().filter(|_| !transaction.adds_partition);
         let transaction =
             InTransaction { producer_id: producer.id, epoch: producer.epoch, coordinator_epoch };
         let request = TransactionalCommit {
@@ -71,6 +72,7 @@ impl Operation<CoordinatorError> for CommitOffsets {
             by: committer,
             transaction,
             asked_at,
+            connected_at,
             commits,
         };
         coordinate(call, &group, broker.groups.commit_transactional(request)).await.map(|()| errors)

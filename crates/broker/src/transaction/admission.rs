@@ -57,6 +57,7 @@ impl Transactions {
             producer,
             partitions: [id].into(),
             verify_only: !transaction.adds_partition,
+            connected_at: None,
         };
         self.router.send(&transaction.id, request, deadline).await
     }

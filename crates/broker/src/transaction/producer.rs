@@ -5,7 +5,7 @@ use crate::auth::Permission;
 use crate::operation::{Call, Operation};
 use ottla_access::Operation::Write;
 use ottla_coordinator::Coordinator as _;
-use ottla_coordinator::transaction::{self, End, Init, Producer, TransactionalId};
+use ottla_coordinator::transaction::{self, End, EndRequest, Init, Producer, TransactionalId};
 use ottla_proto::internal::v1 as internal;
 use ottla_proto::v1::{self, ErrorReason};
 use ottla_proto::{ApiError, PartitionId};
@@ -56,8 +56,10 @@ pub struct EndTransaction {
 impl Operation for EndTransaction {
     type Response = Producer;
 
-    async fn execute(self, Call { broker, deadline, .. }: Call<'_>) -> Result<Producer, ApiError> {
-        broker.transactions.router.route(self.routing, &self.id, self.end?, deadline).await
+    async fn execute(self, call: Call<'_>) -> Result<Producer, ApiError> {
+        let (Call { broker, context, deadline, .. }, end) = (call, self.end?);
+        let end = EndRequest { end, connected_at: context.connected_at().filter(|_| !end.bumps) };
+        broker.transactions.router.route(self.routing, &self.id, end, deadline).await
     }
 }
 
@@ -91,12 +93,14 @@ impl Operation for AddPartitions {
 
 /// Never forwards: only producers that keep their epoch add partitions explicitly.
 pub(crate) async fn add_partitions(
-    Call { broker, deadline, .. }: Call<'_>,
+    Call { broker, context, deadline, .. }: Call<'_>,
     id: &TransactionalId,
     producer: Producer,
     partitions: BTreeSet<PartitionId>,
 ) -> Result<(), ApiError> {
-    let request = transaction::AddPartitions { producer, partitions, verify_only: false };
+    let connected_at = context.connected_at();
+    let request =
+        transaction::AddPartitions { producer, partitions, verify_only: false, connected_at };
     broker.transactions.router.route(Routing::Local, id, request, deadline).await.map(drop)
 }
 

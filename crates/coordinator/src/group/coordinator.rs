@@ -28,6 +28,8 @@ pub struct TransactionalCommit {
     pub transaction: InTransaction,
     /// When that confirmation was requested.
     pub asked_at: Instant,
+    /// When this node accepted the connection, if the producer keeps its epoch.
+    pub connected_at: Option<Instant>,
     pub commits: Vec<Commit>,
 }
 
@@ -121,8 +123,12 @@ impl GroupCoordinator {
 
     /// Stores offsets that take effect when their transaction commits.
     pub async fn commit_transactional(&self, commit: TransactionalCommit) -> Result<()> {
-        let TransactionalCommit { group, by, transaction, asked_at, commits } = commit;
+        let TransactionalCommit { group, by, transaction, asked_at, connected_at, commits } =
+            commit;
         self.execute(&group, move |shard, batch, id| {
+            let checked =
+                shard.connections.check(transaction.producer_id, connected_at, Instant::now());
+            checked.map_err(ApiError::from)?;
             if !shard.ended.none_since(transaction.producer_id, asked_at) {
                 let message = "the transaction may have ended since it was checked; retry";
                 return Err(ApiError::new(R::CoordinatorNotAvailable, message).into());

@@ -14,6 +14,7 @@ use super::consumer::{GroupError, GroupId, GroupOptions, Groups, InTransaction, 
 use super::ended::Ended;
 use super::error::CoordinatorError;
 use super::node_members::{NodeMembers, ShardMembers};
+use crate::connection_fence::ConnectionFence;
 use crate::records::{EncodedRecord, UnreadableRecord};
 use crate::runtime::{
     Mailbox, PartitionWriter, Reload, Reply, Shard, WriteBatch, encoded_size, wall_ms,
@@ -50,6 +51,7 @@ pub(super) struct GroupShard {
     pub(super) groups: Groups,
     pub(super) classic: ClassicGroups<Waiter>,
     pub(super) ended: Ended,
+    pub(super) connections: ConnectionFence,
     pub(super) members: ShardMembers,
     pub(super) images: watch::Receiver<Arc<Image>>,
     origin: Instant,
@@ -118,6 +120,7 @@ impl Shard for GroupShard {
             groups,
             classic,
             ended: Ended::since(Instant::now()),
+            connections: ConnectionFence::since(Instant::now()),
             members: context.members.register(),
             images,
             origin: context.origin,

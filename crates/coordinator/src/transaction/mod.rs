@@ -1,6 +1,6 @@
 //! The transaction coordinator: producers and their transactions, stored in `__transaction_state`.
 //!
-//! [`Transactions`] is the pure core. [`Init`], [`AddPartitions`], [`End`], [`Abort`] and
+//! [`Transactions`] is the pure core. [`Init`], [`AddPartitions`], [`EndRequest`], [`Abort`] and
 //! [`Describe`] are the [requests](crate::Request).
 
 mod coordinator;
@@ -15,5 +15,5 @@ pub use self::core::*;
 pub use crate::records::lists as encode_partitions;
 pub use coordinator::{ProducerIdSource, TransactionCoordinator};
 pub use markers::{Marker, MarkerWriter};
-pub use requests::{Abort, AddPartitions, Added, Describe};
+pub use requests::{Abort, AddPartitions, Added, Describe, EndRequest};
 pub use wire::decode_partitions;

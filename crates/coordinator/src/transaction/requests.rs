@@ -1,8 +1,9 @@
-//! The requests about a transactional id, besides the core's `Init` and `End`.
+//! The requests about a transactional id, besides the core's `Init`.
 
-use super::core::Producer;
+use super::core::{End, Producer};
 use ottla_proto::{LeaderEpoch, PartitionId};
 use std::collections::BTreeSet;
+use tokio::time::Instant;
 
 /// Adds partitions to the producer's transaction. The first ones start it.
 #[derive(Clone, Debug)]
@@ -11,6 +12,16 @@ pub struct AddPartitions {
     pub partitions: BTreeSet<PartitionId>,
     /// Only checks that they were added before.
     pub verify_only: bool,
+    /// When this node accepted the connection, if the producer keeps its epoch.
+    pub connected_at: Option<Instant>,
+}
+
+/// Commits or aborts the producer's transaction.
+#[derive(Clone, Copy, Debug)]
+pub struct EndRequest {
+    pub end: End,
+    /// When this node accepted the connection, if the producer keeps its epoch.
+    pub connected_at: Option<Instant>,
 }
 
 /// The partitions belong to the open transaction.

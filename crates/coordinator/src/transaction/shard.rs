@@ -5,12 +5,13 @@
 //! while a backup has paused commits.
 
 use super::core::{
-    End, Init, Initialized, Prepared, Producer, Record, State, Transaction, TransactionError,
+    Init, Initialized, Prepared, Producer, Record, State, Transaction, TransactionError,
     TransactionOptions, TransactionalId, Transactions,
 };
 use super::markers::{MarkerTasks, MarkerWriter};
 use super::open::{Open, ShardOpen};
-use super::requests::{Abort, AddPartitions, Added, Describe};
+use super::requests::{Abort, AddPartitions, Added, Describe, EndRequest};
+use crate::connection_fence::ConnectionFence;
 use crate::records::UnreadableRecord;
 use crate::runtime::{
     Envelope, Mailbox, PartitionWriter, Reload, Reply, Shard, WriteBatch, wall_ms,
@@ -55,6 +56,7 @@ pub(super) struct TransactionShard {
     partition: u32,
     epoch: LeaderEpoch,
     transactions: Transactions,
+    connections: ConnectionFence,
     markers: MarkerTasks,
     /// Outcomes in the current batch. Their markers are written once it commits.
     prepared: Vec<(TransactionalId, Prepared)>,
@@ -114,6 +116,7 @@ impl Shard for TransactionShard {
             partition: partition.id.index,
             epoch: partition.epoch,
             transactions,
+            connections: ConnectionFence::since(Instant::now()),
             markers,
             prepared: Vec::new(),
             expiry,
@@ -229,19 +232,26 @@ impl TransactionShard {
         batch: &mut WriteBatch,
         add: &Attempt<AddPartitions>,
     ) -> Result<Added> {
-        let AddPartitions { producer, ref partitions, verify_only } = add.request;
+        let AddPartitions { producer, ref partitions, verify_only, connected_at } = add.request;
         if verify_only {
             partitions.iter().try_for_each(|id| self.transactions.check(&add.id, producer, *id))?;
         } else {
             let record = self.transactions.add(&add.id, producer, partitions, wall_ms())?;
+            self.connections.check(producer.id, connected_at, Instant::now())?;
             self.apply(batch, record);
         }
         Ok(Added { waited: add.waited, coordinator_epoch: self.epoch })
     }
 
-    pub(super) fn end(&mut self, batch: &mut WriteBatch, end: &Attempt<End>) -> Result<Producer> {
+    pub(super) fn end(
+        &mut self,
+        batch: &mut WriteBatch,
+        attempt: &Attempt<EndRequest>,
+    ) -> Result<Producer> {
+        let EndRequest { end, connected_at } = attempt.request;
         let (producer, record) =
-            self.transactions.end(&end.id, end.request, end.fresh_id, wall_ms())?;
+            self.transactions.end(&attempt.id, end, attempt.fresh_id, wall_ms())?;
+        self.connections.check(end.producer.id, connected_at, Instant::now())?;
         if record.is_some() && self.paused_until.is_some() {
             return Err(TransactionError::Concurrent);
         }

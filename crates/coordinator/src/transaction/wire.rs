@@ -4,7 +4,7 @@ use super::coordinator::TransactionCoordinator;
 use super::core::wire::{producer, read_epoch, read_producer, read_transaction, value};
 use super::core::{End, Init, Producer, Transaction};
 use super::markers::Marker;
-use super::requests::{Abort, AddPartitions, Added, Describe};
+use super::requests::{Abort, AddPartitions, Added, Describe, EndRequest};
 use super::shard::TransactionShard as Shard;
 use crate::records::{UnreadableRecord, lists, partitions};
 use crate::request::{Coordinator, Request, answered_by, executed_by, malformed};
@@ -39,7 +39,7 @@ impl Coordinator for TransactionCoordinator {
             Kind::Add(add) | Kind::Check(add) => {
                 let producer = read_producer(add.producer).map_err(malformed)?;
                 let partitions = decode_partitions(add.partitions)?;
-                let add = AddPartitions { producer, partitions, verify_only };
+                let add = AddPartitions { producer, partitions, verify_only, connected_at: None };
                 let Added { waited, coordinator_epoch: LeaderEpoch(coordinator_epoch) } =
                     add.execute(self, id, deadline).await?;
                 Some(Answer::Added(wire::PartitionsAdded { waited, coordinator_epoch }))
@@ -47,6 +47,7 @@ impl Coordinator for TransactionCoordinator {
             Kind::End(wire::EndTransaction { producer: sender, commit, bumps }) => {
                 let end =
                     End { producer: read_producer(sender).map_err(malformed)?, commit, bumps };
+                let end = EndRequest { end, connected_at: None };
                 Some(Answer::Producer(producer(end.execute(self, id, deadline).await?)))
             }
             Kind::Abort(_) => Abort.execute(self, id, deadline).await.map(|()| None)?,
@@ -87,11 +88,12 @@ impl Request for AddPartitions {
     });
 }
 
-impl Request for End {
+impl Request for EndRequest {
     executed_by!(TransactionCoordinator::call(Shard::end) -> Producer);
 
     fn encode(self, id: &str, _: Instant) -> wire::CoordinateRequest {
-        let (producer, commit, bumps) = (Some(producer(self.producer)), self.commit, self.bumps);
+        let End { producer: sender, commit, bumps } = self.end;
+        let producer = Some(producer(sender));
         request(id, Kind::End(wire::EndTransaction { producer, commit, bumps }))
     }
 

@@ -11,8 +11,8 @@
 //!
 //! **Epochs.** Each transaction has its own epoch of the producer (KIP-890): what was sent for
 //! one, and comes late, cannot get into the next. Clients that do not learn their epoch when a
-//! transaction ends keep it ([`End::bumps`]). Their requests are never forwarded, and their
-//! markers are fenced by coordinator epoch.
+//! transaction ends keep it ([`End::bumps`]). Their requests are never forwarded and are fenced by
+//! connection, and their markers are fenced by coordinator epoch.
 //!
 //! Where this differs from Kafka:
 //!
