@@ -60,6 +60,12 @@ class Cluster:
         admin.create_topics([new])[topic].result()
         # Kafka responds before the replicas have opened their logs.
         time.sleep(2 + case.partitions / 100)
+        # A partition's first write syncs its leader epoch file, in both systems.
+        producer = Producer({"bootstrap.servers": self.bootstrap})
+        for partition in range(case.partitions):
+            producer.produce(topic, b"", partition=partition)
+        if producer.flush(120):
+            raise SystemExit(f"{topic}: the first writes timed out")
 
     def delete(self, topic: str) -> None:
         admin = AdminClient({"bootstrap.servers": self.bootstrap})
