@@ -83,12 +83,22 @@ impl Rejection {
     }
 }
 
+/// What a node knows of the client's previous fetch (KIP-227).
+pub(super) struct FetchSession {
+    pub(super) id: i32,
+    pub(super) next_epoch: i32,
+    pub(super) partition: (&'static str, i32),
+    pub(super) offset: u64,
+}
+
 /// One client's connections and cached routes.
 pub(super) struct Client {
     pub(super) context: Arc<Context>,
     pub(super) name: String,
     /// When the latest attempt was sent.
     pub(super) sent_at: Duration,
+    /// The fetch session with each node.
+    pub(super) sessions: BTreeMap<u64, FetchSession>,
     connections: BTreeMap<String, Connection>,
     /// The last connection to each address that timed out and whose close is delayed.
     abandoned: BTreeMap<String, Connection>,
@@ -103,6 +113,7 @@ impl Client {
             context: Arc::clone(context),
             name,
             sent_at: Duration::ZERO,
+            sessions: BTreeMap::new(),
             connections: BTreeMap::new(),
             abandoned: BTreeMap::new(),
             routes: BTreeMap::new(),
@@ -139,6 +150,18 @@ impl Client {
         Rejection::of::<R>(version, &response).map_or(Ok(response), |error| Err(error.into()))
     }
 
+    /// Like [`call`](Self::call), but returns `None` where that would retry.
+    pub(super) async fn attempt<R: ClientRequest>(
+        &mut self,
+        route: Route,
+        version: i16,
+        request: R,
+    ) -> anyhow::Result<Option<R::Response>> {
+        let response = self.pipeline_once(route, version, &mut [request]).await?.pop();
+        let rejection = response.as_ref().and_then(|one| Rejection::of::<R>(version, one));
+        rejection.map_or(Ok(response), |error| Err(error.into()))
+    }
+
     /// Has all requests in flight at once, and resends from the first that fails until each has
     /// a response that is not retriable.
     pub(super) async fn pipeline<R: ClientRequest>(
@@ -148,20 +171,31 @@ impl Client {
         requests: &mut [R],
     ) -> anyhow::Result<Vec<R::Response>> {
         let mut done = Vec::new();
-        loop {
-            let broker = self.resolve(route).await?;
-            let pending = &mut requests[done.len()..];
-            pending.iter_mut().for_each(|request| request.set_leader_epoch(broker.leader_epoch));
-            let responses = self.exchange(&broker.address, version, pending).await?;
-            done.extend(responses.into_iter().take_while(|response| {
-                !Rejection::of::<R>(version, response).is_some_and(Rejection::is_retriable)
-            }));
-            if done.len() == requests.len() {
-                return Ok(done);
-            }
+        while done.len() < requests.len() {
+            done.extend(self.pipeline_once(route, version, &mut requests[done.len()..]).await?);
+        }
+        Ok(done)
+    }
+
+    /// Returns the responses up to the first request that needs a retry, after the backoff for it.
+    async fn pipeline_once<R: ClientRequest>(
+        &mut self,
+        route: Route,
+        version: i16,
+        requests: &mut [R],
+    ) -> anyhow::Result<Vec<R::Response>> {
+        let broker = self.resolve(route).await?;
+        requests.iter_mut().for_each(|request| request.set_leader_epoch(broker.leader_epoch));
+        let responses = self.exchange(&broker.address, version, requests).await?;
+        let is_final = |response: &R::Response| {
+            !Rejection::of::<R>(version, response).is_some_and(Rejection::is_retriable)
+        };
+        let done: Vec<_> = responses.into_iter().take_while(is_final).collect();
+        if done.len() < requests.len() {
             self.routes.remove(&route);
             sleep(RETRY_BACKOFF).await;
         }
+        Ok(done)
     }
 
     async fn resolve(&mut self, route: Route) -> anyhow::Result<Broker> {

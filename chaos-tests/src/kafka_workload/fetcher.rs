@@ -1,6 +1,6 @@
-//! Reads one partition with `isolation.level=read_committed`.
+//! Reads one partition with `isolation.level=read_committed`, in a fetch session.
 
-use super::client::{Client, Route};
+use super::client::{Client, FetchSession, Route};
 use super::key;
 use crate::history::{Call, Outcome, Records};
 use anyhow::Context as _;
@@ -39,27 +39,56 @@ impl Fetcher {
             let seek = Call::Seek { key: key.clone(), offset: self.position };
             client.record(started, seek, Outcome::Ok);
         }
+        let route = Route::Leader(self.topic, self.partition);
+        let response = loop {
+            // After an error the next request starts a new session.
+            let session = client.node(route).and_then(|node| client.sessions.remove(&node));
+            let request = self.request(session.filter(|_| self.high_watermark.is_some()))?;
+            let next_epoch = request.session_epoch + 1;
+            let response = client.attempt(route, FETCH, request).await;
+            if let Some(response) = response.with_context(|| format!("reading {key}"))? {
+                let (id, partition) = (response.session_id, (self.topic, self.partition));
+                let session = FetchSession { id, next_epoch, partition, offset: self.position };
+                client.sessions.extend(client.node(route).map(|node| (node, session)));
+                anyhow::ensure!(id != 0, "no fetch session for {key}");
+                break response;
+            }
+        };
+        // A partition that has not changed is omitted.
+        let fetched = response.topics.into_iter().flat_map(|topic| topic.partitions).next();
+        let records = fetched.map(|fetched| self.consume(fetched)).transpose()?.unwrap_or_default();
+        if !records.is_empty() {
+            client.record(started, Call::Poll([(key, records.clone())].into()), Outcome::Ok);
+        }
+        Ok(records)
+    }
+
+    /// Names only what differs from the session.
+    fn request(&self, session: Option<FetchSession>) -> anyhow::Result<FetchRequest> {
         let partitions = vec![FetchPartition {
             index: self.partition,
             fetch_offset: self.position.try_into()?,
             max_bytes: MAX_BYTES,
             ..Default::default()
         }];
-        let request = FetchRequest {
+        let mut request = FetchRequest {
             max_wait_ms: MAX_WAIT_MS,
             min_bytes: 1,
             isolation_level: 1,
+            session_epoch: 0,
             topics: vec![FetchTopic { name: self.topic.to_owned(), partitions }],
             ..Default::default()
         };
-        let response = client.call(Route::Leader(self.topic, self.partition), FETCH, request).await;
-        let topics = response.with_context(|| format!("reading {key}"))?.topics;
-        let fetched = topics.into_iter().flat_map(|topic| topic.partitions).next();
-        let records = self.consume(fetched.context("an empty Fetch response")?)?;
-        if !records.is_empty() {
-            client.record(started, Call::Poll([(key, records.clone())].into()), Outcome::Ok);
+        if let Some(FetchSession { id, next_epoch, partition: (topic, index), offset }) = session {
+            (request.session_id, request.session_epoch) = (id, next_epoch);
+            if (topic, index) != (self.topic, self.partition) {
+                let forgotten = ForgottenTopic { name: topic.to_owned(), partitions: vec![index] };
+                request.forgotten_topics.push(forgotten);
+            } else if offset == self.position {
+                request.topics.clear();
+            }
         }
-        Ok(records)
+        Ok(request)
     }
 
     /// Advances past a response. Drops a producer's batches from the first offset of an aborted
