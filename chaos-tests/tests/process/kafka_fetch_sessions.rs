@@ -2,7 +2,7 @@
 
 use crate::kafka_calls::{TOPIC, call, connect, produce};
 use ottla_chaos::kafka::Connection;
-use ottla_chaos::process::{Cluster, KAFKA_LISTEN, ottla};
+use ottla_chaos::process::{Cluster, KAFKA_LISTEN, ottla, wait_until};
 use ottla_kafka::ErrorCode;
 use ottla_kafka::messages::*;
 
@@ -115,4 +115,35 @@ async fn deleting_the_topic_ends_the_wait() -> anyhow::Result<()> {
     deleting.await??;
     assert!(!failed.is_empty() && failed.iter().all(|one| one.error_code != ErrorCode::None));
     Ok(())
+}
+
+/// Starts a session on 30,000 partitions, of which one exists, and returns its id.
+async fn large_session(connection: &mut Connection) -> anyhow::Result<i32> {
+    let partition = |index| FetchPartition { index, max_bytes: 1 << 20, ..Default::default() };
+    let partitions = (PARTITIONS - 1..).take(30_000).map(partition).collect();
+    let topics = vec![FetchTopic { name: TOPIC.to_owned(), partitions }];
+    let request = FetchRequest { session_epoch: 0, topics, ..Default::default() };
+    let response = connection.ask(12, &request).await?;
+    assert_eq!(with_records(&response.topics[0].partitions), [PARTITIONS - 1]);
+    Ok(response.session_id)
+}
+
+#[tokio::test]
+async fn a_full_cache_serves_new_clients_without_a_session() -> anyhow::Result<()> {
+    let (cluster, mut session) = Session::start().await?;
+    let mut cached = Vec::new();
+    for _ in 0..3 {
+        let mut connection = connect(&cluster, 1).await?;
+        assert_ne!(large_session(&mut connection).await?, 0);
+        cached.push(connection);
+    }
+    let mut late = connect(&cluster, 1).await?;
+    assert_eq!(large_session(&mut late).await?, 0);
+    assert_eq!(session.fetch(&[], 0).await?, [], "no session is evicted");
+    cached.pop();
+    wait_until("a closed connection frees its session", async || {
+        anyhow::ensure!(large_session(&mut late).await? != 0, "still full");
+        Ok(())
+    })
+    .await
 }

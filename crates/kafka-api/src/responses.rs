@@ -91,6 +91,26 @@ mod tests {
     }
 
     #[tokio::test]
+    async fn a_client_that_reads_nothing_stops_further_requests() {
+        let (mut client, server) = duplex(1);
+        let (queue, writing) = ResponseQueue::new(server);
+        for _ in 0..MAX_IN_FLIGHT {
+            queue.push(ready("ab")).await;
+        }
+        let mut all = vec![0; 2 * MAX_IN_FLIGHT as usize + 4];
+        let mut writing = pin!(writing);
+        assert!(writing.as_mut().now_or_never().is_none());
+        assert!(tokio::task::unconstrained(queue.push(ready("cd"))).now_or_never().is_none());
+        let reading =
+            async { tokio::join!(queue.push(ready("last")), client.read_exact(&mut all)) };
+        tokio::select! {
+            ended = writing => panic!("{ended:?}"),
+            ((), read) = reading => read.map(drop).unwrap(),
+        }
+        assert!(all.ends_with(b"ablast"));
+    }
+
+    #[tokio::test]
     async fn an_error_closes_the_connection_after_the_earlier_responses() {
         let (mut client, server) = duplex(64);
         let (queue, writing) = ResponseQueue::new(server);

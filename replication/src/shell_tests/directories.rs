@@ -67,6 +67,36 @@ async fn a_disk_that_is_missing_at_a_start_takes_only_its_own_logs_offline() {
     three.end().await;
 }
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[expect(clippy::await_holding_lock, reason = "the lock is the hang")]
+async fn a_journal_that_hangs_delays_only_its_own_directory() {
+    let limits = Limits { replica_lag_max: PATIENCE * 100, ..Limits::default() };
+    let three = Three::with_directories(limits, 2).await;
+    let mut ids = Vec::new();
+    for topic in ["hung", "healthy"] {
+        let id = three.quorum.create_topic(topic, &[]);
+        three.node(three.quorum.leader(id)).produce(topic, "one").await.expect("acknowledged");
+        ids.push(id);
+    }
+    let [hung, healthy] = ids[..] else { panic!("two topics") };
+    let node = three.quorum.leader(hung);
+    assert_ne!(directory(&three, node, hung), directory(&three, node, healthy));
+    let hang = three.machine(node).vfs.hang_syncs(directory(&three, node, hung).join("journal-0"));
+    let hanging = hang.lock();
+    let options = ProduceOptions::new(Acks::All, Instant::now() + PATIENCE);
+    let ticket = three.node(node).replicas.produce("hung", 0, batch(&["two"]), options).await;
+    for follower in three.quorum.followers(hung) {
+        three.node(follower).until(hung, "a synced copy", |status| status.synced == 2).await;
+    }
+    let leader = three.node(three.quorum.leader(healthy));
+    leader.produce("healthy", "two").await.expect("acknowledged by all three");
+    let status = three.node(node).until(hung, "an append", |status| status.log_end == 2).await;
+    assert_eq!((status.synced, status.high_watermark), (1, 1));
+    drop(hanging);
+    ticket.expect("queued").wait().await.expect("acknowledged");
+    three.end().await;
+}
+
 /// A failed journal affects only its own directory, which becomes suspect. New logs go to the other
 /// one, and work.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -2,9 +2,11 @@
 //! between the two, of which a crash keeps an arbitrary part.
 
 use super::{Fault, FaultRule, Operation, Space};
+use parking_lot::Mutex;
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
 pub(super) type Inode = u64;
 
@@ -14,6 +16,8 @@ pub(super) struct Disk {
     pub(super) files: BTreeMap<Inode, FileData>,
     pub(super) dirs: BTreeMap<PathBuf, Dir>,
     pub(super) rules: Vec<FaultRule>,
+    /// Syncs below this path block until the lock is free.
+    pub(super) hang: Option<(PathBuf, Arc<Mutex<()>>)>,
     /// One call in this many fails, at random.
     errors: Option<(u64, Draw)>,
     pub(super) full: bool,

@@ -81,6 +81,10 @@ impl VfsFile for SimFile {
     }
 
     fn sync_data(&self) -> io::Result<()> {
+        let hang = self.disk.lock().hang.clone();
+        if let Some((_, lock)) = hang.filter(|(path, _)| self.path.starts_with(path)) {
+            drop(lock.lock());
+        }
         self.with(|disk| {
             let powered = disk.power_left != Some(0);
             let result = disk.check(Operation::Sync, &self.path);

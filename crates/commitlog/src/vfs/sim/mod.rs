@@ -95,6 +95,12 @@ impl SimVfs {
         self.0.lock().rules.push(rule);
     }
 
+    /// Syncs of files at or below `path` block while the returned mutex is locked.
+    #[must_use]
+    pub fn hang_syncs(&self, path: PathBuf) -> Arc<Mutex<()>> {
+        Arc::clone(&self.0.lock().hang.insert((path, Arc::default())).1)
+    }
+
     /// From now on one call in `one_in`, chosen by `seed`, fails with a media error.
     pub fn fail_one_in(&self, one_in: u64, seed: u64) {
         self.0.lock().set_errors(one_in.max(1), seed);
