@@ -49,7 +49,7 @@ use crate::local::small_appends::SmallAppends;
 use crate::options::Limits;
 use ottla_commitlog::Shared;
 use ottla_commitlog::data_dir::DataDirs;
-use ottla_host::{InlineIo, Network};
+use ottla_host::{BlockingLimit, InlineIo, Network};
 use ottla_metadata::image::Image;
 use ottla_proto::v1::ErrorReason;
 use ottla_proto::{
@@ -58,12 +58,17 @@ use ottla_proto::{
 use ottla_trace::Tracer;
 use parking_lot::RwLock;
 use std::collections::HashMap;
+use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 use tokio::sync::watch;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
+
+/// Most threads that write or sync segments in one data directory. Enough to keep a disk's queue
+/// full, also one with a latency of milliseconds.
+pub(crate) const THREADS_PER_DIRECTORY: usize = 16;
 
 pub(crate) struct Context {
     pub(crate) node_id: NodeId,
@@ -76,6 +81,8 @@ pub(crate) struct Context {
     pub(crate) inline_io: InlineIo,
     /// One for each data directory.
     pub(crate) small_appends: Vec<Arc<SmallAppends>>,
+    /// One for each data directory.
+    pub(crate) disk_threads: Vec<BlockingLimit>,
     pub(crate) network: Arc<dyn Network>,
     pub(crate) tracer: Tracer,
     pub(crate) cluster: Arc<dyn Cluster>,
@@ -97,6 +104,8 @@ pub(crate) struct Context {
     /// Bytes sent to followers, and their rate limits.
     pub(crate) traffics: Traffics,
     pub(crate) links: Links,
+    /// Whether a client has read from one of this node's followers.
+    pub(crate) has_follower_reads: AtomicBool,
     /// Records that retention leaves.
     pub(crate) holds: RwLock<Holds>,
     pub(crate) leaving: Leaving,

@@ -26,7 +26,7 @@ use crate::local::partition::{
     Admission, DeleteRequest, LocalPartition, Message, Partition, ProduceRequest,
 };
 use crate::local::serve::{ReplicationRpc, Sessions, Traffics};
-use crate::local::{Clock, Context, maintenance, manager, watermarks};
+use crate::local::{Clock, Context, THREADS_PER_DIRECTORY, maintenance, manager, watermarks};
 use crate::options::{Limits, ReplicasError, ReplicasOptions};
 use bytes::Bytes;
 use confirm::Confirmations;
@@ -34,7 +34,7 @@ use isolation::Found;
 use ottla_commitlog::format::{Record, ValidBatch, decode_records};
 use ottla_commitlog::{Log, LogError, MAX_APPEND_BYTES};
 use ottla_host::wall_clock_ms;
-use ottla_host::{InlineIo, blocking};
+use ottla_host::{BlockingLimit, InlineIo, blocking};
 use ottla_metadata::image::Image;
 use ottla_metadata::records::FeatureLevel;
 use ottla_proto::internal::v1::replication_service_server::ReplicationServiceServer;
@@ -94,6 +94,9 @@ impl Replicas {
             ),
             opening: Opening::new(options.data_dirs.count()),
             small_appends: (0..options.data_dirs.count()).map(|_| Arc::default()).collect(),
+            disk_threads: (0..options.data_dirs.count())
+                .map(|_| BlockingLimit::new(THREADS_PER_DIRECTORY))
+                .collect(),
             journals: Journals::new(options.data_dirs.count()),
             data_dirs: options.data_dirs,
             disks,
@@ -111,6 +114,7 @@ impl Replicas {
             sessions: Sessions::default(),
             traffics: Traffics::new(clock, catch_up, moving),
             links: Links::default(),
+            has_follower_reads: false.into(),
             holds: RwLock::default(),
             leaving: Leaving::default(),
             proposals: IsrProposals::default(),

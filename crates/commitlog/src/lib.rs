@@ -38,6 +38,7 @@ pub use log::journal::{Commit, DEFAULT_JOURNAL_BYTES, Journal};
 pub use log::{
     Appended, Bounds, Cleaner, Compacted, CompactionEnd, DEFAULT_KEY_MAP_BYTES, Dirtiness,
     EpochEnd, Held, Log, MAX_APPEND_BYTES, MAX_OFFSET, OpenMode, Placement, Recovery, Retained,
+    detach,
 };
 #[cfg(feature = "storage")]
 pub use producers::{AbortedTxn, MAX_PRODUCERS, PRODUCER_EXPIRATION_MS, ProducerRefusal};

@@ -43,23 +43,34 @@ struct State {
 impl InlineIo {
     /// Runs `work`, on this thread if possible. Dropping the result does not cancel it.
     pub fn run<T: Send + 'static>(&self, work: impl FnOnce() -> T + Send + 'static) -> Blocking<T> {
+        self.try_run(work).unwrap_or_else(blocking)
+    }
+
+    /// Runs `work` on this thread.
+    ///
+    /// # Errors
+    /// Returns `work` if it needs a blocking thread.
+    pub fn try_run<T: Send + 'static, F: FnOnce() -> T + Send + 'static>(
+        &self,
+        work: F,
+    ) -> Result<Blocking<T>, F> {
         let runtime = Handle::current();
         // The only worker must not block. In the simulation, `blocking` runs the work directly.
         if runtime.runtime_flavor() == RuntimeFlavor::CurrentThread {
-            return blocking(work);
+            return Err(work);
         }
         let limit = runtime.metrics().num_workers() / 2;
-        let Some(permit) = Permit::take(&self.0, limit) else { return blocking(work) };
+        let Some(permit) = Permit::take(&self.0, limit) else { return Err(work) };
         if !self.0.is_watched.swap(true, SeqCst) {
             let (state, runtime) = (Arc::downgrade(&self.0), runtime.clone());
             thread::spawn(move || watchdog(&state, &runtime));
         }
         // Spawn instead of calling: if the current task blocked, the task in its worker's LIFO
         // slot could not be stolen by another worker.
-        Blocking::task(runtime.spawn(async move {
+        Ok(Blocking::task(runtime.spawn(async move {
             let _permit = permit;
             work()
-        }))
+        })))
     }
 }
 

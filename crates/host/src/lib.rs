@@ -21,6 +21,7 @@
 //!
 //! Not its job: what is said over a connection.
 
+mod blocking_limit;
 mod boottime;
 mod channel;
 mod coalescing_writer;
@@ -33,6 +34,7 @@ mod usage;
 mod wall_clock;
 mod work;
 
+pub use blocking_limit::BlockingLimit;
 pub use boottime::boottime;
 pub use channel::{
     ChannelOptions, ConnectError, HTTP2_CONNECTION_WINDOW_BYTES, HTTP2_FRAME_BYTES,

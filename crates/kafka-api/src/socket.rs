@@ -11,6 +11,9 @@ use tokio::time::timeout;
 /// allocates little.
 const INITIAL_BUFFER_BYTES: usize = 16 * 1024;
 
+/// Growing copies what has arrived, so a request of 1 MiB takes only two steps.
+const GROWTH_FACTOR: usize = 8;
+
 /// How far [`Socket::closed`] reads ahead through pipelined requests.
 const READ_AHEAD_BYTES: usize = 64 * 1024;
 
@@ -58,7 +61,7 @@ impl<S: AsyncRead + Unpin> Socket<S> {
         while frame.len() < length {
             let missing = length - frame.len();
             if frame.len() == frame.capacity() {
-                frame.reserve(frame.len().min(missing));
+                frame.reserve(missing.min(GROWTH_FACTOR * frame.len()));
             }
             if self.stream.read_buf(&mut (&mut frame).limit(missing)).await? == 0 {
                 return Err(io::ErrorKind::UnexpectedEof.into());

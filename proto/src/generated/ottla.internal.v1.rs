@@ -2246,6 +2246,9 @@ pub struct Progress {
     /// Start of the follower's log, durably.
     #[prost(uint64, tag = "6")]
     pub log_start_offset: u64,
+    /// No client reads from the follower's node, so a Watermark may be delayed.
+    #[prost(bool, tag = "7")]
+    pub allows_late_watermarks: bool,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct AddCredit {

@@ -7,7 +7,7 @@ use crate::local::Context;
 use crate::local::batch_queue::BatchQueue;
 use futures::future::join_all;
 use ottla_commitlog::{Commit, Journal, Log, LogError};
-use ottla_host::{Blocking, blocking};
+use ottla_host::{Blocking, BlockingLimit, blocking};
 use ottla_proto::Offset;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -38,8 +38,9 @@ impl Journals {
         let opened = context.journals.0[directory].get_or_try_init(async || {
             let (shared, bytes) = (Arc::clone(&context.shared), context.limits().journal_bytes);
             let path = context.data_dirs.statuses().swap_remove(directory).path;
+            let threads = context.disk_threads[directory].clone();
             match blocking(move || Journal::open(&shared, &path, bytes)).await {
-                Ok(Ok(journal)) => Ok(Ok(Arc::new(GroupCommit::new(journal)))),
+                Ok(Ok(journal)) => Ok(Ok(Arc::new(GroupCommit::new(journal, threads)))),
                 Ok(Err(full @ LogError::DiskFull { .. })) => Err(full),
                 Ok(Err(error)) => Ok(Err(error.to_string())),
                 Err(lost) => Ok(Err(lost.to_string())),
@@ -63,6 +64,7 @@ impl Journals {
 pub(crate) struct GroupCommit {
     pub(crate) journal: Arc<Journal>,
     queue: BatchQueue<(Arc<Log>, oneshot::Sender<Synced>)>,
+    threads: BlockingLimit,
     is_checkpointing: AtomicBool,
 }
 
@@ -73,10 +75,6 @@ pub(crate) enum Syncing {
 }
 
 impl Syncing {
-    fn segment(log: Arc<Log>) -> Self {
-        Self::Segment(blocking(move || log.sync()))
-    }
-
     /// The offset below which the log is durable. Cancel safe.
     pub(crate) async fn done(&mut self) -> Synced {
         match self {
@@ -90,14 +88,18 @@ impl Syncing {
 }
 
 impl GroupCommit {
-    fn new(journal: Arc<Journal>) -> Self {
-        Self { journal, queue: BatchQueue::default(), is_checkpointing: AtomicBool::new(false) }
+    fn new(journal: Arc<Journal>, threads: BlockingLimit) -> Self {
+        Self { journal, queue: BatchQueue::default(), threads, is_checkpointing: false.into() }
+    }
+
+    fn sync_segment(&self, log: Arc<Log>) -> Syncing {
+        Syncing::Segment(self.threads.run(move || log.sync()))
     }
 
     /// Starts to make everything durable that was appended to `log`.
     pub(crate) fn sync(self: &Arc<Self>, context: &Arc<Context>, log: Arc<Log>) -> Syncing {
         if !log.fits_journal() {
-            return Syncing::segment(log);
+            return self.sync_segment(log);
         }
         let (reply, synced) = oneshot::channel();
         if self.queue.push((log, reply)) {
@@ -119,11 +121,10 @@ impl GroupCommit {
                 // Sending fails if the partition's task has ended.
                 match synced {
                     Some(synced) => drop(reply.send(synced.map_err(|error| error.to_string()))),
-                    None => drop(
-                        context
-                            .tasks
-                            .spawn(async { reply.send(Syncing::segment(log).done().await) }),
-                    ),
+                    None => {
+                        let mut syncing = self.sync_segment(log);
+                        context.tasks.spawn(async move { reply.send(syncing.done().await) });
+                    }
                 }
             }
         }

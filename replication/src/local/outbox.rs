@@ -111,6 +111,8 @@ impl Outbox {
                     .collect();
             }
             changed.await;
+            // Lets the other partitions of the same commit add their acknowledgements.
+            tokio::task::yield_now().await;
         }
     }
 

@@ -68,6 +68,8 @@ pub(crate) fn progress(
         log_end_offset: end,
         synced_offset: synced,
         log_start_offset: start,
+        // Decided when it is sent.
+        allows_late_watermarks: false,
     }
 }
 

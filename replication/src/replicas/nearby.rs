@@ -15,6 +15,7 @@ use ottla_commitlog::Log;
 use ottla_host::blocking;
 use ottla_proto::{ApiError, NodeId, Offset, PartitionId};
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 use tokio::sync::watch;
 use tokio::time::{Instant, timeout_at};
@@ -41,6 +42,7 @@ impl Replicas {
     ) -> Result<Fetched, ApiError> {
         let FetchOptions { offset, max_bytes, wait, isolation, .. } = options;
         let id = follower.partition.id;
+        self.context.has_follower_reads.store(true, Ordering::Relaxed);
         let Some(log) = follower.partition.log().map(Arc::clone) else {
             return Err(self.context.not_leader(id));
         };

@@ -36,7 +36,7 @@ pub(crate) fn batch(
     now_ms: i64,
 ) -> Result<ValidBatch, ApiError> {
     let bytes = match payload {
-        Some(Payload::RecordBatch(bytes)) => BytesMut::from(bytes),
+        Some(Payload::RecordBatch(bytes)) => BytesMut::from(ottla_commitlog::detach(bytes)),
         Some(Payload::Records(set)) => {
             let producer = producer.map(producer_sequence).transpose()?;
             let options =

@@ -137,6 +137,11 @@ impl ValidBatch {
         self.bytes.len()
     }
 
+    /// Whether its buffer has no spare capacity.
+    pub(crate) fn fills_buffer(&self) -> bool {
+        self.bytes.capacity() == self.bytes.len()
+    }
+
     /// The encoded batch.
     #[must_use]
     pub fn as_bytes(&self) -> &[u8] {

@@ -17,7 +17,10 @@ pub const MAX_APPEND_BYTES: usize = 256 * 1024 * 1024;
 
 /// Smaller batches are joined before they are written: copying them is cheaper than a buffer
 /// for each in the write and in memory.
-const GATHER_BELOW_BYTES: usize = 64 * 1024;
+const GATHER_BELOW_BYTES: usize = 4 * 1024;
+
+/// A larger batch is most of its message, and is kept without a copy.
+const DETACH_BELOW_BYTES: usize = 64 * 1024;
 
 /// Memory that received bytes keep allocated, as a multiple of their length: they are part of
 /// a message whose buffer may be larger.
@@ -90,7 +93,7 @@ impl Log {
     /// Appends whole batches unchanged, with the offsets and epochs that a leader stamped. The
     /// first must start at the log end offset, or be a placeholder that reaches beyond it;
     /// then only that part is appended. Checks their CRCs, but not their records, which the
-    /// leader checked. New epochs are recorded first.
+    /// leader checked. New epochs are recorded first. `batches` stays in memory: see [`detach`].
     ///
     /// # Errors
     /// As [`Log::append_as_leader`], and `NotContiguous`.
@@ -298,6 +301,16 @@ fn note_in_index(slot: &Slot, headers: &[BatchHeader], interval: u32) {
     }
 }
 
+/// Copies small batches out of the message that they arrived in, so that the log does not keep all
+/// of it in memory.
+///
+/// Call this on the receiving thread. Copies made during the append would be spread over the
+/// allocator heaps of many blocking threads, which doubles a node's memory.
+#[must_use]
+pub fn detach(received: Bytes) -> Bytes {
+    if received.len() < DETACH_BELOW_BYTES { Bytes::copy_from_slice(&received) } else { received }
+}
+
 /// Joins small batches, to be written and kept as one. Large ones stay as they are.
 fn gather(batches: Vec<ValidBatch>) -> Vec<Run> {
     let mut runs: Vec<Run> = Vec::with_capacity(1);
@@ -305,7 +318,9 @@ fn gather(batches: Vec<ValidBatch>) -> Vec<Run> {
     while let Some(first) = rest.next() {
         let (base, mut next) = (first.header().base_offset, first.header().next_offset());
         let small = |batch: &&ValidBatch| batch.len() < GATHER_BELOW_BYTES;
-        if !small(&&first) {
+        // A single batch is copied only to release a larger buffer around it.
+        let is_single = !rest.as_slice().first().is_some_and(|next| small(&next));
+        if !small(&&first) || (is_single && first.fills_buffer()) {
             let bytes = first.into_bytes();
             let cost = bytes.capacity();
             runs.push(Run { bytes: bytes.freeze(), base, next, cost });
@@ -326,8 +341,6 @@ fn gather(batches: Vec<ValidBatch>) -> Vec<Run> {
 
 /// Batches as received from a leader, with the offsets `base..next`.
 fn received(bytes: Bytes, base: Offset, next: Offset) -> Run {
-    let bytes =
-        if bytes.len() < GATHER_BELOW_BYTES { Bytes::copy_from_slice(&bytes) } else { bytes };
     let cost = RECEIVED_COST_FACTOR * bytes.len();
     Run { bytes, base, next, cost }
 }

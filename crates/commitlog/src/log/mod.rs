@@ -60,7 +60,7 @@ mod model_tests;
 mod tests;
 
 pub use crate::config::MAX_OFFSET;
-pub use append::MAX_APPEND_BYTES;
+pub use append::{MAX_APPEND_BYTES, detach};
 pub(crate) use compact::CLEANER_FILE;
 pub use compact::{Cleaner, Compacted, CompactionEnd, DEFAULT_KEY_MAP_BYTES, Dirtiness};
 pub use opening::Recovery;

@@ -5,6 +5,7 @@ use crate::local::follow::pieces::Pieces;
 use crate::local::outbox::{Credit, Outbox};
 use crate::local::partition::{Incoming, Message};
 use crate::local::{Context, wire};
+use ottla_commitlog::detach;
 use ottla_grpc::{Client, Messages};
 use ottla_host::ChannelOptions;
 use ottla_metadata::image::Broker;
@@ -14,6 +15,7 @@ use ottla_proto::internal::v1::replication_service_client::ReplicationServiceCli
 use ottla_proto::internal::v1::{Hello, ReplicateRequest, ReplicateResponse};
 use ottla_proto::{LeaderEpoch, MAX_GRPC_MESSAGE_BYTES, NodeId, PartitionId, service_client};
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 use tokio::sync::{mpsc, watch};
 use tokio::time::Instant;
@@ -145,7 +147,11 @@ async fn send(
         }
     }
     loop {
-        for request in link.outbox.take().await {
+        for mut request in link.outbox.take().await {
+            if let Some(Request::Progress(progress)) = &mut request.message {
+                progress.allows_late_watermarks =
+                    !context.has_follower_reads.load(Ordering::Relaxed);
+            }
             if requests.send(request).await.is_err() {
                 return "the leader takes no more".to_owned();
             }
@@ -194,7 +200,7 @@ fn message_of(
                 base: append.base_offset,
                 watermark: append.high_watermark,
                 log_start: append.log_start_offset,
-                batches: pieces.complete(append.partition.as_ref(), append.record_batches),
+                batches: detach(pieces.complete(append.partition.as_ref(), append.record_batches)),
                 trace_parents: append.trace_parents,
                 credit: Credit::new(&link.outbox, connection, bytes),
             };

@@ -24,10 +24,11 @@ use ottla_commitlog::format::batch_headers;
 use ottla_commitlog::{Log, LogError};
 use ottla_host::blocking;
 use ottla_proto::Offset;
+use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::{mpsc, watch};
-use tokio::time::Instant;
+use tokio::time::{Instant, Sleep, sleep};
 
 /// Wait before something that was refused or failed is retried, such as a Follow or a proposed
 /// ISR.
@@ -55,6 +56,8 @@ pub(super) struct Actor {
     sync_wanted: bool,
     /// Set after a full disk: when the next operation may begin.
     blocked_until: Option<Instant>,
+    timer: Pin<Box<Sleep>>,
+    is_timer_set: bool,
     requests: Requests,
     served: Vec<Arc<Session>>,
     copying: Copying,
@@ -95,6 +98,8 @@ impl Actor {
             syncing: None,
             sync_wanted: false,
             blocked_until: None,
+            timer: Box::pin(sleep(Duration::ZERO)),
+            is_timer_set: false,
             requests: Requests::default(),
             served: Vec::new(),
             copying: Copying::default(),
@@ -148,6 +153,11 @@ impl Actor {
     ) -> Woken {
         let tick = self.replica.next_deadline().map(|millis| self.context.clock.instant(millis));
         let wake = [tick, self.blocked_until].into_iter().flatten().min();
+        // A deadline that moves later keeps the timer: an early tick is harmless, and rare.
+        if let Some(wake) = wake.filter(|at| !self.is_timer_set || *at < self.timer.deadline()) {
+            self.timer.as_mut().reset(wake);
+            self.is_timer_set = true;
+        }
         let (running, syncing) = (&mut self.running, &mut self.syncing);
         tokio::select! {
             done = async { running.as_mut().expect("guarded").done().await },
@@ -165,8 +175,8 @@ impl Actor {
                 directives.mark_changed();
                 Woken::Directive
             }
-            () = async { tokio::time::sleep_until(wake.expect("guarded")).await },
-                if wake.is_some() => {
+            () = &mut self.timer, if self.is_timer_set => {
+                self.is_timer_set = false;
                 self.blocked_until = self.blocked_until.filter(|until| *until > Instant::now());
                 Woken::Time
             }
@@ -363,10 +373,13 @@ impl Actor {
             }
             return;
         }
-        let seen =
-            |status: ReplicaStatus| (status.log_start, status.log_end, status.high_watermark);
-        if urgency_changed || seen(status) != seen(before) {
-            self.served.retain(|session| session.wake(self.partition.id));
+        let id = self.partition.id;
+        if urgency_changed
+            || (status.log_start, status.log_end) != (before.log_start, before.log_end)
+        {
+            self.served.retain(|session| session.wake(id));
+        } else if status.high_watermark != before.high_watermark {
+            self.served.retain(|session| session.wake_for_watermark(id));
         }
     }
 

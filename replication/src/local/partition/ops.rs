@@ -10,8 +10,7 @@ use bytes::Bytes;
 use futures::future::Either;
 use ottla_commitlog::format::{ValidBatch, batch_headers};
 use ottla_commitlog::{Log, LogError, Placement, ProducerRefusal};
-use ottla_host::wall_clock_ms;
-use ottla_host::{Blocking, blocking};
+use ottla_host::{Blocking, wall_clock_ms};
 use ottla_proto::{LeaderEpoch, Offset};
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -182,12 +181,13 @@ impl Running {
         let brief = op.plain_append_bytes(log).filter(|bytes| *bytes <= inline_bytes);
         let (removes, log) = (op.removes(), Arc::clone(log));
         let work = move || carry_out(&log, op);
+        let elsewhere = |work| context.disk_threads[directory].run(work);
         let work = match brief {
             Some(..=small_appends::MAX_BYTES) => {
                 Either::Right(context.small_appends[directory].run(&context.inline_io, work))
             }
-            Some(_) => Either::Left(context.inline_io.run(work)),
-            None => Either::Left(blocking(work)),
+            Some(_) => Either::Left(context.inline_io.try_run(work).unwrap_or_else(elsewhere)),
+            None => Either::Left(elsewhere(work)),
         };
         Self { removes, work }
     }

@@ -6,7 +6,7 @@
 //! the others.
 
 use crate::flow::{CATCH_UP_TURN_BYTES, PIECE_BYTES, Traffic};
-use crate::local::serve::outgoing::{Queues, answer};
+use crate::local::serve::outgoing::{Queues, Responses, answer};
 use crate::local::serve::read;
 use crate::local::serve::session::{Read, Session, Turn};
 use crate::local::serve::throttle::Traffics;
@@ -14,10 +14,6 @@ use ottla_host::blocking;
 use ottla_proto::internal::v1::Piece;
 use ottla_proto::internal::v1::replicate_response::Message as Body;
 use std::sync::Arc;
-use tokio::sync::mpsc::Sender;
-use tonic::Status;
-
-type Responses = Sender<Result<ottla_proto::internal::v1::ReplicateResponse, Status>>;
 
 /// Bytes of all partitions in one turn of reading from the disk for in-sync followers, which
 /// is how far it reads ahead of the socket.
@@ -27,10 +23,14 @@ const TURN_BYTES: usize = 512 * 1024;
 /// with a small lag.
 const PARTITIONS_PER_TURN: usize = 32;
 
+/// Most responses that are read from memory and queued together.
+const RESPONSES_PER_GROUP: usize = 256;
+
 /// Sends until the connection ends.
 pub(super) async fn push(session: &Arc<Session>, traffics: &Traffics, queues: &Queues) {
     tokio::select! {
         () = live(session, traffics, queues) => {}
+        () = session.send_late_watermarks() => {}
         () = from_disk(session, traffics, Traffic::Lagging, &queues.live) => {}
         () = from_disk(session, traffics, Traffic::CatchUp, &queues.catch_up) => {}
         () = from_disk(session, traffics, Traffic::Moving, &queues.catch_up) => {}
@@ -40,26 +40,27 @@ pub(super) async fn push(session: &Arc<Session>, traffics: &Traffics, queues: &Q
 /// Sends answers, and records that are in memory.
 async fn live(session: &Session, traffics: &Traffics, queues: &Queues) {
     while let Ok(place) = queues.live.reserve().await {
-        let body = loop {
-            session.has(Traffic::Live).await;
-            if let Some(body) = session.next_answer() {
-                break body;
-            }
-            // Catch-up traffic that has waited for long enough goes first, before more live
-            // traffic is queued ahead of it.
-            if session.owes_catch_up() && queues.catch_up.reserve().await.is_err() {
-                return;
-            }
-            let Some(turn) = session.next(Traffic::Live) else { continue };
+        session.has(Traffic::Live).await;
+        // Lets the other partitions of the same request join the group.
+        tokio::task::yield_now().await;
+        // Catch-up traffic that has waited for long enough goes first, before more live traffic
+        // is queued ahead of it.
+        if session.owes_catch_up() && queues.catch_up.reserve().await.is_err() {
+            return;
+        }
+        let answers = std::iter::from_fn(|| session.next_answer()).take(RESPONSES_PER_GROUP);
+        let (mut group, mut bytes): (Vec<_>, _) = (answers.map(answer).collect(), 0);
+        while group.len() < RESPONSES_PER_GROUP && bytes < TURN_BYTES {
+            let Some(turn) = session.next(Traffic::Live) else { break };
             let read = read::from_memory(&turn);
-            traffics.count(Traffic::Live, len(&read));
-            let body = session.finish(&turn, read);
+            bytes += len(&read);
+            group.extend(session.finish(&turn, read).map(answer));
             session.release(&turn);
-            if let Some(body) = body {
-                break body;
-            }
-        };
-        place.send(answer(body));
+        }
+        traffics.count(Traffic::Live, bytes);
+        if !group.is_empty() {
+            place.send(group);
+        }
     }
 }
 
@@ -99,7 +100,7 @@ async fn from_disk(
             let body = session.finish(&turn, read);
             turns.push(turn);
             let sent = match body {
-                Some(body) if traffic.in_sync() => responses.send(answer(body)).await.is_ok(),
+                Some(body) if traffic.in_sync() => responses.send(vec![answer(body)]).await.is_ok(),
                 Some(body) => send_in_pieces(session, responses, body).await,
                 None => true,
             };
@@ -122,13 +123,13 @@ async fn send_in_pieces(session: &Session, responses: &Responses, mut body: Body
             session.go(PIECE_BYTES).await;
             let record_batches = append.record_batches.split_to(PIECE_BYTES);
             let piece = Piece { partition: append.partition.clone(), record_batches };
-            if responses.send(answer(Body::Piece(piece))).await.is_err() {
+            if responses.send(vec![answer(Body::Piece(piece))]).await.is_err() {
                 return false;
             }
         }
         session.go(append.record_batches.len()).await;
     }
-    responses.send(answer(body)).await.is_ok()
+    responses.send(vec![answer(body)]).await.is_ok()
 }
 
 fn read_turns(session: &Session, traffic: Traffic) -> Vec<(Turn, Read)> {
@@ -168,7 +169,7 @@ mod tests {
         let follower = async {
             let mut sizes = Vec::new();
             loop {
-                let response = received.recv().await.expect("more").expect("an answer");
+                let response = received.recv().await.expect("more").remove(0).expect("an answer");
                 let (size, last) = match response.message.expect("a message") {
                     Body::Piece(piece) => (piece.record_batches.len(), false),
                     Body::Append(append) => (append.record_batches.len(), true),

@@ -6,9 +6,13 @@ use ottla_commitlog::format::batch_headers;
 use ottla_commitlog::{Log, LogError};
 use ottla_proto::Offset;
 
+/// Small batches are joined into messages of at most this size. The allocator keeps megabytes per
+/// thread for every size class of larger buffers.
+const JOINED_BYTES: usize = 60 * 1024;
+
 /// Does not wait for a disk.
 pub(super) fn from_memory(turn: &Turn) -> Read {
-    read(turn, |log, up_to| log.read_hot(turn.next, up_to, turn.max_bytes))
+    read(turn, |log, up_to| log.read_hot(turn.next, up_to, turn.max_bytes.min(JOINED_BYTES)))
 }
 
 /// Call on a blocking thread: this may wait for the disk.

@@ -118,7 +118,7 @@ async fn converse(
 async fn refuse(status: Status, queues: &Queues) {
     tracing::debug!(%status, "a follower's connection ended");
     // Fails if the follower is gone; then the reason does not matter.
-    let _ = queues.live.send(Err(status)).await;
+    let _ = queues.live.send(vec![Err(status)]).await;
 }
 
 /// Reads the first message, which identifies the follower. A broker epoch newer than the known
@@ -158,6 +158,7 @@ async fn listen(
                 on_follow(context, session, peer, broker_epoch, &follow, followed).await?;
             }
             Some(Body::Progress(progress)) => {
+                session.allow_late_watermarks(progress.allows_late_watermarks);
                 if let Some(id) = wire::partition_id(progress.partition.as_ref())
                     && let Some(partition) = context.partition(id)
                 {

@@ -13,7 +13,13 @@ use ottla_proto::{LeaderEpoch, NodeId, Offset, PartitionId};
 use parking_lot::Mutex;
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
 use tokio::sync::Notify;
+
+/// How long a high watermark waits to be sent with records, if nobody reads from the follower.
+/// Otherwise every write would cost each follower a second message.
+const WATERMARK_DELAY: Duration = Duration::from_millis(200);
 
 /// A follower's position in a partition.
 struct Served {
@@ -24,6 +30,8 @@ struct Served {
     told: Option<(Offset, Offset)>,
     /// The next records were not in memory at the last read.
     cold: bool,
+    /// Whether it is in `State::late`.
+    is_late: bool,
     partition: Arc<Partition>,
 }
 
@@ -32,6 +40,8 @@ struct State {
     /// Refusals and divergences, which are sent instead of records.
     answers: BTreeMap<PartitionId, Body>,
     schedule: Schedule<PartitionId>,
+    /// Partitions whose new high watermark waits for their next records.
+    late: Vec<PartitionId>,
 }
 
 /// One connection of a follower.
@@ -45,6 +55,9 @@ pub(crate) struct Session {
     changed: [Notify; Traffic::ALL.len()],
     /// Signals that the congestion window allows another piece.
     room: Notify,
+    allows_late_watermarks: AtomicBool,
+    /// Signals the first entry of `State::late`.
+    became_late: Notify,
 }
 
 /// One partition's turn: what to read.
@@ -60,8 +73,8 @@ pub(super) struct Turn {
 impl Session {
     pub(super) fn new(stream: u64, greeted: &Hello, clock: Clock) -> Self {
         let (served, answers) = (HashMap::new(), BTreeMap::new());
-        let state =
-            Mutex::new(State { served, answers, schedule: Schedule::new(greeted.credit_bytes) });
+        let schedule = Schedule::new(greeted.credit_bytes);
+        let state = Mutex::new(State { served, answers, schedule, late: Vec::new() });
         let (node, takes_pieces) = (NodeId(greeted.node_id), greeted.takes_pieces);
         Self {
             stream,
@@ -71,6 +84,8 @@ impl Session {
             state,
             changed: Default::default(),
             room: Notify::new(),
+            allows_late_watermarks: false.into(),
+            became_late: Notify::new(),
         }
     }
 
@@ -87,7 +102,7 @@ impl Session {
     pub(crate) fn serve(&self, partition: &Arc<Partition>, of: SessionRef, from: Offset) {
         let partition = Arc::clone(partition);
         let (id, told) = (partition.id, None);
-        let served = Served { of, next: from, told, cold: false, partition };
+        let served = Served { of, next: from, told, cold: false, is_late: false, partition };
         let mut state = self.state.lock();
         state.answers.remove(&id);
         state.served.insert(id, served);
@@ -115,10 +130,43 @@ impl Session {
         self.answer(id, body);
     }
 
-    /// Schedules a partition: it has new records, its high watermark moved, or its ISR
-    /// changed. Returns false if it is not served here.
+    /// Schedules a partition: its log or its ISR has changed.
+    /// Returns false if it is not served here.
     pub(crate) fn wake(&self, id: PartitionId) -> bool {
         self.ready(&mut self.state.lock(), id)
+    }
+
+    /// Like [`wake`](Self::wake), when only the high watermark has moved.
+    pub(crate) fn wake_for_watermark(&self, id: PartitionId) -> bool {
+        if !self.allows_late_watermarks.load(Ordering::Relaxed) {
+            return self.wake(id);
+        }
+        let State { served, late, .. } = &mut *self.state.lock();
+        let Some(served) = served.get_mut(&id) else { return false };
+        if !std::mem::replace(&mut served.is_late, true) {
+            if late.is_empty() {
+                self.became_late.notify_one();
+            }
+            late.push(id);
+        }
+        true
+    }
+
+    pub(super) fn allow_late_watermarks(&self, allowed: bool) {
+        self.allows_late_watermarks.store(allowed, Ordering::Relaxed);
+    }
+
+    /// Schedules the partitions whose high watermark has waited. Never returns.
+    pub(super) async fn send_late_watermarks(&self) {
+        loop {
+            self.became_late.notified().await;
+            tokio::time::sleep(WATERMARK_DELAY).await;
+            let mut state = self.state.lock();
+            for id in std::mem::take(&mut state.late) {
+                state.served.entry(id).and_modify(|served| served.is_late = false);
+                self.ready(&mut state, id);
+            }
+        }
     }
 
     /// Stops serving the partition.

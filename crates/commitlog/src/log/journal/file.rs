@@ -47,7 +47,7 @@ impl JournalFile {
     pub(super) fn append(
         &mut self,
         shared: &Shared,
-        frame: &[u8],
+        frame: &[&[u8]],
         sequence: u64,
         full_bytes: u64,
     ) -> Result<(), LogError> {
@@ -55,9 +55,9 @@ impl JournalFile {
             Some(file) => file,
             None => self.file.insert(create(shared.vfs(), &self.path)?),
         };
-        let end = self.len + frame.len() as u64;
+        let end = self.len + frame.iter().map(|piece| piece.len() as u64).sum::<u64>();
         let padding = if end > self.allocated { full_bytes / GROWTH_STEPS } else { 0 };
-        file.write_all_at(self.len, &[frame, &vec![0; padding as usize]])
+        file.write_all_at(self.len, &[frame, &[&vec![0; padding as usize]]].concat())
             .map_err(|error| LogError::io("write", &self.path, error))?;
         let started = Instant::now();
         let synced = file.sync_data();

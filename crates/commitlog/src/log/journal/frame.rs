@@ -15,47 +15,61 @@ const CRC_BYTES: usize = 4;
 const APPEND: u8 = 1;
 const FORGET: u8 = 2;
 
-pub(super) struct FrameBuilder(Vec<u8>);
+/// Builds a frame without copying the appended bytes.
+#[derive(Default)]
+pub(super) struct FrameBuilder<'a> {
+    /// The fields of all records.
+    fields: Vec<u8>,
+    /// For each record, the end of its fields and the bytes that follow them.
+    records: Vec<(usize, &'a [Bytes])>,
+    header: [u8; HEADER_BYTES],
+}
 
-impl FrameBuilder {
-    /// Reuses the memory of an earlier frame.
-    pub(super) fn new(mut buffer: Vec<u8>) -> Self {
-        buffer.clear();
-        buffer.resize(HEADER_BYTES, 0);
-        Self(buffer)
-    }
-
+impl<'a> FrameBuilder<'a> {
     pub(super) fn is_empty(&self) -> bool {
-        self.0.len() == HEADER_BYTES
+        self.records.is_empty()
     }
 
-    pub(super) fn append(&mut self, log: &str, segment: Offset, position: u64, chunks: &[Bytes]) {
+    pub(super) fn append(
+        &mut self,
+        log: &str,
+        segment: Offset,
+        position: u64,
+        chunks: &'a [Bytes],
+    ) {
         self.start_record(APPEND, log);
-        self.0.put_u64(segment);
-        self.0.put_u64(position);
-        self.0.put_u32(chunks.iter().map(Bytes::len).sum::<usize>() as u32);
-        chunks.iter().for_each(|chunk| self.0.put_slice(chunk));
+        self.fields.put_u64(segment);
+        self.fields.put_u64(position);
+        self.fields.put_u32(chunks.iter().map(Bytes::len).sum::<usize>() as u32);
+        self.records.push((self.fields.len(), chunks));
     }
 
     pub(super) fn forget(&mut self, log: &str) {
         self.start_record(FORGET, log);
+        self.records.push((self.fields.len(), &[]));
     }
 
     fn start_record(&mut self, kind: u8, log: &str) {
-        self.0.put_u8(kind);
-        self.0.put_u16(log.len() as u16);
-        self.0.put_slice(log.as_bytes());
+        self.fields.put_u8(kind);
+        self.fields.put_u16(log.len() as u16);
+        self.fields.put_slice(log.as_bytes());
     }
 
-    pub(super) fn finish(self, sequence: u64) -> Vec<u8> {
-        let mut bytes = self.0;
-        let length = (bytes.len() - HEADER_BYTES) as u32;
-        let mut header = &mut bytes[CRC_BYTES..HEADER_BYTES];
-        header.put_u64(sequence);
-        header.put_u32(length);
-        let crc = crc32c::crc32c(&bytes[CRC_BYTES..]);
-        (&mut bytes[..CRC_BYTES]).put_u32(crc);
-        bytes
+    /// Returns the frame in pieces.
+    pub(super) fn finish(&mut self, sequence: u64) -> Vec<&[u8]> {
+        let (mut pieces, mut start): (Vec<&[u8]>, _) = (vec![&[]], 0);
+        for &(end, chunks) in &self.records {
+            pieces.push(&self.fields[std::mem::replace(&mut start, end)..end]);
+            pieces.extend(chunks.iter().map(|chunk| &chunk[..]));
+        }
+        let (mut checksum, covered) = self.header.split_at_mut(CRC_BYTES);
+        let mut rest = &mut *covered;
+        rest.put_u64(sequence);
+        rest.put_u32(pieces.iter().map(|piece| piece.len()).sum::<usize>() as u32);
+        let crc = crc32c::crc32c(covered);
+        checksum.put_u32(pieces.iter().fold(crc, |crc, piece| crc32c::crc32c_append(crc, piece)));
+        pieces[0] = &self.header;
+        pieces
     }
 }
 

@@ -50,8 +50,6 @@ struct State {
     previous: JournalFile,
     /// Of the next frame.
     sequence: u64,
-    /// The memory of the last frame.
-    buffer: Vec<u8>,
     /// The first I/O error. A failed fdatasync is never retried.
     failure: Option<String>,
 }
@@ -82,8 +80,7 @@ impl Journal {
         let [active, previous] = FILE_NAMES.map(|name| JournalFile::new(dir.join(name)));
         // Unpredictable, so that no producer can plant a valid frame inside a record.
         let sequence = rand::random::<u64>() >> 1;
-        let state =
-            Mutex::new(State { active, previous, sequence, buffer: Vec::new(), failure: None });
+        let state = Mutex::new(State { active, previous, sequence, failure: None });
         let file_bytes = bytes / 2;
         Ok(Arc::new(Self { shared: Arc::clone(shared), dir: dir.to_owned(), file_bytes, state }))
     }
@@ -110,25 +107,27 @@ impl Journal {
     /// Makes what was appended to these logs durable with one fdatasync. If that fails, the
     /// journal and the logs go offline.
     #[must_use]
-    pub fn commit(&self, logs: &[Arc<Log>]) -> Commit {
+    pub fn commit<'a>(&self, logs: &'a [Arc<Log>]) -> Commit {
         let mut state = self.state.lock();
         if state.active.len() >= self.file_bytes && state.previous.len() == 0 {
             let State { active, previous, .. } = &mut *state;
             std::mem::swap(active, previous);
         }
         let has_space = state.active.len() < self.file_bytes;
-        let mut frame = FrameBuilder::new(std::mem::take(&mut state.buffer));
-        let mut take = |log: &Arc<Log>| {
+        let take = |log: &'a Arc<Log>| {
             let name = &log.journal.as_ref().filter(|_| has_space)?.name;
             let tail = log.take_tail()?;
-            frame.append(name, tail.segment, tail.position, &tail.chunks);
             state.active.logs.entry(Arc::clone(name)).or_insert_with(|| Arc::downgrade(log));
-            Some(tail)
+            Some((name, tail))
         };
-        let tails: Vec<_> = logs.iter().map(&mut take).collect();
+        let tails: Vec<_> = logs.iter().map(take).collect();
+        let mut frame = FrameBuilder::default();
+        for (name, tail) in tails.iter().flatten() {
+            frame.append(name, tail.segment, tail.position, &tail.chunks);
+        }
         let started = Instant::now();
         let written = if frame.is_empty() { Ok(()) } else { self.write(&mut state, frame) };
-        let synced = logs.iter().zip(tails).map(|(log, tail)| match (tail?, &written) {
+        let synced = logs.iter().zip(tails).map(|(log, tail)| match (tail?.1, &written) {
             (tail, Ok(())) => Some(log.mark_journaled(&tail, started.elapsed())),
             (_, Err(LogError::DiskFull { .. })) => None,
             (_, Err(error)) => Some(Err(log.fail_with_journal(error))),
@@ -136,11 +135,10 @@ impl Journal {
         Commit { synced: synced.collect(), needs_checkpoint: state.previous.len() > 0 }
     }
 
-    fn write(&self, state: &mut State, frame: FrameBuilder) -> Result<(), LogError> {
+    fn write(&self, state: &mut State, mut frame: FrameBuilder<'_>) -> Result<(), LogError> {
         state.check_online()?;
         let frame = frame.finish(state.sequence);
         let written = state.active.append(&self.shared, &frame, state.sequence, self.file_bytes);
-        state.buffer = frame;
         state.note_failure(written)?;
         state.sequence += 1;
         Ok(())
@@ -181,7 +179,7 @@ impl Journal {
         if !state.active.logs.contains_key(name) && !state.previous.logs.contains_key(name) {
             return Ok(());
         }
-        let mut frame = FrameBuilder::new(std::mem::take(&mut state.buffer));
+        let mut frame = FrameBuilder::default();
         frame.forget(name);
         match self.write(&mut state, frame) {
             // Emptying needs no space, and deleting a log must work on a full disk.
