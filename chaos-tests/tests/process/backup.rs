@@ -288,7 +288,8 @@ fn damage(cluster: &Cluster, backup: &Path) -> anyhow::Result<()> {
     assert_eq!(json(ottla(cluster, &verify, b"")?)?["clean"], true);
     let file = backup.join("topics/mixed/2/00000000000000000000.log");
     let good = std::fs::read(&file)?;
-    flip_a_bit(&file, 70 << 16)?;
+    // In the first record: the first batch may end at byte 68, and no CRC covers the next offset.
+    flip_a_bit(&file, 62 << 16)?;
     let output = ottla(cluster, &verify, b"")?;
     assert_eq!(output.status.code(), Some(1));
     let told: Value = serde_json::from_slice(&output.stdout)?;
