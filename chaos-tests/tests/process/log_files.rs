@@ -1,8 +1,11 @@
 //! `ottla log` with the files of real nodes: under load, stopped, and damaged.
 
+use crate::kafka_calls::{TOPIC, call, produce};
 use crate::workload::{Load, PARTITIONS, acknowledged};
 use anyhow::Context as _;
-use ottla_chaos::process::{Cluster, binary};
+use ottla_chaos::process::{Cluster, KAFKA_LISTEN, binary};
+use ottla_kafka::ErrorCode;
+use ottla_kafka::messages::ProduceResponse;
 use serde_json::Value;
 use std::fs::{self, OpenOptions};
 use std::os::unix::fs::FileExt as _;
@@ -107,5 +110,38 @@ fn damage(dir: &Path) -> anyhow::Result<()> {
     assert_eq!((code, bad.len(), &bad[0]["position"]), (Some(1), 1, &0.into()));
     let nothing = ottla_log(&["verify"], &dir.join("nothing"))?;
     assert_eq!((nothing.status.code(), nothing.stdout.is_empty()), (Some(2), true));
+    Ok(())
+}
+
+/// What the next start does about each problem that puts a partition's records at risk.
+fn outcomes(data_dir: &Path) -> anyhow::Result<Vec<String>> {
+    let (objects, _) = json(&["verify"], data_dir)?;
+    let of_partitions = objects.iter().filter(|one| !one["path"].to_string().contains("metadata"));
+    let problems = of_partitions.flat_map(|one| one["problems"].as_array()).flatten();
+    let at_risk = problems.filter(|one| one["severity"] == "torn" || one["severity"] == "damage");
+    Ok(at_risk.flat_map(|one| one["outcome"].as_str()).map(str::to_owned).collect())
+}
+
+#[tokio::test]
+async fn verify_says_whether_the_journal_restores_a_torn_segment() -> anyhow::Result<()> {
+    let mut cluster = Cluster::start_patient_with(1, KAFKA_LISTEN).await?;
+    cluster.create_topic(TOPIC, 1, &[]).await?;
+    for _ in 0..3 {
+        let code = |written: &ProduceResponse| written.topics[0].partitions[0].error_code;
+        let (written, _) = call((&cluster, &[1]), 11, &produce(TOPIC, 0, -1)?, code).await?;
+        assert_eq!(code(&written), ErrorCode::None);
+    }
+    cluster.node(1).kill()?;
+    let dir = cluster.node(1).data_dir();
+    let file = OpenOptions::new().write(true).open(segment(&dir)?)?;
+    file.set_len(file.metadata()?.len() - 1)?;
+    assert_eq!(outcomes(&dir)?, ["restored by the next start"]);
+
+    // The second frame starts after the first one's header and records.
+    let mut journal = fs::read(dir.join("journal-0"))?;
+    let second = 16 + u32::from_be_bytes(journal[12..16].try_into()?) as usize;
+    journal[second] ^= 1;
+    fs::write(dir.join("journal-0"), journal)?;
+    assert!(outcomes(&dir)?[0].contains("skips all earlier frames"));
     Ok(())
 }

@@ -143,7 +143,11 @@ impl<W: Write> Report<W> {
         }
         for log in inspect::logs(dir)? {
             match inspect::verify(&RealVfs, &log, owner) {
-                Ok(found) => self.show(&log, owner, &found)?,
+                Ok(mut found) => {
+                    // A start restores a torn end from the journal instead of cutting it.
+                    found.problems.retain(|torn| !problems.iter().any(|one| restores(one, torn)));
+                    self.show(&log, owner, &found)?;
+                }
                 // The topic was deleted while the node runs.
                 Err(_) if owner == Owner::Running && !log.exists() => {}
                 Err(error) => return Err(error.into()),
@@ -248,6 +252,12 @@ fn log_json(path: &Path, owner: Owner, found: &Verification) -> Value {
         "being_written": tail,
         "problems": found.problems.iter().map(problem_json).collect::<Vec<_>>(),
     })
+}
+
+fn restores(journaled: &Problem, torn: &Problem) -> bool {
+    [journaled.severity, torn.severity] == [Severity::Torn; 2]
+        && journaled.path == torn.path
+        && journaled.position <= torn.position
 }
 
 fn problem_json(problem: &Problem) -> Value {

@@ -2,8 +2,7 @@
 //!
 //! `cargo bench -p ottla-commitlog --bench log -- [--json] [--rounds N] [--dir DIR]
 //! [--only NAME] [--grown GIB]`. The log and its floor take turns, so that what else the machine
-//! does hits both; the median of the rounds counts. Method and results:
-//! `docs/performance.md`.
+//! does hits both; the median of the rounds counts.
 //!
 //! Not its job: anything between nodes.
 

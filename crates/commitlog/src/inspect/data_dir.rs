@@ -57,8 +57,13 @@ pub fn verify_data_dir(dir: &Path, owner: Owner) -> io::Result<Vec<Problem>> {
 
 fn check_journal(dir: &Path, problems: &mut Problems) {
     match crate::log::journal::unapplied(&RealVfs, dir) {
-        Ok(segments) => {
-            for (path, position) in segments {
+        Ok(unapplied) => {
+            if let Some(path) = unapplied.corrupt {
+                let outcome = "the next start skips all earlier frames: after a power loss this \
+                               replica loses their records";
+                problems.add(&path, 0, Severity::Damage, "a frame is corrupt", outcome);
+            }
+            for (path, position) in unapplied.segments {
                 let reason = "records from here on are only in the journal";
                 problems.add(&path, position, Severity::Torn, reason, "restored by the next start");
             }

@@ -16,7 +16,10 @@ const MAX_SEQUENCE_GAP: u64 = 1 << 24;
 /// Writes the journal's appends to their segments, syncs those, and truncates the journal.
 pub(super) fn replay(vfs: &dyn Vfs, dir: &Path) -> Result<(), LogError> {
     let files = read_files(vfs, dir)?;
-    let segments = appends_by_segment(vfs, dir, &files)?;
+    let Contents { segments, corrupt } = contents(vfs, dir, &files)?;
+    if let Some(path) = corrupt {
+        tracing::error!(path = %path.display(), "the journal is corrupt: skipping its older part");
+    }
     for (path, appends) in &segments {
         let restore = || {
             let file = vfs.open(path)?;
@@ -36,10 +39,19 @@ pub(super) fn replay(vfs: &dyn Vfs, dir: &Path) -> Result<(), LogError> {
     Ok(())
 }
 
-/// The segments that lack bytes of the journal, each with the position of the first such append.
-pub(crate) fn unapplied(vfs: &dyn Vfs, dir: &Path) -> Result<Vec<(PathBuf, u64)>, LogError> {
+/// What a replay would do.
+#[derive(Debug, Default, PartialEq, Eq)]
+pub(crate) struct Unapplied {
+    /// The segments that lack bytes of the journal, each with the position of the first such append.
+    pub(crate) segments: Vec<(PathBuf, u64)>,
+    /// The file whose frames follow a corrupt one. Replay skips all frames before that.
+    pub(crate) corrupt: Option<PathBuf>,
+}
+
+pub(crate) fn unapplied(vfs: &dyn Vfs, dir: &Path) -> Result<Unapplied, LogError> {
     let (files, mut found) = (read_files(vfs, dir)?, Vec::new());
-    for (path, appends) in appends_by_segment(vfs, dir, &files)? {
+    let Contents { segments, corrupt } = contents(vfs, dir, &files)?;
+    for (path, appends) in segments {
         let first_missing = || -> io::Result<Option<u64>> {
             let file = vfs.open_read_only(&path)?;
             for Append { position, bytes, .. } in appends {
@@ -54,7 +66,7 @@ pub(crate) fn unapplied(vfs: &dyn Vfs, dir: &Path) -> Result<Vec<(PathBuf, u64)>
         let position = first_missing().map_err(|error| LogError::io("read", &path, error))?;
         found.extend(position.map(|position| (path, position)));
     }
-    Ok(found)
+    Ok(Unapplied { segments: found, corrupt: corrupt.map(Path::to_owned) })
 }
 
 /// The contents of the journal's files, the older one first.
@@ -88,19 +100,26 @@ fn frames(mut bytes: &[u8]) -> Vec<Frame<'_>> {
     frames
 }
 
-/// The appends to replay. Only the last segment of a log needs any: the others were synced when
-/// they were finished, and may have been compacted since.
-fn appends_by_segment<'a>(
+struct Contents<'a> {
+    /// The appends to replay. Only the last segment of a log needs any: the others were synced when
+    /// they were finished, and may have been compacted since.
+    segments: Vec<(PathBuf, Vec<Append<'a>>)>,
+    corrupt: Option<&'a Path>,
+}
+
+fn contents<'a>(
     vfs: &dyn Vfs,
     dir: &Path,
     files: &'a [(PathBuf, Vec<u8>)],
-) -> Result<Vec<(PathBuf, Vec<Append<'a>>)>, LogError> {
+) -> Result<Contents<'a>, LogError> {
     let (mut logs, mut expected) = (BTreeMap::<&str, Vec<Append<'_>>>::new(), None);
-    for frame in files.iter().flat_map(|(_, bytes)| frames(bytes)) {
+    let mut corrupt = None;
+    let all = files.iter().flat_map(|(path, bytes)| std::iter::repeat(path).zip(frames(bytes)));
+    for (path, frame) in all {
         if expected.is_some_and(|expected| expected != frame.sequence) {
             // The missing frames may have cancelled any of the earlier records.
-            tracing::error!(dir = %dir.display(), "the journal is corrupt: skipping its older part");
             logs.clear();
+            corrupt = Some(path.as_path());
         }
         expected = Some(frame.sequence.wrapping_add(1));
         for (log, append) in frame.records() {
@@ -125,5 +144,5 @@ fn appends_by_segment<'a>(
             segments.push((log_path(&log, first.segment), appends));
         }
     }
-    Ok(segments)
+    Ok(Contents { segments, corrupt })
 }

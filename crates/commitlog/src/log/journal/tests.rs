@@ -1,5 +1,6 @@
 //! The journal on a simulated disk that loses power, fills up and fails.
 
+use super::replay::Unapplied;
 use super::*;
 use crate::log::segment::log_path;
 use crate::log::tests::{NOW, batch, rule, small, values};
@@ -64,10 +65,11 @@ fn one_sync_covers_many_logs() {
     assert_eq!(vfs.changes() - before, 2, "a write and a sync");
     assert!(commit.synced.iter().all(|synced| matches!(synced, Some(Ok(2)))));
     lose_tail(&vfs, 3);
-    let missing = unapplied(&vfs, Path::new(DIR)).expect("reads");
+    let Unapplied { segments: missing, corrupt } = unapplied(&vfs, Path::new(DIR)).expect("reads");
+    assert_eq!(corrupt, None);
     assert!(missing.contains(&(log_path(&log_dir(3), 0), 0)), "{missing:?}");
     let journal = open(&vfs, LARGE);
-    assert_eq!(unapplied(&vfs, Path::new(DIR)).expect("reads"), []);
+    assert_eq!(unapplied(&vfs, Path::new(DIR)).expect("reads"), Unapplied::default());
     (0..20).for_each(|index| assert_eq!(contents(&log(&journal, index)), ["first", "second"]));
 }
 
@@ -155,6 +157,8 @@ fn a_corrupt_frame_does_not_bring_truncated_records_back() {
     assert!(write(&journal, &other, "later"));
     vfs.corrupt(&Path::new(DIR).join("journal-0"), forget_frame, 1).expect("exists");
     lose_tail(&vfs, 1);
+    let corrupt = unapplied(&vfs, Path::new(DIR)).expect("reads").corrupt;
+    assert_eq!(corrupt, Some(Path::new(DIR).join("journal-0")));
     let journal = open(&vfs, LARGE);
     assert_eq!(contents(&log(&journal, 0)), [""; 0]);
     assert_eq!(contents(&log(&journal, 1)), ["later"]);
