@@ -13,7 +13,7 @@ const PURGE_DELAY: mi_option_t = mi_option_use_numa_nodes - 1;
 
 /// Milliseconds before free memory returns to the system. mimalloc's default is one second. A
 /// node under load needs the memory again at once, and returning it costs a seventh of its
-/// processor time (docs/performance.md). After a minute without use the node is idle.
+/// CPU time. After a minute without use the node is idle.
 const KEPT_MS: c_long = 60_000;
 
 /// Call this before any other thread exists.
@@ -23,7 +23,7 @@ pub fn configure() {
 }
 
 /// mimalloc asks for 2 MiB pages. With them a node takes three times as much memory at rest
-/// and half as much again under load, and is no faster (docs/performance.md).
+/// and half as much again under load, and is no faster.
 fn take_small_pages() {
     // A system that does not know this call has no huge pages.
     let _ = set_thp_disable(true);
