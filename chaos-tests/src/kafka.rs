@@ -4,7 +4,8 @@
 use anyhow::Context as _;
 use bytes::Bytes;
 use ottla_host::{Network, Stream, Tcp};
-use ottla_kafka::{Request, encode_request, read_response};
+use ottla_kafka::messages::{SaslAuthenticateRequest, SaslHandshakeRequest};
+use ottla_kafka::{ErrorCode, Request, encode_request, read_response};
 use std::time::Duration;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::time::timeout;
@@ -25,6 +26,14 @@ impl Connection {
     pub async fn open_over(network: &dyn Network, address: &str) -> anyhow::Result<Self> {
         let (host, port) = address.rsplit_once(':').context("expected HOST:PORT")?;
         Ok(Self(timeout(PATIENCE, network.connect(host, port.parse()?)).await??))
+    }
+
+    /// Authenticates with SASL PLAIN.
+    pub async fn log_in(&mut self, user: &str, password: &str) -> anyhow::Result<ErrorCode> {
+        let chosen = self.ask(1, &SaslHandshakeRequest { mechanism: "PLAIN".to_owned() }).await?;
+        anyhow::ensure!(chosen.error_code == ErrorCode::None, "{chosen:?}");
+        let auth_bytes = format!("\0{user}\0{password}").into();
+        Ok(self.ask(2, &SaslAuthenticateRequest { auth_bytes }).await?.error_code)
     }
 
     /// Sends a request, and waits for its answer.

@@ -14,7 +14,7 @@ use crate::{ClientError, ClientOptions, HostPort, Login};
 use ottla_host::{Network, Tcp};
 
 use ottla_proto::v1;
-use ottla_tls::{ClientAuth, Plain, Tls, TlsFiles};
+use ottla_tls::{Plain, Tls, TlsFiles};
 use parking_lot::Mutex;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
@@ -30,7 +30,7 @@ pub(crate) const ANSWER_GRACE: Duration = Duration::from_millis(500);
 
 /// Connections with TLS, with these files.
 async fn secure(files: TlsFiles) -> Result<Arc<dyn Network>, ClientError> {
-    let tls = Tls::open(files, ClientAuth::None).await;
+    let tls = Tls::open(files).await;
     let tls = tls.map_err(|error| ClientError::InvalidArgument(error.to_string()))?;
     Ok(ottla_tls::outgoing(Arc::new(Tcp::default()), tls, Plain::Refused))
 }
@@ -94,6 +94,20 @@ impl Client {
         options: ClientOptions,
     ) -> Result<Self, ClientError> {
         Self::connect_with(secure(files).await?, Some(login), bootstrap, options).await
+    }
+
+    /// Like [`connect_as`](Self::connect_as) without TLS, for a network that encrypts by itself,
+    /// such as a service mesh. The listener must allow it.
+    ///
+    /// # Errors
+    ///
+    /// Those of `connect`; AUTHENTICATION_FAILED.
+    pub async fn connect_plaintext_as(
+        login: &Login,
+        bootstrap: &[HostPort],
+        options: ClientOptions,
+    ) -> Result<Self, ClientError> {
+        Self::connect_with(Arc::new(Tcp::default()), Some(login), bootstrap, options).await
     }
 
     /// Like [`connect`](Self::connect), over another network than the operating system's.

@@ -61,9 +61,9 @@ impl Credentials {
             }
             (Some(files), None) => Client::connect_tls(files, bootstrap, options).await,
             (None, None) => Client::connect(bootstrap, options).await,
-            (None, Some(_)) => {
-                Err(invalid("a login is sent only over TLS: set tls_ca (--tls-ca), too"))
-            }
+            (None, Some(_)) => Err(invalid(
+                "a login is sent only over TLS: set tls_ca (--tls-ca), or pass --plaintext-login",
+            )),
         }
     }
 

@@ -38,7 +38,7 @@ mod tests;
 pub use active_controller::access_wire;
 pub use active_controller::administration::{AdminCall, Call};
 pub use active_controller::service::ControllerRpc;
-pub use active_controller::wire::topic_metadata;
+pub use active_controller::wire::{listener_to_wire, topic_metadata};
 pub use error::MetadataError;
 pub use membership::raft_service::RaftRpc;
 pub use metadata::Metadata;

@@ -2,7 +2,7 @@
 
 use crate::quorum::config::{LogLimits, Timings};
 use crate::quorum::storage::database::Databases;
-use crate::records::FeatureLevels;
+use crate::records::{Addresses, FeatureLevels};
 use ottla_commitlog::Shared;
 use ottla_host::Network;
 use ottla_proto::{BrokerEpoch, DirectoryId, IncarnationId, NodeId};
@@ -39,6 +39,8 @@ pub struct MetadataOptions {
     pub advertised: (String, u16),
     /// Host and port under which Kafka's clients reach it, if they may.
     pub kafka: Option<(String, u16)>,
+    /// Its named listeners.
+    pub listeners: BTreeMap<String, Addresses>,
     /// Failure domain of this broker.
     pub rack: Option<String>,
     /// The feature levels that this release supports: `FeatureLevels::SUPPORTED`.

@@ -3,18 +3,19 @@
 use crate::config::{NodeConfig, Origin};
 use crate::identity_provider::Provider;
 use crate::live::InForce;
+use crate::ports::Certificates;
 use ottla_access::token::Expected;
 use ottla_broker::admin::NodeSettings;
-use ottla_broker::auth::{AuthOptions, TokenOptions};
+use ottla_broker::auth::{AuthOptions, CertificateRules, TokenOptions};
 use ottla_coordinator::group::consumer::GroupOptions;
+use ottla_metadata::records::FeatureLevel;
 use ottla_proto::NodeId;
 use ottla_proto::v1::ConfigSource;
-use ottla_tls::Tls;
 use regex::Regex;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-pub(crate) fn auth(config: &NodeConfig, tls: Option<Arc<Tls>>) -> anyhow::Result<AuthOptions> {
+pub(crate) fn auth(config: &NodeConfig) -> anyhow::Result<AuthOptions> {
     let tokens =
         Provider::of(config).zip(config.oauth_audience.clone()).map(|(provider, audience)| {
             let (issuer, user_claim) =
@@ -26,9 +27,11 @@ pub(crate) fn auth(config: &NodeConfig, tls: Option<Arc<Tls>>) -> anyhow::Result
         });
     Ok(AuthOptions {
         mode: config.access_control,
-        tls,
-        node_names: config.tls_node_names.clone(),
-        user_pattern: config.tls_user_pattern.as_deref().map(Regex::new).transpose()?,
+        certificates: CertificateRules {
+            node_names: config.tls_node_names.clone(),
+            voter_hosts: config.voters.values().map(|voter| voter.host.clone()).collect(),
+            user_pattern: config.tls_user_pattern.as_deref().map(Regex::new).transpose()?,
+        },
         tokens,
     })
 }
@@ -36,6 +39,7 @@ pub(crate) fn auth(config: &NodeConfig, tls: Option<Arc<Tls>>) -> anyhow::Result
 pub(crate) fn settings(
     config: &NodeConfig,
     voters: BTreeMap<NodeId, (String, u16)>,
+    certificates: Certificates,
 ) -> NodeSettings {
     let source = |origin| match origin {
         Origin::Default => ConfigSource::Default,
@@ -47,11 +51,19 @@ pub(crate) fn settings(
         .given
         .iter()
         .map(|(name, given)| (*name, (given.value.clone(), source(given.origin))));
-    let own = config.clone();
+    let (own, has_named_listeners) = (config.clone(), !config.named_listeners.is_empty());
     NodeSettings {
         options: options.collect(),
         voters,
         open_ports: config.open_ports(),
+        warnings: Box::new(move |image| {
+            let mut warnings = certificates.problems();
+            if has_named_listeners && image.feature_level < FeatureLevel::LISTENERS {
+                let message = "named listeners need `ottla cluster features --upgrade`";
+                warnings.push(message.to_owned());
+            }
+            warnings
+        }),
         auto_create_topics: config.auto_create_topics,
         num_partitions: Box::new(move |image| InForce::of(&own, image).num_partitions),
     }

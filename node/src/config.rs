@@ -9,18 +9,23 @@ mod address;
 mod exposure;
 mod file;
 mod given;
+mod listeners;
 mod options;
 mod reference;
+mod spelling;
 #[cfg(test)]
 mod tests;
 mod url;
 
 pub use address::HostPort;
 pub use given::{Given, Origin};
-pub use ottla_broker::auth::AccessMode;
+pub(crate) use listeners::ListenerConfig;
+pub use listeners::NamedListener;
+pub use ottla_broker::auth::{AccessMode, AuthMethod};
 pub use ottla_metadata::records::node_options;
 pub use reference::reference;
 
+use listeners::ListenerTables;
 use options::{check_bounds, default, of_file, typed};
 use ottla_metadata::records::{ClientQuotas, node_option};
 use ottla_proto::NodeId;
@@ -95,12 +100,22 @@ pub struct NodeConfig {
     pub kafka_listen: Option<SocketAddr>,
     /// Address that they are told.
     pub kafka_advertise: Option<HostPort>,
-    /// Whether their first use of a topic creates it.
+    /// How the clients of these two ports may authenticate.
+    pub authentication: Option<Vec<AuthMethod>>,
+    /// Further listeners, for clients only.
+    #[serde(skip)]
+    pub named_listeners: BTreeMap<String, NamedListener>,
+    /// Whether a Kafka client's first use of a topic creates it.
     pub auto_create_topics: bool,
     /// Partitions of a topic whose creator names no number.
     pub num_partitions: u32,
     /// Address of the HTTP port (`/livez`, `/readyz`, `/metrics`).
     pub http_listen: SocketAddr,
+    /// The listener whose certificate and authentication it uses.
+    pub http_listener: Option<String>,
+    /// Users that may read the metrics without an ACL.
+    #[serde(default)]
+    pub metrics_users: Vec<String>,
     /// Whether it also answers without TLS.
     pub http_tls: HttpTls,
     /// Whether the HTTP port has the console.
@@ -119,6 +134,10 @@ pub struct NodeConfig {
     pub tls_key: Option<PathBuf>,
     /// Whether clients show a certificate.
     pub tls_client_auth: TlsClientAuth,
+    /// CAs that are trusted only for clients.
+    pub tls_client_ca: Option<PathBuf>,
+    /// Certificate revocation lists.
+    pub tls_crl: Option<PathBuf>,
     /// Names in the certificates of nodes, besides that in this node's own.
     #[serde(default)]
     pub tls_node_names: Vec<String>,
@@ -206,6 +225,9 @@ pub struct NodeConfig {
     /// Every option with a value, as text, and where it was set.
     #[serde(skip)]
     pub given: BTreeMap<&'static str, Given>,
+    /// A warning for each environment variable that resembles an option.
+    #[serde(skip)]
+    pub misspelled: Vec<String>,
 }
 
 /// Longest cluster id, in characters.
@@ -249,10 +271,19 @@ impl ConfigError {
         Self::Invalid { place: String::new(), option, message }
     }
 
+    fn in_listener(self, name: &str) -> Self {
+        match self {
+            Self::Invalid { option, message, .. } => {
+                Self::Invalid { place: format!("listener `{name}`: "), option, message }
+            }
+            other => other,
+        }
+    }
+
     /// Adds where the option was set.
     fn at(self, places: &BTreeMap<&'static str, String>) -> Self {
         match self {
-            Self::Invalid { option, message, .. } => {
+            Self::Invalid { place, option, message } if place.is_empty() => {
                 let place = places.get(option).map(|place| format!("{place}: "));
                 Self::Invalid { place: place.unwrap_or_default(), option, message }
             }
@@ -298,16 +329,27 @@ impl NodeConfig {
                 table.insert(option.name.to_owned(), typed(option, &text)?);
             }
         }
+        let mut listeners = ListenerTables::default();
+        if let Some((origin, tables)) = written.remove("listeners") {
+            listeners.add_file(&origin, tables)?;
+        }
+        let variables = std::env::vars_os().filter_map(|(name, _)| name.into_string().ok());
+        let variables: Vec<_> = variables.collect();
+        variables.iter().try_for_each(|variable| listeners.add_variable(variable))?;
+        let unknown = |origin, name: &str| {
+            let message = spelling::unknown_option(name, spelling::top_level());
+            Err(ConfigError::Parse { origin, message })
+        };
         if let Some((name, (origin, _))) = written.pop_first() {
-            let message = format!("unknown option `{name}`; `ottla node reference` shows all");
-            return Err(ConfigError::Parse { origin, message });
+            return unknown(origin, &name);
         }
         for (name, text) in flags {
+            if let Some(path) = name.strip_prefix("listeners.") {
+                listeners.add_flag(path, text)?;
+                continue;
+            }
             let origin = "command line".to_owned();
-            let Some(option) = node_option(name) else {
-                let message = format!("unknown option `{name}`; `ottla node reference` shows all");
-                return Err(ConfigError::Parse { origin, message });
-            };
+            let Some(option) = node_option(name) else { return unknown(origin, name) };
             origins.insert(option.name, Origin::Flag);
             places.insert(option.name, origin);
             table.insert(name.to_owned(), typed(option, text)?);
@@ -318,7 +360,8 @@ impl NodeConfig {
         let config: Self = table.try_into().map_err(|error: toml::de::Error| {
             ConfigError::Parse { origin, message: error.message().to_owned() }
         })?;
-        let mut config = Self { given, ..config };
+        let misspelled = variables.iter().filter_map(|name| spelling::misspelled(name)).collect();
+        let mut config = Self { given, named_listeners: listeners.finish()?, misspelled, ..config };
         if matches!(origins.get("session_timeout_ms"), Some(Origin::Default)) {
             // A longer interval alone must not make a node count as silent.
             let least = 5 * config.heartbeat_interval_ms;
@@ -348,39 +391,11 @@ impl NodeConfig {
                 format!("`{id}` is not 1 to {MAX_CLUSTER_ID_LEN} characters of [A-Za-z0-9_-]"),
             );
         }
-        if self.advertise.is_none() && self.listen.ip().is_unspecified() {
-            return invalid(
-                "advertise",
-                format!("needed because `listen` is the wildcard {}", self.listen),
-            );
-        }
-        let kafka = self.kafka_advertised().map(|told| ("kafka_advertise", told));
-        for (option, told) in [("advertise", self.advertised())].into_iter().chain(kafka) {
-            if told.host.parse::<std::net::IpAddr>().is_ok_and(|ip| ip.is_unspecified()) {
-                return invalid(option, format!("others cannot connect to {told}"));
-            }
-        }
-        if self.kafka_listen.is_some() && i32::try_from(self.node_id).is_err() {
-            let most = i32::MAX;
-            return invalid("node_id", format!("at most {most} where `kafka_listen` is set"));
-        }
-        if self.tls != TlsMode::Off {
-            let files = [
-                ("tls_ca", &self.tls_ca),
-                ("tls_certificate", &self.tls_certificate),
-                ("tls_key", &self.tls_key),
-            ];
-            if let Some((option, _)) = files.iter().find(|(_, file)| file.is_none()) {
-                let message = "needed where `tls` is not off; `ottla certs` makes such files";
-                return invalid(option, message.to_owned());
-            }
-        }
-        if self.access_control != AccessMode::Off && self.tls == TlsMode::Off {
-            let message = "needs `tls`: nodes know each other by their certificates";
-            return invalid("access_control", message.to_owned());
-        }
+        self.check_listeners()?;
         if let Some(keys) = &self.oauth_jwks {
-            if self.tls == TlsMode::Off {
+            let takes_tokens =
+                |it: &ListenerConfig| it.mode != TlsMode::Off || it.lists(AuthMethod::Oauth);
+            if !self.listeners().iter().any(takes_tokens) {
                 let message = "needs `tls`: who reads a token can use it";
                 return invalid("oauth_jwks", message.to_owned());
             }
@@ -456,14 +471,6 @@ impl NodeConfig {
             host: self.listen.ip().to_string(),
             port: self.listen.port(),
         })
-    }
-
-    /// The address for Kafka's clients, if they are served.
-    #[must_use]
-    pub fn kafka_advertised(&self) -> Option<HostPort> {
-        let port = self.kafka_listen?.port();
-        let told = || HostPort { port, ..self.advertised() };
-        Some(self.kafka_advertise.clone().unwrap_or_else(told))
     }
 
     /// The quorum's voters by id.

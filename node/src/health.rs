@@ -3,6 +3,7 @@
 //! Not its job: serving either.
 
 use crate::http;
+use crate::ports::Certificates;
 use ottla_commitlog::data_dir::DirectoryState;
 use ottla_metadata::{BrokerStatus, Metadata};
 use ottla_replication::{DiskStatus, OpeningProgress, Replicas, Room};
@@ -14,6 +15,7 @@ use tonic_health::server::HealthReporter;
 pub(crate) fn readiness(
     metadata: &Metadata,
     replicas: &Replicas,
+    certificates: Certificates,
     stop: &CancellationToken,
 ) -> http::Readiness {
     let (broker, opening) = (metadata.broker(), replicas.opening());
@@ -23,7 +25,7 @@ pub(crate) fn readiness(
             return Err("shutting down".to_owned());
         }
         judge(&broker.borrow(), *opening.borrow())?;
-        Ok(replicas.disks().iter().filter_map(trouble).collect())
+        Ok(replicas.disks().iter().filter_map(trouble).chain(certificates.problems()).collect())
     })
 }
 

@@ -14,11 +14,10 @@ use axum::middleware::{self, Next};
 use axum::response::{IntoResponse, Response};
 use axum::routing::get;
 use axum::serve::IncomingStream;
-use ottla_access::{Operation, Resource};
+use ottla_access::{ANONYMOUS, Operation, Resource};
 use ottla_broker::BrokerRuntime;
 use ottla_broker::auth::{Authorizer, Permission, Session};
-use ottla_broker::connection::{ClientStream, ConnectionLimits, Connections, LimitedListener};
-use ottla_host::Listener;
+use ottla_broker::connection::{ClientStream, ConnectionLimits, LimitedListener};
 use ottla_proto::ApiError;
 use ottla_proto::v1::ErrorReason;
 use std::fmt;
@@ -32,6 +31,10 @@ pub(crate) type Readiness = Arc<dyn Fn() -> Result<Vec<String>, String> + Send +
 
 /// Supervisors and Prometheus need only a few at a time.
 const MAX_CONNECTIONS: usize = 256;
+
+/// HTTP requests are small, so only the connections are limited.
+pub(crate) const LIMITS: ConnectionLimits =
+    ConnectionLimits { connections: MAX_CONNECTIONS, requests: usize::MAX, bytes: u32::MAX };
 
 /// A listener with axum's trait.
 struct Served(LimitedListener);
@@ -51,17 +54,14 @@ impl axum::serve::Listener for Served {
 
 /// Serves until `stop`.
 pub(crate) async fn serve(
-    listener: Listener,
+    listener: LimitedListener,
+    metrics_users: Vec<String>,
     ready: Readiness,
     metrics: Metrics,
     runtime: Arc<BrokerRuntime>,
     console: axum::Router,
     stop: CancellationToken,
 ) -> std::io::Result<()> {
-    // HTTP requests are small, so only the connections are limited.
-    let limits =
-        ConnectionLimits { connections: MAX_CONNECTIONS, requests: usize::MAX, bytes: u32::MAX };
-    let listener = LimitedListener::new(listener, Connections::new(limits));
     let authorizer = Arc::clone(runtime.broker.authorizer());
     let readyz = {
         let ready = Arc::clone(&ready);
@@ -94,7 +94,7 @@ pub(crate) async fn serve(
                 }
             }),
         )
-        .route_layer(middleware::from_fn_with_state(authorizer, check_reader));
+        .route_layer(middleware::from_fn_with_state((authorizer, metrics_users), check_reader));
     let router = axum::Router::new()
         .route("/livez", get(|| async { "alive\n" }))
         .route("/readyz", get(readyz))
@@ -119,25 +119,28 @@ async fn add_session(
 
 impl Connected<IncomingStream<'_, Served>> for HttpSession {
     fn connect_info(stream: IncomingStream<'_, Served>) -> Self {
-        let peer = stream.io().peer().clone();
-        Self(Arc::new(Session::new(peer, stream.remote_addr().ip())))
+        Self(Arc::clone(stream.io().connection().session()))
     }
 }
 
-/// Metrics are for those who may describe the cluster. Probes are for everybody.
+/// Metrics are for `metrics_users` and those who may describe the cluster. Probes are for everybody.
 async fn check_reader(
-    State(authorizer): State<Arc<Authorizer>>,
+    State((authorizer, users)): State<(Arc<Authorizer>, Vec<String>)>,
     ConnectInfo(HttpSession(session)): ConnectInfo<HttpSession>,
     request: Request,
     next: Next,
 ) -> Response {
-    if authorizer.is_disabled() {
+    let is_listed = |name: &str| users.iter().any(|user| user == name);
+    if authorizer.is_disabled() || is_listed(ANONYMOUS) {
         return next.run(request).await;
     }
     let header = request.headers().get(header::AUTHORIZATION);
     let header = header.map(|header| header.as_bytes().to_vec());
     let who = authorizer.identify(&session, header.as_deref()).await;
     let allowed = who.and_then(|who| {
+        if is_listed(who.name()) {
+            return Ok(());
+        }
         let allowed =
             authorizer.authorize(&who, &Permission::On(Operation::Describe, Resource::CLUSTER));
         allowed.map_err(|error| match who.is_anonymous() {
@@ -150,6 +153,9 @@ async fn check_reader(
         Err(error) if error.reason == ErrorReason::AuthenticationFailed => {
             let asks = [(header::WWW_AUTHENTICATE, "Basic realm=\"ottla\"")];
             (StatusCode::UNAUTHORIZED, asks, format!("{error}\n")).into_response()
+        }
+        Err(error) if error.is_retriable() => {
+            (StatusCode::SERVICE_UNAVAILABLE, format!("{error}\n")).into_response()
         }
         Err(error) => (StatusCode::FORBIDDEN, format!("{error}\n")).into_response(),
     }

@@ -13,20 +13,21 @@ mod live;
 mod log_filter;
 mod metrics;
 mod node;
+mod peer_network;
+mod ports;
 mod preflight;
 mod run;
 mod signals;
 mod spans;
 mod storage;
 mod telemetry;
-mod tls;
 
 pub use first_user::leave_first_user;
 pub use node::Host;
+pub use ports::network;
 pub use preflight::check;
 pub use run::{Running, run, run_on};
 pub use storage::format;
-pub use tls::network;
 
 /// The version that nodes report.
 pub const VERSION: &str = env!("CARGO_PKG_VERSION");

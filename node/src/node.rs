@@ -2,10 +2,9 @@
 
 use crate::config::NodeConfig;
 use crate::live::InForce;
+use crate::ports::{Certificates, Ports};
 use crate::telemetry::LogLevels;
-use crate::tls::Links;
 use crate::{broker, spans, storage};
-use anyhow::Context as _;
 use ottla_broker::quotas::Quotas;
 use ottla_broker::{BrokerOptions, BrokerRuntime};
 use ottla_commitlog::Shared;
@@ -13,15 +12,13 @@ use ottla_commitlog::data_dir::DataDirs;
 use ottla_commitlog::vfs::{RealVfs, Vfs};
 use ottla_coordinator::transaction::TransactionOptions;
 use ottla_grpc_api::GrpcPeers;
-use ottla_host::{Listener, Network, Tcp};
+use ottla_host::{Network, Tcp};
 use ottla_metadata::records::FeatureLevels;
 use ottla_metadata::{Databases, LogLimits, Metadata, MetadataOptions, SledDatabases, Timings};
 use ottla_proto::{IncarnationId, NodeId};
 use ottla_replication::{Replicas, ReplicasOptions};
-use ottla_tls::{Protocol, Tls};
 use ottla_trace::Exporter;
 use std::collections::BTreeMap;
-use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 use tracing::{info, warn};
@@ -65,11 +62,8 @@ pub(crate) struct Node {
     pub(crate) levels: LogLevels,
     /// The options with which the parts were started.
     pub(crate) in_force: InForce,
-    /// Certificates in use.
-    pub(crate) tls: Option<Arc<Tls>>,
-    pub(crate) grpc: Listener,
-    pub(crate) http: Listener,
-    pub(crate) kafka: Option<Listener>,
+    pub(crate) certificates: Certificates,
+    pub(crate) ports: Ports,
 }
 
 impl Node {
@@ -79,17 +73,10 @@ impl Node {
         levels: LogLevels,
     ) -> anyhow::Result<Self> {
         let Host { network, disk, databases, metadata_log } = host;
+        let certificates = Certificates::open(config.listeners()).await?;
         // Ports first: a second process on the same ports must not touch data.
-        let grpc = bind(&*network, config.listen, "gRPC", "listen").await?;
-        let http = bind(&*network, config.http_listen, "HTTP", "http_listen").await?;
-        let kafka = match config.kafka_listen {
-            Some(address) => Some(bind(&*network, address, "Kafka", "kafka_listen").await?),
-            None => None,
-        };
-        let links = Links::open(&config, network).await?;
-        let (grpc, http) = (links.port(grpc, Protocol::Grpc), links.port(http, Protocol::Http));
-        let kafka = kafka.map(|listener| links.port(listener, Protocol::Kafka));
-        let Links { network, tls, .. } = links;
+        let ports = Ports::bind(&config, &*network, &certificates).await?;
+        let network = certificates.to_nodes(network);
         let tracing = spans::exporter(&config)?;
         storage::allow_many_files();
         let data_dirs = Arc::new(storage::open(&config)?);
@@ -103,11 +90,11 @@ impl Node {
             version = crate::VERSION,
             "node starts"
         );
-        for open in config.open_ports() {
-            warn!("{open}: docs/operations.md, \"Access control\"");
-        }
+        config.open_ports().iter().for_each(|open| warn!("{open}: see docs/security.md"));
+        config.warnings().iter().for_each(|warning| warn!("{warning}"));
         let shared = Shared::new(disk);
         let advertised = config.advertised();
+        let named = config.listeners().into_iter().filter(|listener| !listener.is_default());
         let metadata = Metadata::open(MetadataOptions {
             cluster_id: config.cluster_id.clone(),
             node_id: NodeId(config.node_id),
@@ -120,7 +107,10 @@ impl Node {
             network: Arc::clone(&network),
             voters: voters(&config)?,
             advertised: (advertised.host, advertised.port),
-            kafka: config.kafka_advertised().map(|told| (told.host, told.port)),
+            kafka: config.default_listener().addresses().kafka,
+            listeners: named
+                .map(|listener| (listener.name.clone(), listener.addresses()))
+                .collect(),
             rack: config.rack.clone(),
             levels: FeatureLevels::SUPPORTED,
             replace_directory: config.dev,
@@ -156,8 +146,8 @@ impl Node {
             peers: peers.clone(),
             quotas: Arc::clone(&quotas),
             tracer,
-            auth: broker::auth(&config, tls.clone())?,
-            settings: broker::settings(&config, voters(&config)?),
+            auth: broker::auth(&config)?,
+            settings: broker::settings(&config, voters(&config)?, certificates.clone()),
             groups: broker::group_options(&config),
             transactions: TransactionOptions { max_timeout_ms, ..TransactionOptions::default() },
             max_lag_partitions: config.max_lag_partitions as usize,
@@ -174,24 +164,10 @@ impl Node {
             tracing,
             levels,
             in_force,
-            tls,
-            grpc,
-            http,
-            kafka,
+            certificates,
+            ports,
         })
     }
-}
-
-async fn bind(
-    network: &dyn Network,
-    address: SocketAddr,
-    what: &str,
-    option: &str,
-) -> anyhow::Result<Listener> {
-    network
-        .bind(address)
-        .await
-        .with_context(|| format!("cannot bind the {what} port {address} (option `{option}`)"))
 }
 
 fn voters(config: &NodeConfig) -> anyhow::Result<BTreeMap<NodeId, (String, u16)>> {

@@ -3,8 +3,10 @@
 //!
 //! Not its job: whether addresses can be bound or reached, which may change at any time.
 
-use crate::config::NodeConfig;
-use crate::{identity_provider, log_filter, storage, tls};
+use crate::config::{NodeConfig, TlsMode};
+use crate::{identity_provider, log_filter, storage};
+use ottla_tls::Tls;
+use std::collections::BTreeSet;
 use std::path::PathBuf;
 
 /// Checks a configuration and changes nothing. Returns the data directories that must be
@@ -15,7 +17,10 @@ use std::path::PathBuf;
 /// another node or cluster, or that cannot be read.
 pub fn check(config: &NodeConfig) -> anyhow::Result<Vec<PathBuf>> {
     log_filter::filter(&config.log_level)?;
-    tls::check(config)?;
+    let with_tls = config.listeners().into_iter().filter(|listener| listener.mode != TlsMode::Off);
+    let defects = with_tls.flat_map(|listener| Tls::check(&listener.tls));
+    let defects = BTreeSet::from_iter(defects.map(|defect| defect.to_string()));
+    anyhow::ensure!(defects.is_empty(), "{}", Vec::from_iter(defects).join("; "));
     identity_provider::check(config)?;
     Ok(storage::blank(config)?)
 }

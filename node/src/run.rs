@@ -7,16 +7,19 @@ use crate::health::{readiness, report_health, set_serving};
 use crate::live::{self, Followers, InForce};
 use crate::metrics::{Changes, Metrics};
 use crate::node::{Host, Node};
+use crate::ports::{Certificates, Port};
 use crate::telemetry::{self, LogLevels};
 use crate::{first_user, http, signals, spans};
 use anyhow::{Context as _, anyhow};
 use futures::future::BoxFuture;
+use ottla_broker::auth::Authorizer;
 use ottla_broker::connection::{ConnectionLimits, Connections, LimitedListener};
 use ottla_commitlog::LogError;
 use ottla_console::Console;
 use ottla_metadata::Metadata;
 use ottla_proto::NodeId;
 use ottla_replication::Replicas;
+use ottla_tls::RELOAD_INTERVAL;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 use tokio::task::JoinSet;
@@ -43,6 +46,7 @@ const REST_OF_STOP: Duration = Duration::from_secs(17);
 /// What kept it from starting, or from stopping cleanly.
 pub fn run(config: NodeConfig, stop: CancellationToken) -> Running {
     Box::pin(async move {
+        crate::storage::keep_files_private();
         let levels = telemetry::init(&config)?;
         let stop = signals::or(stop)?;
         run_with(Host::default(), config, levels, stop).await
@@ -128,26 +132,39 @@ impl Node {
             routes: routes.clone(),
             allows_writes: self.config.console_writes.unwrap_or(self.config.dev),
             advertised_host: self.config.advertised().host,
+            requires_certificate: self.config.console_requires_certificate(),
         });
         let console = console.map(Console::router).unwrap_or_default();
         let connections = Connections::new(connection_limits(&self.config));
         let changes = Arc::new(Changes::default());
         let metrics = Metrics::new(&self, Arc::clone(&connections), Arc::clone(&changes));
-        let local = self.grpc.local_addr();
-        let listener = LimitedListener::new(self.grpc, Arc::clone(&connections));
-        let serving = tokio::spawn(ottla_grpc_api::serve(
-            Arc::clone(broker),
-            listener,
-            routes,
-            servers.clone(),
-        ));
+        let limited = |(listener, policy): Port| {
+            LimitedListener::new(listener, policy, Arc::clone(&connections))
+        };
+        let mut serving = JoinSet::new();
+        for port in self.ports.grpc {
+            let (broker, routes) = (Arc::clone(broker), routes.clone());
+            serving.spawn(ottla_grpc_api::serve(broker, limited(port), routes, servers.clone()));
+        }
         // These end as soon as the node starts to stop.
         let mut tasks = JoinSet::new();
         tasks.spawn(changes.follow(self.metadata.clone(), NodeId(self.config.node_id)));
-        let ready = readiness(&self.metadata, &self.replicas, stop);
-        let runtime = Arc::clone(&self.runtime);
-        let probes =
-            tokio::spawn(http::serve(self.http, ready, metrics, runtime, console, servers.clone()));
+        let ready = readiness(&self.metadata, &self.replicas, self.certificates.clone(), stop);
+        let (runtime, users) = (Arc::clone(&self.runtime), self.config.metrics_users.clone());
+        let ((listener, policy), http_connections) =
+            (self.ports.http, Connections::new(http::LIMITS));
+        let listener = LimitedListener::new(listener, policy, Arc::clone(&http_connections));
+        let probes = tokio::spawn(http::serve(
+            listener,
+            users,
+            ready,
+            metrics,
+            runtime,
+            console,
+            servers.clone(),
+        ));
+        let (all, authorizer) = ([Arc::clone(&connections), http_connections], broker.authorizer());
+        tasks.spawn(follow_certificates(self.certificates, all, Arc::clone(authorizer)));
         self.metadata.set_starting(true);
         tasks.spawn(report_health(self.metadata.clone(), self.replicas.clone(), health.clone()));
 
@@ -160,12 +177,14 @@ impl Node {
         }
         self.runtime.spawn_tasks(&mut tasks, self.config.has_console());
         tokio::spawn(first_user::create(self.config.clone(), self.metadata.clone()));
-        info!(address = %local, advertised = %self.config.advertised(), "node serves");
-        if let Some(listener) = self.kafka {
-            let address = listener.local_addr();
-            info!(%address, "node serves Kafka's clients");
-            let listener = LimitedListener::new(listener, connections);
-            tokio::spawn(ottla_kafka_api::serve(Arc::clone(broker), listener, clients.clone()));
+        info!(address = %self.config.listen, advertised = %self.config.advertised(), "node serves");
+        for port in self.ports.kafka {
+            info!(address = %port.0.local_addr(), "node serves Kafka's clients");
+            tokio::spawn(ottla_kafka_api::serve(
+                Arc::clone(broker),
+                limited(port),
+                clients.clone(),
+            ));
         }
         let followers = Followers {
             replicas: self.replicas.clone(),
@@ -209,7 +228,7 @@ impl Node {
                 self.data_dirs.mark_clean_shutdown(epoch)?;
             }
             servers.cancel();
-            if tokio::time::timeout(DRAIN_TIMEOUT, serving).await.is_err() {
+            if tokio::time::timeout(DRAIN_TIMEOUT, serving.join_all()).await.is_err() {
                 warn!("some calls did not end in time and are cut");
             }
             probes.abort();
@@ -222,6 +241,24 @@ impl Node {
             let seconds = within.as_secs();
             Err(anyhow!("did not stop in order within {seconds} s: the next start checks the logs"))
         })
+    }
+}
+
+/// Reloads the TLS files, and closes the connections that they no longer admit.
+async fn follow_certificates(
+    certificates: Certificates,
+    connections: [Arc<Connections>; 2],
+    authorizer: Arc<Authorizer>,
+) {
+    while !certificates.0.is_empty() {
+        tokio::time::sleep(RELOAD_INTERVAL).await;
+        for (_, tls) in &certificates.0 {
+            tls.reload().await;
+        }
+        let (connections, authorizer) = (connections.clone(), Arc::clone(&authorizer));
+        let sweep = move || connections.iter().for_each(|port| port.close_untrusted(&authorizer));
+        // Fails only when the runtime stops.
+        drop(ottla_host::blocking(sweep).await);
     }
 }
 

@@ -4,8 +4,11 @@
 use crate::config::NodeConfig;
 use ottla_commitlog::data_dir::{DataDirError, DataDirs, Owner};
 use ottla_proto::NodeId;
-use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
-use std::path::PathBuf;
+use rustix::fs::Mode;
+use rustix::process::{Resource, Rlimit, getrlimit, setrlimit, umask};
+use std::fs::{self, Permissions};
+use std::os::unix::fs::PermissionsExt as _;
+use std::path::{Path, PathBuf};
 
 /// Open files that a node should be allowed: each partition needs one per segment, and
 /// connections and the node's own files a few hundred.
@@ -17,6 +20,7 @@ const WANTED_FILES: u64 = 65_536;
 /// # Errors
 /// [`DataDirError::Foreign`] for a directory of another cluster or node.
 pub fn format(config: &NodeConfig) -> Result<Vec<PathBuf>, DataDirError> {
+    keep_files_private();
     DataDirs::format(&config.data_dirs(), &owner(config))
 }
 
@@ -30,7 +34,27 @@ pub(crate) fn open(config: &NodeConfig) -> Result<DataDirs, DataDirError> {
     if config.dev {
         format(config)?;
     }
-    DataDirs::open(&config.data_dirs(), &owner(config))
+    let dirs = DataDirs::open(&config.data_dirs(), &owner(config))?;
+    // Earlier releases created these with the default umask.
+    restrict(&dirs.first().metadata_dir(), 0o077);
+    config.data_dirs().iter().for_each(|dir| restrict(dir, 0o007));
+    Ok(dirs)
+}
+
+/// Makes new files readable only by their owner: they hold records and password hashes.
+pub(crate) fn keep_files_private() {
+    umask(Mode::RWXG | Mode::RWXO);
+}
+
+/// Clears permission bits, if possible: a mount point may belong to another user.
+fn restrict(dir: &Path, bits: u32) {
+    let restricted = fs::metadata(dir).and_then(|metadata| match metadata.permissions().mode() {
+        mode if mode & bits == 0 => Ok(()),
+        mode => fs::set_permissions(dir, Permissions::from_mode(mode & !bits)),
+    });
+    if let Err(error) = restricted {
+        tracing::debug!(%error, "the permissions of {} are unchanged", dir.display());
+    }
 }
 
 /// Raises the limit of open files to the system's maximum, and warns if that is low. Most
@@ -95,6 +119,22 @@ mod tests {
             assert!(matches!(format(&other), Err(DataDirError::Foreign { .. })));
         }
         assert_eq!(open(&mine).expect("unchanged").first().identity().directory_id, id);
+    }
+
+    #[test]
+    fn other_users_cannot_read_old_or_new_data() {
+        let dir = tempfile::tempdir().expect("a temporary directory");
+        let mine = config(dir.path(), "east", "1");
+        format(&mine).expect("formats");
+        let metadata = open(&mine).expect("opens").first().metadata_dir();
+        fs::create_dir_all(&metadata).expect("created");
+        for old in [dir.path(), &metadata] {
+            fs::set_permissions(old, Permissions::from_mode(0o755)).expect("changed");
+        }
+        open(&mine).expect("opens");
+        let mode = |path: &Path| fs::metadata(path).expect("exists").permissions().mode() & 0o777;
+        let new = dir.path().join("meta.properties");
+        assert_eq!([mode(dir.path()), mode(&metadata), mode(&new)], [0o750, 0o700, 0o600]);
     }
 
     #[test]

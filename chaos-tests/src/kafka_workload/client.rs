@@ -323,6 +323,10 @@ impl Client {
             let mut connection = Connection::open_over(network, address).await?;
             // Real clients send nothing else until this returns.
             connection.ask(API_VERSIONS, &ApiVersionsRequest::default()).await?;
+            if let Some((user, password)) = self.context.environment.login {
+                let code = connection.log_in(user, password).await?;
+                anyhow::ensure!(code == ErrorCode::None, "the login failed: {code:?}");
+            }
             Ok(connection)
         };
         // Name resolution and the TLS handshake come on top of the request.

@@ -16,6 +16,8 @@ pub(crate) struct Environment {
     pub(crate) network: Arc<dyn Network>,
     /// `HOST:PORT` of the nodes' Kafka ports.
     pub(crate) bootstrap: Vec<String>,
+    /// The user and password for SASL PLAIN.
+    pub(crate) login: Option<(&'static str, &'static str)>,
     /// Whether a node's wall clock may jump, which can expire a transaction at any age.
     pub(crate) clock_jumps: bool,
     /// Whether a connection that timed out stays open for the node, as when a proxy or a lost

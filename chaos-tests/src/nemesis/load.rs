@@ -2,13 +2,14 @@
 //! follow them, and after the last fault readers of everything near each node. What they see
 //! is the history that the checker judges.
 
+use super::access::Connector;
 use super::say::Say;
 use crate::history::{Call, Ordered, Outcome, Recorder, Run};
 use crate::writer::{Environment, RecordingWriter, key, writer_of};
 use anyhow::Context as _;
 use ottla_client::{
-    Acks, Client, ClientError, ClientOptions, HostPort, NewTopic, PartitionReader, Producer,
-    ProducerOptions, ProducerRecord, ReadBatch, ReaderOptions, StartPosition,
+    Acks, Client, ClientError, NewTopic, PartitionReader, Producer, ProducerOptions,
+    ProducerRecord, ReadBatch, ReaderOptions, StartPosition,
 };
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -100,7 +101,7 @@ impl Histories {
 
 /// All clients of a run.
 pub(super) struct Load {
-    bootstrap: Vec<HostPort>,
+    connector: Connector,
     nodes: u64,
     histories: Histories,
     say: Say,
@@ -116,17 +117,17 @@ fn rack(node: u64) -> String {
 impl Load {
     /// Creates the topics and starts writers and readers.
     pub(super) async fn start(
-        bootstrap: Vec<HostPort>,
+        connector: Connector,
         nodes: u64,
         histories: Histories,
         say: Say,
     ) -> anyhow::Result<Self> {
         let healed = Arc::new(AtomicBool::new(false));
         let (writers, readers) = (JoinSet::new(), JoinSet::new());
-        let mut load = Self { bootstrap, nodes, histories, say, healed, writers, readers };
+        let mut load = Self { connector, nodes, histories, say, healed, writers, readers };
         for (name, acks, again) in TOPICS {
             // Each has a client of its own, since connections fail one by one.
-            let client = load.client().await?;
+            let client = load.connector.connect().await?;
             create(&client, name, PARTITIONS).await?;
             let options = ProducerOptions {
                 acks,
@@ -152,10 +153,6 @@ impl Load {
             }
         }
         Ok(load)
-    }
-
-    async fn client(&self) -> anyhow::Result<Client> {
-        Ok(Client::connect(&self.bootstrap, ClientOptions::default()).await?)
     }
 
     fn reader(&self, client: &Client, (topic, acks): (&str, Acks), partition: u32) -> Reader {
@@ -195,7 +192,7 @@ impl Load {
             }
         }
         self.histories.begin_final(self.say.elapsed());
-        let client = self.client().await?;
+        let client = self.connector.connect().await?;
         for node in 1..=self.nodes {
             for (topic, acks, _) in TOPICS {
                 for partition in 0..PARTITIONS {

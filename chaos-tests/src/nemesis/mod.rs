@@ -5,11 +5,13 @@
 //! Records acknowledged with acks=all must all be there. Those with less may be lost, but
 //! there must never be two values at one offset, duplicates, invented values or skips. What is
 //! written in transactions must all be there or nothing of it. Each job of a queue must end once.
-//! Kafka clients run too, over TLS if the seed is odd. A node that ends by itself is a failure.
+//! Kafka clients run too. If the seed is odd, all clients use TLS, a password and ACLs. A node that
+//! ends by itself is a failure.
 //!
 //! A seed repeats the faults and their order. It does not repeat a run: processes, disks and
 //! networks take the time they take.
 
+mod access;
 mod hurt;
 mod load;
 mod mortal;
@@ -29,6 +31,7 @@ use crate::members::{Habits, Members, Witness};
 use crate::process::world::{World, address};
 use crate::process::{Cluster, KAFKA_LISTEN, Node, binary};
 use crate::transfers::{self, Bank};
+use access::Connector;
 use anyhow::Context as _;
 use futures::future::try_join_all;
 use hurt::Hand;
@@ -132,18 +135,19 @@ async fn in_place(options: Options, world: Option<Arc<World>>) -> anyhow::Result
     let tls_dir = (options.seed % 2 == 1).then(tempfile::tempdir).transpose()?;
     let tls_dir = tls_dir.as_ref().map(tempfile::TempDir::path);
     let config = node_config(options.nodes, tls_dir)?;
-    let cluster = match &world {
-        Some(world) => Cluster::start_in(world, options.nodes, &config).await?,
-        None => Cluster::start_with(options.nodes, &config).await?,
-    };
+    let cluster = Cluster::launch(world.as_ref(), options.nodes, &config)?;
     say.line(&format!("{} nodes in {}", options.nodes, cluster.dir().display()));
     let bootstrap = HostPort::parse_list(&cluster.bootstrap().join(","))?;
+    let connector =
+        Connector { bootstrap: bootstrap.clone(), tls_dir: tls_dir.map(Path::to_owned) };
+    connector.grant().await?;
+    cluster.wait_healthy().await?;
     let histories = Histories::new(options.seed);
     let client = Client::connect(&bootstrap, ClientOptions::default()).await?;
-    let load = Load::start(bootstrap.clone(), options.nodes, histories.clone(), say).await?;
-    let members = members(&bootstrap, &histories, say).await?;
-    let bank = bank(&bootstrap).await?;
-    let crew = crew(&bootstrap).await?;
+    let load = Load::start(connector.clone(), options.nodes, histories.clone(), say).await?;
+    let members = members(&connector, &histories, say).await?;
+    let bank = bank(&connector).await?;
+    let crew = crew(&connector).await?;
     let kafka = kafka_clients(&cluster, &client, tls_dir, say).await?;
     let mut rng = StdRng::seed_from_u64(options.seed);
     let operators = Operators::new(options.nodes + 1, StdRng::from_rng(&mut rng));
@@ -164,6 +168,7 @@ async fn in_place(options: Options, world: Option<Arc<World>>) -> anyhow::Result
 fn node_config(nodes: u64, tls_dir: Option<&Path>) -> anyhow::Result<String> {
     let mut config = KAFKA_LISTEN.to_owned();
     if let Some(dir) = tls_dir {
+        config += "access_control = \"on\"\n";
         // One more node may join.
         let hosts = (1..=nodes + 1).map(address).chain([Ipv4Addr::LOCALHOST]);
         for (option, value) in certificates::create(dir, hosts.map(|ip| ip.to_string()).collect())?
@@ -196,15 +201,23 @@ async fn kafka_clients(
     });
     let bootstrap = cluster.nodes().iter().map(Node::kafka_address).collect();
     let (clock_jumps, delays_close) = (false, false);
-    Ok(KafkaWorkload::start(Environment { network, bootstrap, clock_jumps, delays_close, log }))
+    let login = tls_dir.map(|_| (access::USER, access::PASSWORD));
+    Ok(KafkaWorkload::start(Environment {
+        network,
+        bootstrap,
+        login,
+        clock_jumps,
+        delays_close,
+        log,
+    }))
 }
 
 async fn members(
-    bootstrap: &[HostPort],
+    connector: &Connector,
     histories: &Histories,
     say: Say,
 ) -> anyhow::Result<Members> {
-    let client = || Client::connect(bootstrap, ClientOptions::default());
+    let client = || connector.connect();
     let witness = Witness {
         recorder: histories.strict.clone(),
         now: Arc::new(move || say.elapsed()),
@@ -214,19 +227,19 @@ async fn members(
     for _ in 0..WELL_MANNERED {
         members.join(client().await?);
     }
-    members.spawn(mortal(members.member(), bootstrap.to_vec(), HABITS));
+    members.spawn(mortal(members.member(), connector.clone(), HABITS));
     Ok(members)
 }
 
-async fn bank(bootstrap: &[HostPort]) -> anyhow::Result<Bank> {
-    let client = || Client::connect(bootstrap, ClientOptions::default());
+async fn bank(connector: &Connector) -> anyhow::Result<Bank> {
+    let client = || connector.connect();
     load::create(&client().await?, transfers::TOPIC, transfers::ACCOUNTS).await?;
     let tellers = try_join_all((0..TELLERS).map(|_| client())).await?;
     Bank::open(client().await?, tellers).await
 }
 
-async fn crew(bootstrap: &[HostPort]) -> anyhow::Result<Crew> {
-    let client = || Client::connect(bootstrap, ClientOptions::default());
+async fn crew(connector: &Connector) -> anyhow::Result<Crew> {
+    let client = || connector.connect();
     load::create(&client().await?, crew::TOPIC, crew::PARTITIONS).await?;
     load::create(&client().await?, crew::DEAD_LETTERS, 1).await?;
     let workers = try_join_all((0..WORKERS).map(|_| client())).await?;

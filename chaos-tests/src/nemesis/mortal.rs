@@ -1,10 +1,9 @@
 //! A member of the group that dies again and again without leaving it. It has a runtime of its
 //! own, which is dropped with all its connections.
 
+use super::access::Connector;
 use crate::members::{Habits, Member};
 use anyhow::Context as _;
-use ottla_client::{Client, ClientOptions, HostPort};
-use std::sync::Arc;
 use tokio::runtime::{Builder, Runtime};
 
 /// Ends everything in the runtime at once when it is dropped.
@@ -28,16 +27,15 @@ impl Drop for Life {
 /// Runs the member, drops it and starts it again, until the run is over.
 pub(super) async fn mortal(
     mut member: Member,
-    bootstrap: Vec<HostPort>,
+    connector: Connector,
     Habits { stays, away, .. }: Habits,
 ) -> anyhow::Result<()> {
-    let bootstrap: Arc<[HostPort]> = bootstrap.into();
     loop {
         let life = Life::begin()?;
-        let (alive, bootstrap) = (member.clone(), Arc::clone(&bootstrap));
+        let (alive, connector) = (member.clone(), connector.clone());
         let connect = move || {
-            let bootstrap = Arc::clone(&bootstrap);
-            async move { Client::connect(&bootstrap, ClientOptions::default()).await }
+            let connector = connector.clone();
+            async move { connector.connect().await }
         };
         if let Some(runtime) = &life.0 {
             let lived = runtime.spawn(alive.live(connect));

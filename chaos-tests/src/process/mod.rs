@@ -145,16 +145,22 @@ impl Cluster {
 
     /// The same as [`start`](Self::start), with additional lines for every node's configuration.
     pub async fn start_with(count: u64, options: &str) -> anyhow::Result<Self> {
-        let cluster = Self::begin(Ground::Loopback, count, options, binary()?)?;
+        let cluster = Self::launch(None, count, options)?;
         cluster.wait_healthy().await?;
         Ok(cluster)
     }
 
     /// Starts each node on a host and a disk of its own.
     pub async fn start_in(world: &Arc<World>, count: u64, options: &str) -> anyhow::Result<Self> {
-        let cluster = Self::begin(Ground::World(Arc::clone(world)), count, options, binary()?)?;
+        let cluster = Self::launch(Some(world), count, options)?;
         cluster.wait_healthy().await?;
         Ok(cluster)
+    }
+
+    /// Starts the nodes in a world or on loopback, without waiting for them.
+    pub fn launch(world: Option<&Arc<World>>, count: u64, options: &str) -> anyhow::Result<Self> {
+        let ground = world.map_or(Ground::Loopback, |world| Ground::World(Arc::clone(world)));
+        Self::begin(ground, count, options, binary()?)
     }
 
     /// Formats and starts the nodes.

@@ -199,6 +199,7 @@ impl Load {
         let workload = KafkaWorkload::start(Environment {
             network,
             bootstrap: kafka_bootstrap(self.nodes),
+            login: None,
             clock_jumps: self.clock_jumps,
             delays_close: self.links.delays_close,
             log: Box::new(trace::told),

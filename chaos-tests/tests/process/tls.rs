@@ -10,7 +10,7 @@ use ottla_client::{
 use ottla_host::{ChannelOptions, Network, Tcp};
 use ottla_proto::AUDIT_TOPIC;
 use ottla_proto::v1::topic_service_client::TopicServiceClient;
-use ottla_tls::{ClientAuth, Plain, Tls};
+use ottla_tls::{Plain, Tls};
 use serde_json::Value;
 use std::collections::BTreeSet;
 use std::fs;
@@ -170,7 +170,7 @@ async fn a_running_cluster_is_secured() -> anyhow::Result<()> {
 /// A refusal by each node is in the one topic, wherever its leader is.
 async fn each_node_writes_the_audit_log(cluster: &Cluster, alice: TlsFiles) -> anyhow::Result<()> {
     let (ca, certs) = (alice.ca.clone(), cluster.dir().join("certs"));
-    let tls = Tls::open(alice, ClientAuth::None).await?;
+    let tls = Tls::open(alice).await?;
     let network = ottla_tls::outgoing(Arc::new(Tcp::default()), tls, Plain::Refused);
     for address in cluster.bootstrap() {
         let channel = channel(&network, &address).await?;

@@ -1,5 +1,6 @@
 //! Users and ACLs together, and what follows from them.
 
+use crate::host::{Hosts, address};
 use crate::index::Index;
 use crate::{ANYBODY, Acl, Operation, Permission, Resource, ResourceKind, Rights, User};
 use bytes::Bytes;
@@ -139,13 +140,16 @@ impl Access {
             return Because::Superuser;
         }
         let is = |wanted: &str, name: &str| wanted == ANYBODY || wanted == name;
+        let is_from = |hosts: &str| {
+            Hosts::parse(hosts).zip(address(ask.host)).is_some_and(|(all, one)| all.contains(one))
+        };
         let found = |permission| {
             let mut acls = self.acls.iter().filter(|acl| acl.permission == permission);
             acls.find(|acl| {
                 let rights = Rights::of(acl);
                 (rights.allows(ask.operation) || rights.denies(ask.operation))
                     && is(&acl.user, ask.user)
-                    && is(&acl.host, ask.host)
+                    && (acl.host == ANYBODY || is_from(&acl.host))
                     && acl.is_about(ask.resource)
             })
         };

@@ -1,5 +1,6 @@
 //! Access control lists, with Kafka's meaning, names and numbers.
 
+use crate::host::Hosts;
 use serde::{Deserialize, Serialize};
 use std::fmt;
 use std::str::FromStr;
@@ -12,6 +13,12 @@ pub const ANONYMOUS: &str = "ANONYMOUS";
 
 /// The name of the only resource of the kind [`ResourceKind::Cluster`].
 pub const CLUSTER_NAME: &str = "kafka-cluster";
+
+/// ACLs that one request adds and removes.
+pub const MAX_ACLS_AT_ONCE: usize = 1000;
+
+/// The longest resource, user or host name in an ACL.
+const MAX_NAME_BYTES: usize = 255;
 
 /// A word that is none of those that are known.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -163,13 +170,40 @@ pub struct Acl {
     pub pattern: Pattern,
     /// The user's name, or [`ANYBODY`].
     pub user: String,
-    /// The address that the user comes from, or [`ANYBODY`].
+    /// The address or CIDR range that the user comes from, or [`ANYBODY`].
     pub host: String,
     pub operation: Operation,
     pub permission: Permission,
 }
 
 impl Acl {
+    /// Rejects an ACL that can never match. One that denies would silently protect nothing.
+    ///
+    /// # Errors
+    /// What was expected.
+    pub fn validate(&self) -> Result<(), String> {
+        let Self { kind, name, pattern, user, host, .. } = self;
+        let is_all = *pattern == Pattern::Literal && name == ANYBODY;
+        let is_legal = |c: char| c.is_ascii_alphanumeric() || matches!(c, '.' | '_' | '-');
+        Err(if [name, user, host].iter().any(|one| !(1..=MAX_NAME_BYTES).contains(&one.len())) {
+            format!("an ACL has names of 1 to {MAX_NAME_BYTES} bytes, or `*`")
+        } else if host != ANYBODY && Hosts::parse(host).is_none() {
+            format!("host {host:?}: expected an IP address, a range such as 10.0.0.0/8, or `*`")
+        } else if let Some(bare) = user.strip_prefix("User:") {
+            format!("user {user:?}: expected the name without `User:`, that is {bare:?}")
+        } else if is_all {
+            return Ok(());
+        } else if name == ANYBODY {
+            "no name begins with `*`: for all of a kind the pattern is literal".to_owned()
+        } else if *kind == ResourceKind::Topic && !name.chars().all(is_legal) {
+            format!("no topic can be named {name:?}: to match several, use a prefixed pattern")
+        } else if *kind == ResourceKind::Cluster && !self.is_about(Resource::CLUSTER) {
+            format!("the cluster is named `{CLUSTER_NAME}`, not {name:?}")
+        } else {
+            return Ok(());
+        })
+    }
+
     /// Whether it is about resources of this name.
     pub(crate) fn is_about(&self, resource: Resource<'_>) -> bool {
         self.kind == resource.kind

@@ -1,8 +1,11 @@
 //! The ACLs by user, host and name, so that a decision looks at a few of them, however many
 //! there are.
 
+use crate::host::{Hosts, address};
 use crate::{ANYBODY, Acl, Operation, Pattern, Resource, ResourceKind, Rights, User};
 use foldhash::HashMap;
+use ipnet::IpNet;
+use std::net::IpAddr;
 use std::sync::Arc;
 
 /// Everything that is needed for decisions.
@@ -18,7 +21,8 @@ struct OfUser {
     /// The entry of the user, if there is one.
     user: Option<Arc<User>>,
     from_anywhere: Names,
-    from_host: HashMap<Box<str>, Names>,
+    from_host: HashMap<IpAddr, Names>,
+    from_range: HashMap<IpNet, Names>,
 }
 
 /// The rights on resources by name, for each kind.
@@ -67,9 +71,11 @@ impl Index {
                 ANYBODY => &mut index.of_anybody,
                 name => index.by_name.entry(name.into()).or_default(),
             };
-            let names = match &*acl.host {
-                ANYBODY => &mut of.from_anywhere,
-                host => of.from_host.entry(host.into()).or_default(),
+            let names = match Hosts::parse(&acl.host) {
+                Some(Hosts::One(host)) => of.from_host.entry(host).or_default(),
+                Some(Hosts::Range(range)) => of.from_range.entry(range).or_default(),
+                None if acl.host == ANYBODY => &mut of.from_anywhere,
+                None => continue,
             };
             names.0[place(acl.kind)].add(acl);
         }
@@ -102,8 +108,9 @@ impl Index {
         if of_user.is_some_and(OfUser::is_superuser) {
             return true;
         }
-        let tables: Vec<&OfKind> =
-            self.tables(of_user, host).map(|names| &names.0[place(kind)]).collect();
+        let users = [of_user, Some(&self.of_anybody)].into_iter().flatten();
+        let tables = users.flat_map(|of| of.bound_to(host).chain([&of.from_anywhere]));
+        let tables: Vec<&OfKind> = tables.map(|names| &names.0[place(kind)]).collect();
         if tables.iter().any(|of| of.all.denies(operation)) {
             return false;
         }
@@ -124,29 +131,24 @@ impl Index {
             (of.all.allows(operation) && is_left(b"")) || of.named.iter().enumerate().any(is_one)
         })
     }
-
-    fn tables<'a>(
-        &'a self,
-        of_user: Option<&'a OfUser>,
-        host: &str,
-    ) -> impl Iterator<Item = &'a Names> {
-        [of_user, Some(&self.of_anybody)].into_iter().flatten().flat_map(move |of| {
-            let is_bound = !of.from_host.is_empty();
-            let from_host = is_bound.then(|| of.from_host.get(host)).flatten();
-            [Some(&of.from_anywhere), from_host].into_iter().flatten()
-        })
-    }
 }
 
 impl OfUser {
     fn rights(&self, host: &str, resource: Resource<'_>) -> Rights {
         let (kind, name) = (place(resource.kind), resource.name.as_bytes());
         let from_anywhere = self.from_anywhere.0[kind].rights(name);
-        if self.from_host.is_empty() {
+        if self.from_host.is_empty() && self.from_range.is_empty() {
             return from_anywhere;
         }
-        let from_host = self.from_host.get(host).map(|names| names.0[kind].rights(name));
-        from_anywhere | from_host.unwrap_or_default()
+        self.bound_to(host).fold(from_anywhere, |all, names| all | names.0[kind].rights(name))
+    }
+
+    /// The ACLs that name this host, or a range that contains it.
+    fn bound_to(&self, host: &str) -> impl Iterator<Item = &Names> {
+        address(host).into_iter().flat_map(|host| {
+            let ranges = self.from_range.iter().filter(move |(range, _)| range.contains(&host));
+            self.from_host.get(&host).into_iter().chain(ranges.map(|(_, names)| names))
+        })
     }
 
     fn is_superuser(&self) -> bool {

@@ -14,6 +14,8 @@ mod access;
 #[cfg(feature = "server")]
 mod acl;
 #[cfg(feature = "server")]
+mod host;
+#[cfg(feature = "server")]
 mod index;
 #[cfg(feature = "server")]
 mod rights;
@@ -29,8 +31,8 @@ mod user;
 pub use access::{Access, Ask, Because};
 #[cfg(feature = "server")]
 pub use acl::{
-    ANONYMOUS, ANYBODY, Acl, CLUSTER_NAME, Operation, Pattern, Permission, Resource, ResourceKind,
-    Unknown,
+    ANONYMOUS, ANYBODY, Acl, CLUSTER_NAME, MAX_ACLS_AT_ONCE, Operation, Pattern, Permission,
+    Resource, ResourceKind, Unknown,
 };
 #[cfg(feature = "server")]
 pub use rights::Rights;

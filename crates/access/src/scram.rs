@@ -164,8 +164,9 @@ impl Credential {
 /// Stands for the credential of a user that is not there: the same at each try and on each node,
 /// and not to be told from others without the key.
 #[must_use]
-pub fn decoy(key: &[u8], user: &str) -> Credential {
-    let tag = Mechanism::Sha256.hmac(key, user.as_bytes());
+pub fn decoy(key: &[u8], mechanism: Mechanism, user: &str) -> Credential {
+    // A real user has a different salt for each mechanism.
+    let tag = mechanism.hmac(key, user.as_bytes());
     Credential {
         iterations: DEFAULT_ITERATIONS,
         salt: Bytes::copy_from_slice(&tag.as_ref()[..SALT_BYTES]),
@@ -247,6 +248,12 @@ impl Exchange {
         let (salt, iterations) = (STANDARD.encode(&credential.salt), credential.iterations);
         let challenge = format!("r={nonce},s={salt},i={iterations}");
         Self { mechanism, credential, first, nonce, challenge }
+    }
+
+    /// Whether the exchange verifies this credential.
+    #[must_use]
+    pub fn uses(&self, credential: &Credential) -> bool {
+        self.credential == *credential
     }
 
     /// What the client is told.

@@ -138,7 +138,7 @@ proptest! {
     fn any_message_is_read_or_refused(message in proptest::collection::vec(any::<u8>(), 0..60)) {
         let _read = First::read(&message);
         let first = First::read(b"n,,n=user,r=abc").expect("a first message");
-        let begun = Exchange::begin(Mechanism::Sha256, first, decoy(b"key", "user"), "def");
+        let begun = Exchange::begin(Mechanism::Sha256, first, decoy(b"key", Mechanism::Sha256, "user"), "def");
         prop_assert!(begun.finish(&message).is_err());
     }
 }
@@ -240,10 +240,11 @@ fn a_password_is_known_by_what_is_kept_of_it() {
         assert!(kept.is_password(mechanism, b"pencil") && !kept.is_password(mechanism, b"Pencil"));
         assert_eq!(format!("{kept:?}"), "Credential { iterations: 4096, .. }");
     }
-    let nobody = decoy(b"key", "nobody");
+    let nobody = decoy(b"key", Mechanism::Sha256, "nobody");
     assert!(!nobody.is_password(Mechanism::Sha256, b""));
-    assert_eq!(nobody, decoy(b"key", "nobody"));
-    assert_ne!(nobody.salt, decoy(b"key", "somebody").salt);
+    assert_eq!(nobody, decoy(b"key", Mechanism::Sha256, "nobody"));
+    assert_ne!(nobody.salt, decoy(b"key", Mechanism::Sha256, "somebody").salt);
+    assert_ne!(nobody.salt, decoy(b"key", Mechanism::Sha512, "nobody").salt);
 }
 
 #[test]
@@ -254,5 +255,46 @@ fn names_may_have_commas_and_nobody_acts_for_others() {
     assert_eq!(user("n,a=root,n=eve,r=x"), Err(Refused::Wrong));
     for wrong in ["", "n,,", "n,,n=a", "n,,n=a=b,r=x", "p=tls-unique,,n=a,r=x", "n,,n=a,r="] {
         assert_eq!(user(wrong), Err(Refused::Malformed), "{wrong}");
+    }
+}
+
+fn denial() -> Acl {
+    Acl {
+        kind: ResourceKind::Topic,
+        name: "orders".to_owned(),
+        pattern: Pattern::Literal,
+        user: "system:serviceaccount:shop:billing".to_owned(),
+        host: ANYBODY.to_owned(),
+        operation: Operation::Read,
+        permission: Permission::Deny,
+    }
+}
+
+#[test]
+fn hosts_are_compared_in_canonical_form() {
+    for (written, host) in
+        [("0:0:0:0:0:0:0:1", "::1"), ("::ffff:10.0.0.7", "10.0.0.7"), ("10.1.0.0/16", "10.1.2.3")]
+    {
+        let (mut access, user) = (Access::default(), denial().user);
+        access.add(Acl { permission: Permission::Allow, ..denial() });
+        access.add(Acl { host: written.to_owned(), ..denial() });
+        let (operation, resource) = (Operation::Read, Resource::topic("orders"));
+        let ask = Ask { user: &user, host, operation, resource };
+        assert!(!access.allows(&ask) && !access.because(&ask).is_allowed(), "{written}");
+        assert!(access.allows(&Ask { host: "10.0.0.8", ..ask }));
+    }
+}
+
+#[test]
+fn an_acl_that_can_never_match_is_invalid() {
+    assert_eq!(denial().validate(), Ok(()));
+    for (acl, reason) in [
+        (Acl { host: "10.0.0.0/33".to_owned(), ..denial() }, "IP address"),
+        (Acl { host: "localhost".to_owned(), ..denial() }, "IP address"),
+        (Acl { user: "User:a".to_owned(), ..denial() }, "without `User:`"),
+        (Acl { name: "orders.*".to_owned(), ..denial() }, "prefixed pattern"),
+        (Acl { kind: ResourceKind::Cluster, ..denial() }, "kafka-cluster"),
+    ] {
+        assert!(acl.validate().is_err_and(|why| why.contains(reason)), "{acl}");
     }
 }

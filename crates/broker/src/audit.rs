@@ -6,72 +6,121 @@
 
 use crate::now_ms;
 use ottla_proto::{AUDIT_TOPIC, NodeId, v1};
+use prost::Message as _;
 use serde::Serialize;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
-use tokio::sync::mpsc;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
 
-/// Capacity of the event queue. Further events appear only in the node's log.
-const QUEUE_CAPACITY: usize = 1000;
+/// The memory for queued events of each kind. Further events appear only in the node's log.
+const QUEUE_BYTES: usize = 8 * 1024 * 1024;
 
-/// Longer actions are truncated: one change may contain thousands of ACLs.
-const MAX_ACTION_BYTES: usize = 8 * 1024;
+/// A longer action is split into several records.
+const PART_BYTES: usize = 8 * 1024;
+
+/// The kinds have separate limits, so that a flood of denials cannot displace a change.
+#[derive(Clone, Copy)]
+pub(crate) enum EventKind {
+    Denial,
+    Change,
+}
 
 /// An audit event, stored as JSON.
-#[derive(Debug, Serialize)]
-pub(crate) struct Event {
-    id: String,
+#[derive(Serialize)]
+struct Event<'a> {
+    id: &'a str,
     /// The node that received the request.
     node: u64,
-    user: String,
-    host: String,
-    action: String,
+    user: &'a str,
+    host: &'a str,
+    action: &'a str,
+    /// Such as `2/3`, if the action is split.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    part: Option<String>,
     /// `done`, `refused`, `observed`, or the reason of an error.
-    outcome: String,
-    #[serde(skip)]
-    at_ms: i64,
+    outcome: &'a str,
 }
+
+pub(crate) type EventQueue = mpsc::UnboundedReceiver<(v1::Record, OwnedSemaphorePermit)>;
 
 pub(crate) struct AuditLog {
     node: u64,
     /// `None` without access control, because callers are then unidentified.
-    events: Option<mpsc::Sender<Event>>,
+    events: Option<mpsc::UnboundedSender<(v1::Record, OwnedSemaphorePermit)>>,
+    memory: [Arc<Semaphore>; 2],
     /// Whether the last event was dropped.
     is_full: AtomicBool,
 }
 
 impl AuditLog {
-    pub(crate) fn new(node: NodeId, is_enabled: bool) -> (Self, mpsc::Receiver<Event>) {
-        let (events, receiver) = mpsc::channel(QUEUE_CAPACITY);
-        let events = is_enabled.then_some(events);
-        (Self { node: node.0, events, is_full: AtomicBool::new(false) }, receiver)
+    pub(crate) fn new(node: NodeId, is_enabled: bool) -> (Self, EventQueue) {
+        let (events, receiver) = mpsc::unbounded_channel();
+        let (events, is_full) = (is_enabled.then_some(events), AtomicBool::new(false));
+        let memory = [(); 2].map(|()| Arc::new(Semaphore::new(QUEUE_BYTES)));
+        (Self { node: node.0, events, memory, is_full }, receiver)
     }
 
-    pub(crate) fn append(&self, user: &str, host: &str, action: &str, outcome: &str) {
+    pub(crate) fn append(
+        &self,
+        kind: EventKind,
+        user: &str,
+        host: &str,
+        action: &str,
+        outcome: &str,
+    ) {
         let Some(events) = &self.events else { return };
-        let event = Event {
-            id: format!("{:032x}", rand::random::<u128>()),
-            node: self.node,
-            user: user.to_owned(),
-            host: host.to_owned(),
-            action: action[..action.floor_char_boundary(MAX_ACTION_BYTES)].to_owned(),
-            outcome: outcome.to_owned(),
-            at_ms: now_ms(),
-        };
-        let is_full = events.try_send(event).is_err();
-        if is_full && !self.is_full.load(Relaxed) {
-            tracing::warn!("`{AUDIT_TOPIC}` cannot be written: events are only in this log");
+        let (id, parts) = (&format!("{:032x}", rand::random::<u128>()), split(action));
+        for (index, action) in parts.iter().enumerate() {
+            let part = (parts.len() > 1).then(|| format!("{}/{}", index + 1, parts.len()));
+            let event = Event { id, node: self.node, user, host, action, part, outcome };
+            let record = v1::Record {
+                key: Some(user.to_owned().into()),
+                value: serde_json::to_vec(&event).ok().map(Into::into),
+                timestamp_ms: Some(now_ms()),
+                ..Default::default()
+            };
+            let memory = Arc::clone(&self.memory[kind as usize]);
+            let permit = memory.try_acquire_many_owned(record.encoded_len() as u32);
+            let is_full = !permit.is_ok_and(|permit| events.send((record, permit)).is_ok());
+            if !self.is_full.swap(is_full, Relaxed) && is_full {
+                tracing::warn!("`{AUDIT_TOPIC}` cannot be written: events are only in this log");
+            }
         }
-        self.is_full.store(is_full, Relaxed);
     }
 }
 
-impl Event {
-    pub(crate) fn record(&self) -> v1::Record {
-        v1::Record {
-            key: Some(self.user.clone().into()),
-            value: serde_json::to_vec(self).ok().map(Into::into),
-            timestamp_ms: Some(self.at_ms),
-            ..Default::default()
+fn split(mut text: &str) -> Vec<&str> {
+    let mut parts = Vec::new();
+    while !text.is_empty() {
+        let (part, rest) = text.split_at(text.floor_char_boundary(PART_BYTES));
+        parts.push(part);
+        text = rest;
+    }
+    parts
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use serde_json::Value;
+
+    #[test]
+    fn a_long_change_is_complete_despite_a_flood_of_denials() {
+        let (log, mut queue) = AuditLog::new(NodeId(1), true);
+        for _ in 0..2 * QUEUE_BYTES / PART_BYTES {
+            log.append(EventKind::Denial, "eve", "", &"x".repeat(PART_BYTES), "refused");
         }
+        let change = "€".repeat(PART_BYTES);
+        log.append(EventKind::Change, "admin", "", &change, "done");
+        let (mut bytes, mut action, mut last) = (0, String::new(), Value::Null);
+        while let Ok((record, _)) = queue.try_recv() {
+            bytes += record.encoded_len();
+            last = serde_json::from_slice(&record.value.expect("a value")).expect("JSON");
+            if last["user"] == "admin" {
+                action += last["action"].as_str().expect("text");
+            }
+        }
+        assert!(action == change && last["part"] == "4/4");
+        assert!(bytes < QUEUE_BYTES + 5 * PART_BYTES);
     }
 }

@@ -1,27 +1,35 @@
 //! Writes audit events to their topic.
 
-use crate::audit::Event;
+use crate::audit::EventQueue;
 use crate::internal_topics;
 use crate::log::Partitions;
 use ottla_proto::{AUDIT_TOPIC, ApiError, v1};
 use std::time::Duration;
-use tokio::sync::mpsc;
 use tokio::time::Instant;
 
-const MAX_BATCH_EVENTS: usize = 100;
+/// Well below the default `max.message.bytes`.
+const BATCH_BYTES: usize = 512 * 1024;
 
 const WRITE_TIMEOUT: Duration = Duration::from_secs(10);
 const RETRY_BACKOFF: Duration = Duration::from_secs(1);
 
-/// The initial retention: one month, capped so that it cannot fill a disk. Operators can change it.
-const RETENTION: [(&str, &str); 2] =
-    [("retention.ms", "2592000000"), ("retention.bytes", "1073741824")];
+/// The initial options. Only age removes records, because any user can cause events. They override
+/// the cluster's defaults.
+const OPTIONS: [(&str, &str); 3] =
+    [("retention.ms", "2592000000"), ("retention.bytes", "-1"), ("cleanup.policy", "delete")];
 
 /// Writes events to the topic until the node stops.
-pub(crate) async fn run(partitions: Partitions, mut events: mpsc::Receiver<Event>) {
-    let mut batch = Vec::new();
-    while events.recv_many(&mut batch, MAX_BATCH_EVENTS).await > 0 {
-        let records = v1::RecordSet { records: batch.drain(..).map(|e| e.record()).collect() };
+pub(crate) async fn run(partitions: Partitions, mut events: EventQueue) {
+    while let Some((first, permit)) = events.recv().await {
+        let mut records = v1::RecordSet { records: vec![first] };
+        let (mut bytes, mut memory) = (0, vec![permit]);
+        while bytes < BATCH_BYTES
+            && let Ok((record, permit)) = events.try_recv()
+        {
+            bytes += permit.num_permits();
+            records.records.push(record);
+            memory.push(permit);
+        }
         while let Err(error) = write(&partitions, records.clone()).await {
             if !error.is_retriable() && !error.is_indefinite() {
                 tracing::warn!("events are not in `{AUDIT_TOPIC}`: {error}");
@@ -36,7 +44,7 @@ async fn write(partitions: &Partitions, records: v1::RecordSet) -> Result<(), Ap
     let deadline = Instant::now() + WRITE_TIMEOUT;
     let topic = || v1::CreateTopicRequest {
         partitions: 1,
-        configs: RETENTION.map(|(option, value)| (option.to_owned(), value.to_owned())).into(),
+        configs: OPTIONS.map(|(option, value)| (option.to_owned(), value.to_owned())).into(),
         ..Default::default()
     };
     let image = internal_topics::ensure_with(&partitions.metadata, AUDIT_TOPIC, topic, deadline);

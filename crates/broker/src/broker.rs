@@ -58,9 +58,13 @@ impl Broker {
     ) -> RequestContext {
         RequestContext {
             quota: self.quotas.account(client_id, principal.quota_name()),
+            host: match principal.host() {
+                "" => session.map(Session::host),
+                host => host.parse().ok(),
+            },
             principal,
             authorizer: Arc::clone(&self.authorizer),
-            host: session.map(Session::host),
+            listener: session.map(|session| Arc::clone(&session.listener().name)),
             connection,
         }
     }

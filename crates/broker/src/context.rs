@@ -1,10 +1,12 @@
 //! The caller and connection of a request.
 
+use crate::NodeInfo;
 use crate::auth::{Authorizer, Permission, Principal};
 use crate::connection::Connection;
 use crate::quotas::{Quota, QuotaAccount, Throttle};
 use ottla_access::{Operation, Resource, Rights};
-use ottla_proto::ApiError;
+use ottla_metadata::records::{Addresses, DEFAULT_LISTENER};
+use ottla_proto::{ApiError, Leader, v1};
 use std::net::IpAddr;
 use std::sync::Arc;
 use tokio::time::{Instant, sleep};
@@ -16,6 +18,8 @@ pub struct RequestContext {
     pub(crate) authorizer: Arc<Authorizer>,
     pub(crate) quota: QuotaAccount,
     pub(crate) host: Option<IpAddr>,
+    /// The listener that the client came through.
+    pub(crate) listener: Option<Arc<str>>,
     /// Limits the memory of responses. The console's connections have no such limit.
     pub(crate) connection: Option<Arc<Connection>>,
 }
@@ -33,6 +37,36 @@ impl RequestContext {
     /// The client's address.
     pub fn host(&self) -> String {
         self.host.map_or_else(String::new, |host| host.to_string())
+    }
+
+    /// The user whose ACLs limit the work that outlasts this request, if any do.
+    pub(crate) fn acl_user(&self) -> Option<String> {
+        let is_exempt = self.authorizer.is_disabled() || self.principal.is_node();
+        (!is_exempt).then(|| self.principal.name().to_owned())
+    }
+
+    /// A node's addresses on the listener that the client came through.
+    pub fn addresses(&self, node: &NodeInfo) -> Addresses {
+        node.addresses(self.listener.as_deref().unwrap_or(DEFAULT_LISTENER))
+    }
+
+    /// The gRPC address of those.
+    pub fn endpoint(&self, node: &NodeInfo) -> Option<v1::Endpoint> {
+        self.addresses(node).grpc.map(|(host, port)| v1::Endpoint { host, port: port.into() })
+    }
+
+    pub(crate) fn uses_default_listener(&self) -> bool {
+        self.listener.as_deref().is_none_or(|name| name == DEFAULT_LISTENER)
+    }
+
+    /// Translates an error's redirect, which has the address that nodes use, for the client.
+    pub fn redirect(&self, mut error: ApiError) -> ApiError {
+        if let Some(leader) = error.leader.take_if(|_| !self.uses_default_listener()) {
+            let image = self.authorizer.metadata.image();
+            let address = image.brokers.get(&leader.node_id).and_then(|it| self.addresses(it).grpc);
+            error.leader = address.map(|(host, port)| Leader { host, port, ..leader });
+        }
+        error
     }
 
     pub(crate) fn connected_at(&self) -> Option<Instant> {
@@ -74,6 +108,24 @@ impl RequestContext {
     pub fn can_describe(&self, resource: Resource<'_>) -> bool {
         !self.authorizer.is_enforced()
             || self.authorizer.allows(&self.principal, Operation::Describe, resource)
+    }
+
+    /// Whether a response may name a topic. A deleted topic has no name.
+    pub fn can_see_topic(&self, name: &str) -> bool {
+        name.is_empty() || self.can_describe(Resource::topic(name))
+    }
+
+    /// Whether a list may include a group. As in Kafka, Describe on the cluster shows all.
+    pub(crate) fn can_list_group(&self, name: &str) -> bool {
+        self.can_describe(Resource::CLUSTER) || self.can_describe(Resource::group(name))
+    }
+
+    /// Removes the name from an error about a hidden topic that the client gave by its id.
+    pub fn hide_topic(&self, name: &str, error: ApiError) -> ApiError {
+        if self.can_see_topic(name) {
+            return error;
+        }
+        ApiError { message: error.message.replace(&format!("`{name}`"), "with this id"), ..error }
     }
 
     /// All ACL operations that the caller has on a resource.

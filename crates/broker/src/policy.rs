@@ -9,12 +9,9 @@ use crate::log::*;
 use crate::operation::Policy;
 use crate::share::*;
 use crate::transaction::*;
-use ottla_access::Operation::{
-    self, Alter, Create, Delete, Describe, DescribeConfigs, Read, Write,
-};
-use ottla_access::{Resource, ResourceKind};
+use ottla_access::Operation::{self, Alter, Delete, Describe, DescribeConfigs, Read, Write};
 use ottla_proto::internal::v1 as internal;
-use ottla_proto::v1;
+use ottla_proto::{is_internal_topic, v1};
 use std::slice;
 
 /// A row is `operation: permission, audit;`, where `op` is the operation. The audit rule is
@@ -50,7 +47,7 @@ policies! { op =>
     v1::SearchRequest: P::topic(Read, &op.topic), not_audited;
     ListOffset: P::topic(Describe, &op.topic), not_audited;
     EndOfEpoch: P::topic(Describe, &op.topic), not_audited;
-    v1::DeleteRecordsRequest: P::topic(Delete, &op.topic), audited;
+    v1::DeleteRecordsRequest: change_topic(Delete, &op.topic), audited;
 
     // Topics
     v1::GetMetadataRequest: named_topics(&op.topics), not_audited;
@@ -59,8 +56,8 @@ policies! { op =>
     ListVisibleTopics: P::PerResource, not_audited;
     FindTopic: P::PerResource, audited_inside;
     v1::DescribeTopicRequest: P::topic(Describe, &op.name), not_audited;
-    v1::CreateTopicRequest: P::OnClusterOr(Create, Resource::topic(&op.name)), audited;
-    v1::CreatePartitionsRequest: P::topic(Alter, &op.name), audited;
+    v1::CreateTopicRequest: P::create_topic(&op.name), audited;
+    v1::CreatePartitionsRequest: change_topic(Alter, &op.name), audited;
     v1::DeleteTopicRequest: P::topic(Delete, &op.name), audited;
     DeleteTopicById: P::topic(Delete, &op.name),
         audited("DeleteTopicRequest {{ name: {:?}, id: {:?} }}", op.name, op.id);
@@ -69,7 +66,7 @@ policies! { op =>
     DescribeTopicConfig: P::topic(DescribeConfigs, &op.name), not_audited;
     DescribeNodeConfig: P::cluster(DescribeConfigs), not_audited;
     DescribeQuotas: P::cluster(DescribeConfigs), not_audited;
-    v1::AlterTopicConfigRequest: P::topic(Operation::AlterConfigs, &op.name), audited;
+    v1::AlterTopicConfigRequest: change_topic(Operation::AlterConfigs, &op.name), audited;
     v1::AlterConfigRequest: P::cluster(Operation::AlterConfigs), audited;
     AlterConfigs: P::PerResource, audited_inside;
     AlterQuota: P::cluster(Operation::AlterConfigs), audited;
@@ -100,7 +97,7 @@ policies! { op =>
         op.name, op.superuser, op.passwords.len(), op.forget.len()
     );
     v1::DeleteUserRequest: P::cluster(Alter), audited;
-    v1::AlterAclsRequest: P::cluster(Alter), audited;
+    v1::AlterAclsRequest: P::cluster(Alter), audited("{}", describe_change(op));
     DeleteAcls<'_>: P::cluster(Alter), audited_inside;
 
     // Consumer groups
@@ -115,7 +112,7 @@ policies! { op =>
     SyncGroup: P::group(Read, &op.0), not_audited;
     ClassicHeartbeat: P::group(Read, &op.0), not_audited;
     LeaveGroup: P::group(Read, &op.0), not_audited;
-    // Each offset also needs Read on its topic.
+    // Each offset also needs Read on its topic. It audits commits from outside the group itself.
     CommitOffsets: match &op.transaction {
         Some((_, of)) => P::transactional_id(Write, &of.id).and(P::group(Read, &op.group)),
         None => P::group(Read, &op.group),
@@ -133,7 +130,7 @@ policies! { op =>
     v1::DeleteGroupRequest: P::group(Delete, &op.group), audited;
 
     // Producers and transactions
-    v1::InitProducerIdRequest: P::OnAny(Write, ResourceKind::Topic), not_audited;
+    v1::InitProducerIdRequest: P::Idempotence, not_audited;
     InitTransactions: P::transactional_id(Write, &op.id), not_audited;
     // Each partition also needs Write on its topic.
     AddPartitions: P::transactional_id(Write, &op.id), not_audited;
@@ -154,6 +151,7 @@ policies! { op =>
     ReleaseJobs: P::Release, not_audited;
     ListShareGroups: P::PerResource, not_audited;
     v1::DescribeShareGroupRequest: P::group(Describe, &op.group), not_audited;
+    DescribeShareGroup: P::group(Describe, &op.0), not_audited;
     v1::AlterShareGroupRequest: alter_share_group(op), audited;
     v1::CancelJobsRequest: P::group(Read, &op.group).and(named_topics(slice::from_ref(&op.topic))),
         audited;
@@ -171,8 +169,14 @@ policies! { op =>
 fn produce(request: &v1::ProduceRequest) -> P<'_> {
     match &*request.transactional_id {
         "" => P::topic(Write, &request.topic),
-        id => P::topic(Write, &request.topic).and(P::transactional_id(Write, id)),
+        id => P::transactional_id(Write, id).and(P::topic(Write, &request.topic)),
     }
+}
+
+/// A wildcard on topics must not let a user empty the audit log, or the coordinators' state.
+fn change_topic(operation: Operation, name: &str) -> P<'_> {
+    let on_topic = P::topic(operation, name);
+    if is_internal_topic(name) { on_topic.and(P::cluster(Alter)) } else { on_topic }
 }
 
 /// A hidden topic that is named is rejected, because a client would wait for an omitted one.

@@ -1,7 +1,7 @@
 //! Starts and stops the broker, and runs its background tasks.
 
 use crate::admin::NodeSettings;
-use crate::audit::{AuditLog, Event};
+use crate::audit::{AuditLog, EventQueue};
 use crate::auth::{AccessMode, AuthOptions, Authorizer};
 use crate::connection::Budget;
 use crate::forward::Router;
@@ -22,7 +22,7 @@ use ottla_trace::Tracer;
 use parking_lot::Mutex;
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::sync::{Semaphore, mpsc, watch};
+use tokio::sync::{Semaphore, watch};
 use tokio::task::JoinSet;
 use tokio::time::timeout;
 
@@ -47,7 +47,7 @@ pub struct BrokerOptions {
 /// The node's handle on its broker. Adapters get only the [`Broker`].
 pub struct BrokerRuntime {
     pub broker: Arc<Broker>,
-    audit_events: Mutex<Option<mpsc::Receiver<Event>>>,
+    audit_events: Mutex<Option<EventQueue>>,
     backlog: watch::Sender<Arc<Vec<ListedShareGroup>>>,
 }
 
@@ -57,6 +57,7 @@ impl BrokerRuntime {
     pub fn start(options: BrokerOptions) -> Self {
         let BrokerOptions { cluster_id, node_id, metadata, replicas, peers, auth, .. } = options;
         let (audit, events) = AuditLog::new(node_id, auth.mode != AccessMode::Off);
+        let authorizer = Arc::new(Authorizer::new(auth, metadata.clone(), audit));
         let partitions =
             Partitions::new(node_id, metadata.clone(), replicas.clone(), Arc::clone(&peers));
         let groups = GroupCoordinator::start(replicas.clone(), options.groups);
@@ -76,7 +77,7 @@ impl BrokerRuntime {
         );
         let router = Router { coordinator, metadata: metadata.clone(), peers: Arc::clone(&peers) };
         let transactions = Transactions { router, replicas: replicas.clone(), ids };
-        let records = JobRecords::new(partitions.clone());
+        let records = JobRecords::new(partitions.clone(), Arc::clone(&authorizer));
         let coordinator = ShareCoordinator::start(replicas.clone(), Arc::new(records.clone()));
         let router = Router { coordinator, metadata: metadata.clone(), peers: Arc::clone(&peers) };
         let cpus = std::thread::available_parallelism().map_or(1, usize::from);
@@ -84,7 +85,7 @@ impl BrokerRuntime {
             cluster_id,
             node_id,
             settings: options.settings,
-            authorizer: Arc::new(Authorizer::new(auth, metadata.clone(), audit)),
+            authorizer,
             lags: LagMeter::new(groups.clone(), partitions.clone(), options.max_lag_partitions),
             metadata,
             replicas,
@@ -107,12 +108,15 @@ impl BrokerRuntime {
 
     /// Starts the background tasks, once the node has joined its cluster.
     pub fn spawn_tasks(&self, tasks: &mut JoinSet<()>, records_lag_history: bool) {
+        self.broker.authorizer.mark_joined();
         if let Some(events) = self.audit_events.lock().take() {
             // Detached, so that it still writes while the node hands its partitions over.
             tokio::spawn(audit_writer::run(self.broker.partitions.clone(), events));
         }
         let broker = Arc::clone(&self.broker);
         tasks.spawn(async move { share::retention::run(&broker).await });
+        let authorizer = Arc::clone(&self.broker.authorizer);
+        tasks.spawn(async move { authorizer.follow_keys().await });
         if records_lag_history {
             let broker = Arc::clone(&self.broker);
             tasks.spawn(async move { broker.lag_history.follow(&broker.lags).await });

@@ -2,7 +2,8 @@
 
 use crate::connection::Connection;
 use clap::Subcommand;
-use ottla_access::{ANYBODY, CLUSTER_NAME, Operation, Pattern, Permission, ResourceKind};
+use ottla_access::{ANYBODY, Acl, CLUSTER_NAME, Operation, Pattern, Permission, ResourceKind};
+use ottla_cli::failure::warn;
 use ottla_cli::output::{self, Format, table};
 use ottla_client::v1;
 use serde_json::{Value, json};
@@ -21,6 +22,7 @@ Examples:
   ottla acl add alice write --topic orders
   ottla acl add billing read --topic-prefix orders. --group billing
   ottla acl add alice create,delete --topic-prefix alice.
+  ottla acl add shop write --topic orders --transactional-id-prefix shop-
   ottla acl add '*' read --topic public
   ottla acl add bob all --topic secrets --deny")]
     Add(Change),
@@ -56,7 +58,7 @@ pub(crate) struct Change {
     #[command(flatten)]
     resources: Resources,
 
-    /// The address that the user comes from.
+    /// The IP address that the user connects from, or a range such as 10.0.0.0/8.
     #[arg(long, value_name = "ADDRESS", default_value = ANYBODY)]
     host: String,
 
@@ -87,6 +89,14 @@ struct Resources {
     /// All groups whose names begin so.
     #[arg(long, value_name = "PREFIX")]
     group_prefix: Vec<String>,
+
+    /// A transactional id; `*` for all.
+    #[arg(long, value_name = "ID")]
+    transactional_id: Vec<String>,
+
+    /// All transactional ids with this prefix.
+    #[arg(long, value_name = "PREFIX")]
+    transactional_id_prefix: Vec<String>,
 
     /// The cluster itself: nodes, options, users, and topics yet to be created.
     #[arg(long)]
@@ -135,6 +145,10 @@ struct Resource {
     #[arg(long, value_name = "NAME")]
     group: Option<String>,
 
+    /// A transactional id.
+    #[arg(long, value_name = "ID")]
+    transactional_id: Option<String>,
+
     /// The cluster.
     #[arg(long)]
     cluster: bool,
@@ -167,7 +181,15 @@ impl Change {
     /// One for each operation on each resource.
     fn acls(&self) -> Vec<v1::Acl> {
         let permission = if self.deny { Permission::Deny } else { Permission::Allow };
-        let Resources { topic, topic_prefix, group, group_prefix, cluster } = &self.resources;
+        let Resources {
+            topic,
+            topic_prefix,
+            group,
+            group_prefix,
+            transactional_id,
+            transactional_id_prefix,
+            cluster,
+        } = &self.resources;
         let of = |kind, pattern, names: &[String]| {
             names.iter().map(|name| (kind, pattern, name.clone())).collect::<Vec<_>>()
         };
@@ -177,6 +199,8 @@ impl Change {
             of(ResourceKind::Topic, Pattern::Prefixed, topic_prefix),
             of(ResourceKind::Group, Pattern::Literal, group),
             of(ResourceKind::Group, Pattern::Prefixed, group_prefix),
+            of(ResourceKind::TransactionalId, Pattern::Literal, transactional_id),
+            of(ResourceKind::TransactionalId, Pattern::Prefixed, transactional_id_prefix),
             of(ResourceKind::Cluster, Pattern::Literal, cluster.as_slice()),
         ];
         let acl = |(kind, pattern, name): (ResourceKind, Pattern, String), operation: Operation| {
@@ -210,6 +234,12 @@ async fn list(args: &List) -> anyhow::Result<()> {
     if let Some(user) = &args.of {
         acls.retain(|acl| acl.user == *user);
     }
+    // Earlier releases accepted such ACLs.
+    for acl in acls.iter().filter_map(parse) {
+        if let Err(why) = acl.validate() {
+            warn(&format!("\"{acl}\" never matches: {why}"), args.connection.format);
+        }
+    }
     if args.connection.format == Format::Json {
         let acls: Vec<Value> = acls.iter().map(shown_json).collect();
         return Ok(output::json(&json!({ "acls": acls }))?);
@@ -229,6 +259,20 @@ async fn list(args: &List) -> anyhow::Result<()> {
     Ok(output::line(&table(&head, rows))?)
 }
 
+/// Returns `None` if a later release has added one of its numbers.
+fn parse(acl: &v1::Acl) -> Option<Acl> {
+    let code = |number: i32| i8::try_from(number).unwrap_or(-1);
+    Some(Acl {
+        kind: ResourceKind::of_code(code(acl.kind))?,
+        name: acl.name.clone(),
+        pattern: Pattern::of_code(code(acl.pattern))?,
+        user: acl.user.clone(),
+        host: acl.host.clone(),
+        operation: Operation::of_code(code(acl.operation))?,
+        permission: Permission::of_code(code(acl.permission))?,
+    })
+}
+
 fn shown_json(acl: &v1::Acl) -> Value {
     json!({
         "user": acl.user,
@@ -242,9 +286,10 @@ fn shown_json(acl: &v1::Acl) -> Value {
 }
 
 async fn check(args: Check) -> anyhow::Result<ExitCode> {
-    let (kind, name) = match (args.of.topic, args.of.group) {
-        (Some(topic), _) => (ResourceKind::Topic, topic),
-        (_, Some(group)) => (ResourceKind::Group, group),
+    let (kind, name) = match (args.of.topic, args.of.group, args.of.transactional_id) {
+        (Some(topic), ..) => (ResourceKind::Topic, topic),
+        (_, Some(group), _) => (ResourceKind::Group, group),
+        (.., Some(id)) => (ResourceKind::TransactionalId, id),
         _ => (ResourceKind::Cluster, CLUSTER_NAME.to_owned()),
     };
     let request = v1::CheckAccessRequest {

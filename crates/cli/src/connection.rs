@@ -67,7 +67,7 @@ impl Connection {
             client_id: self.client_id.clone(),
             ..ClientOptions::default()
         };
-        let client = self.tls.credentials().connect(&bootstrap, options).await;
+        let client = self.tls.connect(&bootstrap, options).await;
         if let (Err(_), Some(profile), Format::Text) = (&client, &self.profile, self.format) {
             warn(&format!("profile {profile} is in use: {}", self.bootstrap), self.format);
         }

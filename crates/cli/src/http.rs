@@ -34,7 +34,7 @@ pub struct Response {
 }
 
 impl HttpClient {
-    /// Creates a client that trusts the authorities in `credentials` and does not log in.
+    /// Creates a client with the CAs and the certificate in `credentials`. It does not log in.
     ///
     /// # Errors
     /// The TLS files are incomplete or unreadable.
@@ -43,17 +43,18 @@ impl HttpClient {
         timeout: Duration,
         max_body_bytes: u64,
     ) -> anyhow::Result<Self> {
-        let roots =
-            credentials.files()?.map(|files| ottla_tls::authorities(&files.ca)).transpose()?;
+        let files = credentials.files()?;
+        let uses_tls = files.is_some();
+        let tls = files.map_or(Ok(ottla_tls::ureq_config([].iter())), ottla_tls::ureq_config_of)?;
         let config = Agent::config_builder()
-            .tls_config(ottla_tls::ureq_config(roots.iter().flatten()))
+            .tls_config(tls)
             // Nodes are reached directly, as with gRPC, whatever HTTP_PROXY and the like say.
             .proxy(None)
             .max_redirects(0)
             .http_status_as_error(false)
             // Only ends the blocking thread: `get` reports the timeout earlier.
             .timeout_global(Some(timeout.saturating_add(Duration::from_secs(1))));
-        let (agent, uses_tls) = (config.build().into(), roots.is_some());
+        let agent = config.build().into();
         Ok(Self { agent, uses_tls, timeout, max_body_bytes, authorization: None })
     }
 

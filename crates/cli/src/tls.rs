@@ -1,6 +1,6 @@
 //! How a cluster is reached with TLS, and as whom, by flags.
 
-use ottla_client::Credentials;
+use ottla_client::{Client, ClientError, ClientOptions, Credentials, HostPort};
 use std::path::PathBuf;
 
 /// The variables are those of a node's options, so that a command in its container speaks to
@@ -31,9 +31,32 @@ pub struct TlsFlags {
     /// before every call, so that another program can replace it.
     #[arg(long, value_name = "FILE", env = "OTTLA_TOKEN_FILE", conflicts_with = "user")]
     token_file: Option<PathBuf>,
+
+    /// Send the password or token without TLS, to a listener that allows it.
+    #[arg(long, env = "OTTLA_PLAINTEXT_LOGIN")]
+    plaintext_login: bool,
 }
 
 impl TlsFlags {
+    /// Connects to a cluster.
+    ///
+    /// # Errors
+    /// Those of [`Credentials::connect`].
+    pub async fn connect(
+        &self,
+        bootstrap: &[HostPort],
+        options: ClientOptions,
+    ) -> Result<Client, ClientError> {
+        let credentials = self.credentials();
+        if self.plaintext_login
+            && self.tls_ca.is_none()
+            && let Some(login) = credentials.login()?
+        {
+            return Client::connect_plaintext_as(&login, bootstrap, options).await;
+        }
+        credentials.connect(bootstrap, options).await
+    }
+
     /// What the flags say.
     #[must_use]
     pub fn credentials(&self) -> Credentials {

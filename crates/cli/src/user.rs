@@ -5,6 +5,8 @@ use anyhow::Context as _;
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use clap::Subcommand;
+use ottla_access::MAX_ACLS_AT_ONCE;
+use ottla_cli::failure::warn;
 use ottla_cli::output::{self, Format, printable, table};
 use ottla_client::{UserChange, v1};
 use serde_json::json;
@@ -39,11 +41,13 @@ Examples:
   ottla user password alice
   ottla user password alice --new-password-file alice.txt")]
     Password(Password),
-    /// Delete a user. Its access ends at once; its ACLs are kept.
+    /// Delete a user. Its password logins end immediately. Without --with-acls, its ACLs still
+    /// apply to certificates and tokens with its name.
     #[command(after_help = "\
 Examples:
-  ottla user delete alice")]
-    Delete(Named),
+  ottla user delete alice
+  ottla user delete alice --with-acls")]
+    Delete(Delete),
 }
 
 #[derive(clap::Args)]
@@ -71,10 +75,14 @@ pub(crate) struct Password {
 }
 
 #[derive(clap::Args)]
-pub(crate) struct Named {
+pub(crate) struct Delete {
     /// The user.
     #[arg(value_name = "USER")]
     name: String,
+
+    /// Also remove the ACLs that allow it something. The user need not have a password.
+    #[arg(long)]
+    with_acls: bool,
 
     #[command(flatten)]
     connection: Connection,
@@ -92,13 +100,30 @@ pub(crate) async fn run(command: Command) -> anyhow::Result<ExitCode> {
             set(user, UserChange { expected, ..UserChange::default() }).await?;
         }
         Command::List(connection) => list(&connection).await?,
-        Command::Delete(Named { name, connection }) => {
-            connection.client().await?.admin().delete_user(&name).await?;
-            let text = || format!("deleted user {}", printable(&name));
-            connection.format.print(text, || json!({ "deleted": name }))?;
-        }
+        Command::Delete(args) => delete(args).await?,
     }
     Ok(ExitCode::SUCCESS)
+}
+
+async fn delete(Delete { name, with_acls, connection }: Delete) -> anyhow::Result<()> {
+    let admin = connection.client().await?.admin();
+    let mut acls = admin.list_acls().await?;
+    acls.retain(|acl| acl.user == name && acl.permission() == v1::AclPermission::Allow);
+    let removed = if with_acls { acls.len() } else { 0 };
+    // The ACLs go first, so that the command can be repeated after a failure.
+    for chunk in acls[..removed].chunks(MAX_ACLS_AT_ONCE) {
+        admin.alter_acls(Vec::new(), chunk.to_vec()).await?;
+    }
+    match admin.delete_user(&name).await {
+        Err(error) if removed > 0 && error.reason() == Some(v1::ErrorReason::UnknownUser) => {}
+        deleted => deleted?,
+    }
+    if acls.len() > removed {
+        let message = "its ACLs still apply to certificates and tokens; --with-acls removes them";
+        warn(message, connection.format);
+    }
+    let text = || format!("deleted user {}", printable(&name));
+    Ok(connection.format.print(text, || json!({ "deleted": name, "removed_acls": removed }))?)
 }
 
 /// A password that nobody has to remember.

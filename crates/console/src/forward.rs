@@ -1,11 +1,12 @@
 //! Forwards a call to the node named in its header.
 //!
-//! This node's certificate has full access to other nodes. With access control, a call is therefore
-//! forwarded only with a login, which takes precedence over the certificate.
+//! This node authenticates the caller and passes on its name and address, so the other node
+//! applies the caller's ACLs instead of granting this node's access.
 
 use futures::future::BoxFuture;
 use http::{HeaderMap, HeaderName, Version, header};
 use ottla_broker::Broker;
+use ottla_broker::auth::{Authorizer, Principal};
 use ottla_grpc_api::GrpcPeers;
 use ottla_proto::v1::ErrorReason;
 use ottla_proto::{ApiError, CLIENT_ID_HEADER, NodeId};
@@ -19,8 +20,7 @@ use tower_service::Service;
 /// The id of the target node.
 const NODE_HEADER: &str = "ottla-node";
 
-const FORWARDED_HEADERS: [HeaderName; 3] =
-    [header::AUTHORIZATION, header::CONTENT_TYPE, header::TE];
+const FORWARDED_HEADERS: [HeaderName; 2] = [header::CONTENT_TYPE, header::TE];
 const FORWARDED_GRPC_HEADERS: [&str; 2] = ["grpc-timeout", CLIENT_ID_HEADER];
 
 #[derive(Clone)]
@@ -42,10 +42,6 @@ impl<S> Forward<S> {
         let node_id = NodeId(node_id.ok_or_else(unknown)?);
         if node_id == self.broker.node_id() {
             return Ok(None);
-        }
-        if !self.broker.authorizer().is_disabled() && !headers.contains_key(header::AUTHORIZATION) {
-            let message = "log in to ask another node";
-            return Err(ApiError::new(ErrorReason::AuthenticationFailed, message));
         }
         let catalog = self.broker.catalog();
         let node = catalog.node(node_id).ok_or_else(unknown)?;
@@ -83,6 +79,13 @@ async fn forward(mut channel: Channel, request: http::Request<Body>) -> http::Re
     let kept = all.filter_map(|name| Some((name.clone(), parts.headers.remove(&name)?)));
     let headers = kept.collect();
     (parts.headers, parts.version) = (headers, Version::HTTP_2);
+    // Without access control there is no principal.
+    if let Some(principal) = parts.extensions.get::<Arc<Principal>>() {
+        let Ok(caller) = Authorizer::forwarding_header(principal).parse() else {
+            return Status::internal("the caller cannot be forwarded").into_http();
+        };
+        parts.headers.insert(header::AUTHORIZATION, caller);
+    }
     parts.extensions.clear();
     let response = async {
         std::future::poll_fn(|context| channel.poll_ready(context)).await?;

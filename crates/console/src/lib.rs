@@ -19,7 +19,10 @@ use axum::routing::get;
 use forward::Forward;
 use guard::Guard;
 use ottla_broker::Broker;
+use ottla_broker::auth::Session;
 use ottla_grpc_api::{GrpcPeers, Identified, Timed};
+use ottla_proto::ApiError;
+use ottla_proto::v1::ErrorReason;
 use std::sync::Arc;
 use tonic::service::Routes;
 use tonic_web::GrpcWebLayer;
@@ -33,14 +36,19 @@ pub struct Console {
     /// Whether the page may make changes without access control.
     pub allows_writes: bool,
     pub advertised_host: String,
+    /// Whether the gRPC port admits only clients with a certificate.
+    pub requires_certificate: bool,
 }
 
 impl Console {
     /// The server must add the `Arc<Session>` of its connection to each request.
     pub fn router(self) -> Router {
-        let Self { broker, peers, routes, allows_writes, advertised_host } = self;
+        let Self { broker, peers, routes, allows_writes, advertised_host, requires_certificate } =
+            self;
         let authorizer = Arc::clone(broker.authorizer());
         let guard = Guard::new(authorizer.is_enforced(), allows_writes, advertised_host);
+        // Without access control, the certificate is all that protects the records.
+        let requires_certificate = requires_certificate && !authorizer.is_enforced();
         // Settings that the page needs before its first call.
         let settings = serde_json::json!({
             "cluster_id": broker.cluster_id(),
@@ -50,24 +58,35 @@ impl Console {
             "read_only": guard.is_read_only(),
         });
         let settings = settings.to_string();
-        let calls = Identified { inner: routes, authorizer };
-        let calls = Timed { inner: calls, metrics: Arc::clone(broker.metrics()) };
-        let calls = Forward { inner: calls, broker, peers };
+        let calls = Timed { inner: routes, metrics: Arc::clone(broker.metrics()) };
+        let calls = Identified { inner: Forward { inner: calls, broker, peers }, authorizer };
         let calls = GrpcWebLayer::new().layer(calls);
         Router::new()
             .route_service("/{service}/{method}", calls)
-            .route_layer(middleware::from_fn_with_state(Arc::new(guard), admit))
+            .route_layer(middleware::from_fn_with_state(
+                (Arc::new(guard), requires_certificate),
+                admit,
+            ))
             .route("/console/settings", get(move || std::future::ready(settings.clone())))
             .merge(page::router())
     }
 }
 
 /// Admits the calls that the page may make.
-async fn admit(State(guard): State<Arc<Guard>>, request: Request, next: Next) -> Response {
+async fn admit(
+    State((guard, requires_certificate)): State<(Arc<Guard>, bool)>,
+    request: Request,
+    next: Next,
+) -> Response {
     let kind = request.headers().get(header::CONTENT_TYPE);
     // A 404 lets plain gRPC clients report that they are using the wrong port.
     if !kind.is_some_and(|kind| kind.as_bytes().starts_with(b"application/grpc-web")) {
         return StatusCode::NOT_FOUND.into_response();
+    }
+    let session = request.extensions().get::<Arc<Session>>();
+    if requires_certificate && !session.is_some_and(|session| session.has_certificate()) {
+        let message = "the console requires HTTPS and a client certificate (`tls_client_auth`)";
+        return tonic::Status::from(ApiError::new(ErrorReason::AccessDenied, message)).into_http();
     }
     if let Err(error) = guard.check(request.headers(), request.uri().path()) {
         return tonic::Status::from(error).into_http();

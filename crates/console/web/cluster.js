@@ -56,6 +56,7 @@ function problems(health, disks) {
   for (const [key, state, runbook] of PARTITIONS) {
     if (health[key].length) found.push([describePartitions(health[key], state), runbook]);
   }
+  for (const problem of health.address_problems) found.push([problem]);
   for (const { name, room, state, reason } of disks) {
     if (state === "OFFLINE") found.push([`${name}: offline, ${reason}`, "OttlaDiskOffline"]);
     if (FULL[room]) found.push([`${name}: ${FULL[room]}`, "OttlaDiskRefusesWrites"]);
@@ -119,9 +120,12 @@ export async function cluster(page) {
       directories.map((one) => ({ ...one, name: `Node ${header.node_id}, ${one.path}` })),
     );
     const wrong = problems(health, disks);
-    const found = [...wrong, ...warnings(disks)];
+    const ofNodes = nodes.answers.flatMap(({ header, warnings: all }) =>
+      all.map((text) => [`Node ${header.node_id}: ${text}`]),
+    );
+    const found = [...wrong, ...warnings(disks), ...ofNodes];
     const row = ([text, runbook]) =>
-      h("li", {}, text, " ", h("a", { href: `#/runbooks/${runbook}` }, "What to do"));
+      h("li", {}, text, " ", runbook && h("a", { href: `#/runbooks/${runbook}` }, "What to do"));
     return [
       h(
         "section",

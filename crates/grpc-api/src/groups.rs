@@ -7,7 +7,7 @@ use ottla_broker::group::{
     FetchOffsets, FindCoordinator, GroupDescription, GroupSummary, ListGroups, classic,
 };
 use ottla_broker::transaction::TransactionRef;
-use ottla_broker::{Catalog, Routing};
+use ottla_broker::{Catalog, RequestContext, Routing};
 use ottla_kafka::{AssignedTopic, ConsumerAssignment};
 use ottla_proto::{ApiError, v1};
 use std::sync::Arc;
@@ -24,12 +24,17 @@ service! {
         &self,
         request: Request<v1::FindCoordinatorRequest>,
     ) -> Reply<v1::FindCoordinatorResponse> {
+        let context = self.context(&request);
         let found = self.run(request, |find| Ok(FindCoordinator(CoordinatorKey::Group(find.group))));
         let (node, epoch) = found.await?;
+        let unreachable = || {
+            let message = format!("node {} does not have this listener", node.node_id);
+            ApiError::new(v1::ErrorReason::CoordinatorNotAvailable, message)
+        };
         Ok(Response::new(v1::FindCoordinatorResponse {
             header: self.broker.header(),
             node_id: node.node_id.0,
-            endpoint: Some(v1::Endpoint { host: node.host.clone(), port: node.port.into() }),
+            endpoint: Some(context.endpoint(&node).ok_or_else(unreachable)?),
             coordinator_epoch: epoch.0,
         }))
     }
@@ -66,8 +71,9 @@ service! {
         &self,
         request: Request<v1::DescribeGroupRequest>,
     ) -> Reply<v1::DescribeGroupResponse> {
+        let context = self.context(&request);
         let found = self.run(request, |describe| Ok(DescribeGroup(describe.group))).await?;
-        Ok(Response::new(described(&self.broker.catalog(), found)))
+        Ok(Response::new(described(&context, &self.broker.catalog(), found)))
     }
 }
 
@@ -113,8 +119,12 @@ fn classic_state(state: classic::State) -> v1::GroupState {
 }
 
 /// The assignments of classic members are opaque, and are shown only for plain consumers.
-fn described(catalog: &Catalog, found: GroupDescription) -> v1::DescribeGroupResponse {
-    let GroupDescription { consumer, classic } = found;
+fn described(
+    context: &RequestContext,
+    catalog: &Catalog,
+    found: GroupDescription,
+) -> v1::DescribeGroupResponse {
+    let GroupDescription { consumer, classic, .. } = found;
     if classic.members.is_empty() {
         return consumer;
     }
@@ -128,7 +138,8 @@ fn described(catalog: &Catalog, found: GroupDescription) -> v1::DescribeGroupRes
     };
     let member = |member: &classic::DescribedMember| {
         let assigned = ConsumerAssignment::decode(member.assignment.clone()).unwrap_or_default();
-        let assigned: Vec<_> = assigned.topics.into_iter().map(topic).collect();
+        let visible = assigned.topics.into_iter().filter(|one| context.can_see_topic(&one.name));
+        let assigned: Vec<_> = visible.map(topic).collect();
         v1::GroupMember {
             member_id: member.member.clone(),
             instance_id: member.instance_id.clone(),

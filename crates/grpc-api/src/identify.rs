@@ -1,7 +1,9 @@
 //! A layer that authenticates requests, and restricts the internal services to nodes.
 
 use futures::future::BoxFuture;
-use ottla_broker::auth::{Authorizer, Session};
+use ottla_broker::auth::{Authorizer, NodeAuth, Session};
+use ottla_proto::ApiError;
+use ottla_proto::v1::ErrorReason;
 use std::sync::Arc;
 use std::task::{Context, Poll};
 use tonic::Status;
@@ -33,7 +35,16 @@ where
 
     fn call(&mut self, mut request: http::Request<Body>) -> Self::Future {
         let session = request.extensions().get::<Arc<Session>>().cloned();
-        let Some(session) = session.filter(|_| !self.authorizer.is_disabled()) else {
+        let is_internal = request.uri().path().starts_with(INTERNAL_PREFIX);
+        if is_internal && session.as_ref().is_some_and(|it| it.listener().nodes == NodeAuth::Never)
+        {
+            let message = "nodes communicate only through the default listener";
+            let status = Status::from(ApiError::new(ErrorReason::AccessDenied, message));
+            return Box::pin(async move { Ok(status.into_http()) });
+        }
+        // Health checks and reflection are open to everybody.
+        let is_open = self.authorizer.is_disabled() || request.uri().path().starts_with("/grpc.");
+        let Some(session) = session.filter(|_| !is_open) else {
             return Box::pin(self.inner.call(request));
         };
         let authorizer = Arc::clone(&self.authorizer);
@@ -45,9 +56,8 @@ where
             let header = header.map(|header| header.as_bytes().to_vec());
             let principal = authorizer.identify(&session, header.as_deref()).await;
             let principal = principal.and_then(|principal| {
-                let path = request.uri().path();
-                if path.starts_with(INTERNAL_PREFIX) {
-                    authorizer.authorize_node(&principal, path)?;
+                if is_internal {
+                    authorizer.authorize_node(&session, &principal, request.uri().path())?;
                 }
                 Ok(principal)
             });

@@ -26,8 +26,8 @@ const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(10);
 /// How long to wait for the response to a probe.
 const KEEPALIVE_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Requests need a few hundred bytes of headers. This pins hyper's default across upgrades.
-const MAX_HEADER_BYTES: u32 = 16 * 1024;
+/// A token that lists a user's groups can take tens of kilobytes.
+const MAX_HEADER_BYTES: u32 = 64 * 1024;
 
 /// Calls per connection that may be cancelled before this node accepts them, as happens after a
 /// stall. Beyond this, HTTP/2 closes the connection (h2's `too_many_resets`, by default at 20).

@@ -62,7 +62,8 @@ impl Api {
         E: From<ApiError> + Into<ApiError> + Clone,
     {
         let (context, operation) = (self.context(&request), translate(request.into_inner())?);
-        self.broker.call(&context, operation, deadline).await.map_err(Into::into)
+        let result = self.broker.call(&context, operation, deadline).await;
+        result.map_err(|error| context.redirect(error.into()))
     }
 
     /// Runs `task` until it ends, the client is gone or the node stops. An error ends the stream.

@@ -96,7 +96,8 @@ impl Stream<'_> {
         mut requests: Streaming<v1::WorkRequest>,
     ) -> Result<(), Status> {
         let mut catalogs = self.broker.watch_catalog();
-        self.worker.join().await?;
+        let failed = |error| Status::from(self.context.redirect(error));
+        self.worker.join().await.map_err(failed)?;
         let mut lease_ms = self.worker.lease_ms();
         let header = self.broker.header();
         let coordinator = self.worker.coordinator();
@@ -138,7 +139,7 @@ impl Stream<'_> {
             let (mut response, mut outcomes) = (v1::WorkResponse::default(), Vec::new());
             tokio::select! {
                 error = &mut revoked => return self.reject(error, taking, settling, outcomes).await,
-                Some(taken) = taking.join_next() => response.jobs = ended(taken)?,
+                Some(taken) = taking.join_next() => response.jobs = ended(taken).map_err(failed)?,
                 Some(settled) = settling.join_next() => outcomes.push(ended(settled)),
                 request = requests.message(), if open && settling.len() < MAX_SETTLING => {
                     next = request?;
@@ -146,7 +147,7 @@ impl Stream<'_> {
                 }
                 Some(catalog) = catalogs.changed() => {
                     if self.worker.must_rejoin(&catalog) {
-                        self.worker.join().await?;
+                        self.worker.join().await.map_err(failed)?;
                     }
                 }
             }
@@ -163,7 +164,7 @@ impl Stream<'_> {
                 let mut reading = async move { worker.read_jobs(taken).await }.boxed();
                 // The records are usually cached, and can then be sent with the outcomes.
                 match reading.as_mut().now_or_never() {
-                    Some(jobs) => response.jobs.extend(jobs?),
+                    Some(jobs) => response.jobs.extend(jobs.map_err(failed)?),
                     None => _ = taking.spawn(reading),
                 }
             }

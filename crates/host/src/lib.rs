@@ -27,6 +27,7 @@ mod channel;
 mod coalescing_writer;
 mod dedicated_runtime;
 mod inline_io;
+mod log_limiter;
 mod names;
 mod net;
 mod tcp;
@@ -43,6 +44,7 @@ pub use channel::{
 pub use coalescing_writer::{CoalescingWriter, joinable};
 pub use dedicated_runtime::DedicatedRuntime;
 pub use inline_io::InlineIo;
+pub use log_limiter::LogLimiter;
 pub use names::{Lookup, Names};
 pub use net::{Accept, Listener, Network, Peer, Socket, Stream};
 pub use tcp::Tcp;

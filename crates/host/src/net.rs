@@ -43,8 +43,9 @@ pub enum Peer {
     Open,
     /// It is encrypted.
     Secure {
-        /// The certificate that the other end has shown, in DER. It was checked.
-        certificate: Option<Arc<[u8]>>,
+        /// The verified certificate of the other end, followed by its intermediates, in DER.
+        /// Empty if it presented none.
+        chain: Arc<[Box<[u8]>]>,
     },
 }
 

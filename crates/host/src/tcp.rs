@@ -7,7 +7,10 @@ use futures::future::BoxFuture;
 use std::io;
 use std::net::SocketAddr;
 use std::task::{Context, Poll};
-use tokio::net::{TcpListener, TcpStream};
+use tokio::net::{TcpListener, TcpSocket, TcpStream};
+
+/// All clients reconnect at once after a restart, which overflows the default of 128.
+const BACKLOG: u32 = 4096;
 
 /// The network in production. Connections send at once (`TCP_NODELAY`), as data that belongs
 /// together is written in one call.
@@ -65,7 +68,10 @@ impl Network for Tcp {
 
     fn bind(&self, address: SocketAddr) -> BoxFuture<'static, io::Result<Listener>> {
         async move {
-            let listener = TcpListener::bind(address).await?;
+            let socket = if address.is_ipv4() { TcpSocket::new_v4() } else { TcpSocket::new_v6() }?;
+            socket.set_reuseaddr(true)?;
+            socket.bind(address)?;
+            let listener = socket.listen(BACKLOG)?;
             Ok(Listener::new(listener.local_addr()?, listener))
         }
         .boxed()

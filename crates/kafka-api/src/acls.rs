@@ -2,7 +2,7 @@
 
 use super::Handler;
 use super::errors::{code_and_message, failed};
-use ottla_access::{ANYBODY, Acl, Operation, Pattern, Permission, ResourceKind};
+use ottla_access::{ANYBODY, Acl, MAX_ACLS_AT_ONCE, Operation, Pattern, Permission, ResourceKind};
 use ottla_broker::admin::{DeleteAcls, ListAcls, acl_to_wire};
 use ottla_kafka::messages::*;
 use ottla_proto::ApiError;
@@ -47,21 +47,17 @@ impl Handler {
     }
 
     pub(super) async fn create_acls(&self, request: CreateAclsRequest) -> CreateAclsResponse {
-        let mut acls = Vec::new();
-        let mut results: Vec<Option<ApiError>> = Vec::new();
-        for creation in request.creations {
-            results.push(created(creation).map(|acl| acls.push(acl_to_wire(&acl))).err());
+        let (mut creations, mut results) = (request.creations.into_iter().peekable(), Vec::new());
+        while creations.peek().is_some() {
+            let acls: Vec<_> = creations.by_ref().take(MAX_ACLS_AT_ONCE).map(created).collect();
+            let add = acls.iter().flatten().map(acl_to_wire).collect();
+            let failed = self.call(v1::AlterAclsRequest { add, ..Default::default() }).await.err();
+            results.extend(acls.into_iter().map(|acl| {
+                let (error_code, error_message) = code_and_message(failed.clone().or(acl.err()));
+                AclCreationResult { error_code, error_message }
+            }));
         }
-        let add = v1::AlterAclsRequest { add: acls, ..Default::default() };
-        let done = self.call(add).await.err();
-        let result = |error: Option<ApiError>| {
-            let (error_code, error_message) = code_and_message(done.clone().or(error));
-            AclCreationResult { error_code, error_message }
-        };
-        CreateAclsResponse {
-            throttle_time_ms: 0,
-            results: results.into_iter().map(result).collect(),
-        }
+        CreateAclsResponse { throttle_time_ms: 0, results }
     }
 
     pub(super) async fn delete_acls(&self, request: DeleteAclsRequest) -> DeleteAclsResponse {
@@ -114,7 +110,7 @@ fn matches_filter(filter: &AclsFilter, acl: &Acl) -> bool {
 fn created(creation: AclCreation) -> Result<Acl, ApiError> {
     let unknown = |what: &str| ApiError::invalid(format!("{what} is not known here"));
     let user = creation.principal.strip_prefix(USER);
-    Ok(Acl {
+    let acl = Acl {
         kind: ResourceKind::of_code(creation.resource_type).ok_or_else(|| unknown("the type"))?,
         name: creation.resource_name,
         pattern: Pattern::of_code(creation.pattern_type).ok_or_else(|| unknown("the pattern"))?,
@@ -124,7 +120,8 @@ fn created(creation: AclCreation) -> Result<Acl, ApiError> {
             .ok_or_else(|| unknown("the operation"))?,
         permission: Permission::of_code(creation.permission_type)
             .ok_or_else(|| unknown("the permission"))?,
-    })
+    };
+    acl.validate().map(|()| acl).map_err(ApiError::invalid)
 }
 
 fn matching(acl: &Acl) -> MatchingAcl {

@@ -1,15 +1,13 @@
 //! ApiVersions, Metadata and DescribeCluster.
 
 use super::errors::code;
-use super::{
-    Handler, Operations, endpoint, epoch_number, int32, node_number, offset_number, unique,
-};
+use super::{Handler, Operations, epoch_number, int32, node_number, offset_number, unique};
 use ottla_access::Resource;
 use ottla_broker::admin::{FindTopic, ListVisibleTopics, TopicRef, check_topic_name};
 use ottla_broker::{Catalog, Partition, Topic};
 use ottla_kafka::messages::*;
 use ottla_kafka::{APIS, ErrorCode, Request};
-use ottla_proto::{TopicId, is_internal_topic};
+use ottla_proto::{NodeId, TopicId, is_internal_topic};
 
 /// A Kafka feature and its level. At level 2 each transaction has its own producer epoch, and
 /// clients do not add partitions explicitly (KIP-890).
@@ -55,7 +53,8 @@ impl Handler {
         let creates = request.allow_auto_topic_creation;
         let mut topics = Vec::new();
         if all && let Ok((catalog, visible)) = self.call(ListVisibleTopics).await {
-            topics.extend(visible.iter().map(|topic| described(&catalog, topic)));
+            let reachable = self.reachable(&catalog);
+            topics.extend(visible.iter().map(|topic| described(&catalog, &reachable, topic)));
         }
         let (of_topics, of_cluster) = (
             request.include_topic_authorized_operations,
@@ -74,7 +73,7 @@ impl Handler {
         let catalog = self.broker.catalog();
         let brokers = catalog.nodes().filter(|broker| !broker.fenced);
         let brokers = brokers.filter_map(|broker| {
-            let (node_id, host, port) = endpoint(broker)?;
+            let (node_id, host, port) = self.endpoint(broker)?;
             Some(MetadataBroker { node_id, host, port, rack: broker.rack.clone() })
         });
         MetadataResponse {
@@ -94,10 +93,14 @@ impl Handler {
     /// Picks the controller to advertise. Any node with a Kafka listener will do, because all
     /// forward admin requests.
     fn controller(&self, catalog: &Catalog) -> i32 {
-        let reachable = |id| catalog.node(id).filter(|broker| broker.kafka.is_some());
-        let leader = self.broker.controller_id().and_then(reachable);
-        let found = leader.or_else(|| reachable(self.broker.node_id()));
-        found.map_or(-1, |broker| node_number(broker.node_id))
+        let mut candidates = self.broker.controller_id().into_iter().chain([self.broker.node_id()]);
+        let reachable = self.reachable(catalog);
+        candidates.find(|id| reachable.contains(id)).map_or(-1, node_number)
+    }
+
+    /// The nodes that have the client's listener.
+    fn reachable(&self, catalog: &Catalog) -> Vec<NodeId> {
+        catalog.nodes().filter(|it| self.endpoint(it).is_some()).map(|it| it.node_id).collect()
     }
 
     async fn topic(
@@ -111,7 +114,9 @@ impl Handler {
             None => Ok(None),
         };
         let error_code = match found {
-            Ok(Some((catalog, topic))) => return described(&catalog, &topic),
+            Ok(Some((catalog, topic))) => {
+                return described(&catalog, &self.reachable(&catalog), &topic);
+            }
             Ok(None) => name.as_deref().map_or(ErrorCode::UnknownTopicId, unknown),
             Err(error) => code(&error),
         };
@@ -133,7 +138,7 @@ impl Handler {
         }
         let catalog = self.broker.catalog();
         let brokers = catalog.nodes().filter_map(|broker| {
-            let (broker_id, host, port) = endpoint(broker)?;
+            let (broker_id, host, port) = self.endpoint(broker)?;
             Some(ClusterBroker { broker_id, host, port, rack: broker.rack.clone() })
         });
         DescribeClusterResponse {
@@ -158,10 +163,10 @@ fn unknown(topic: &str) -> ErrorCode {
     }
 }
 
-fn described(catalog: &Catalog, topic: &Topic) -> MetadataTopic {
+fn described(catalog: &Catalog, reachable: &[NodeId], topic: &Topic) -> MetadataTopic {
     let partitions = catalog.partitions_of(topic.id);
-    let partitions =
-        partitions.map(|(id, partition)| described_partition(catalog, id.index, partition));
+    let partitions = partitions
+        .map(|(id, partition)| described_partition(catalog, reachable, id.index, partition));
     MetadataTopic {
         name: Some(topic.name.clone()),
         topic_id: topic.id.0.into_bytes(),
@@ -171,17 +176,21 @@ fn described(catalog: &Catalog, topic: &Topic) -> MetadataTopic {
     }
 }
 
-fn described_partition(catalog: &Catalog, index: u32, partition: &Partition) -> MetadataPartition {
-    // A leader without a Kafka listener is reported as unavailable.
-    let reachable = |id| catalog.node(id).filter(|broker| broker.kafka.is_some());
-    let leader = partition.leader.and_then(reachable);
-    let numbers = |ids: &[ottla_proto::NodeId]| ids.iter().map(|id| node_number(*id)).collect();
+fn described_partition(
+    catalog: &Catalog,
+    reachable: &[NodeId],
+    index: u32,
+    partition: &Partition,
+) -> MetadataPartition {
+    // A leader without the client's listener is reported as unavailable.
+    let leader = partition.leader.filter(|id| reachable.contains(id));
+    let numbers = |ids: &[NodeId]| ids.iter().map(|id| node_number(*id)).collect();
     let offline = partition.replicas.iter().copied();
     let offline = offline.filter(|id| catalog.node(*id).is_none_or(|broker| broker.fenced));
     MetadataPartition {
         error_code: if leader.is_some() { ErrorCode::None } else { ErrorCode::LeaderNotAvailable },
         index: int32(index),
-        leader_id: leader.map_or(-1, |broker| node_number(broker.node_id)),
+        leader_id: leader.map_or(-1, node_number),
         leader_epoch: epoch_number(partition.leader_epoch.0),
         replica_nodes: numbers(&partition.replicas),
         isr_nodes: numbers(&partition.isr),

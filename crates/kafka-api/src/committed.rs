@@ -2,8 +2,9 @@
 
 use super::errors::{code, of_group};
 use super::{Handler, epoch_number, group_by_topic, int32, offset_number, partition_index};
-use ottla_access::Resource;
+use ottla_access::{Operation, Resource};
 use ottla_broker::Routing;
+use ottla_broker::group::CoordinatorError;
 use ottla_broker::group::classic::Member;
 use ottla_broker::group::{CommitOffsets, CommittedBy, Committer, DeleteOffsets, FetchOffsets};
 use ottla_broker::transaction::{Producer, TransactionRef};
@@ -46,17 +47,23 @@ impl Handler {
             strict: false,
         };
         let mut errors = self.call(commit).await.map(Vec::into_iter);
-        let mut result = |partition: OffsetCommitPartition| PartitionError {
+        let mut result = |topic: &str, partition: OffsetCommitPartition| PartitionError {
             index: partition.index,
             error_code: match &mut errors {
+                Err(CoordinatorError::Api(error)) if error.reason == ErrorReason::AccessDenied => {
+                    code(error)
+                }
+                Err(_) if !self.context.rights(Resource::topic(topic)).has(Operation::Read) => {
+                    ErrorCode::TopicAuthorizationFailed
+                }
                 Err(error) => of_group(error),
                 Ok(_) if partition.committed_offset < 0 => ErrorCode::OffsetOutOfRange,
                 Ok(errors) => errors.next().flatten().map_or(ErrorCode::None, |error| code(&error)),
             },
         };
         let topic = |OffsetCommitTopic { name, partitions }| CommittedTopic {
+            partitions: partitions.into_iter().map(|one| result(&name, one)).collect(),
             name,
-            partitions: partitions.into_iter().map(&mut result).collect(),
         };
         topics.into_iter().map(topic).collect()
     }
@@ -132,6 +139,10 @@ impl Handler {
                 error_code => (Default::default(), error_code),
             },
         };
+        let is_rejected = error_code == ErrorCode::GroupAuthorizationFailed;
+        if is_rejected && self.version >= 2 {
+            return (Vec::new(), error_code);
+        }
         let id =
             |topic: &[u8], index| Some(PartitionId { topic: TopicId::from_wire(topic)?, index });
         let offsets: BTreeMap<_, _> = found
@@ -153,7 +164,7 @@ impl Handler {
                 error_code,
                 ..Default::default()
             };
-            if !self.context.can_describe(Resource::topic(name)) {
+            if !is_rejected && !self.context.can_see_topic(name) {
                 return FetchedOffset { error_code: ErrorCode::TopicAuthorizationFailed, ..none };
             }
             // The client retries (KIP-447).

@@ -21,6 +21,7 @@ use ottla_kafka::messages::*;
 use ottla_kafka::{
     AnyRequest, ErrorCode, Malformed, Request, RequestHeader, Wire as _, encode_response, header,
 };
+use ottla_proto::v1::ErrorReason;
 use ottla_proto::{ApiError, MAX_GRPC_MESSAGE_BYTES};
 use std::io;
 use std::sync::Arc;
@@ -52,7 +53,7 @@ enum CloseReason {
     ProduceRejected,
     #[error("an answer that is too long")]
     ResponseTooLarge,
-    #[error("a login that failed, or is over")]
+    #[error("a login is missing, has failed or has ended")]
     Unauthenticated,
 }
 
@@ -131,9 +132,7 @@ impl Client {
                 continue;
             }
             let (header, body) = header(frame)?;
-            let is_login =
-                [SaslHandshakeRequest::API, SaslAuthenticateRequest::API].map(|api| api.key);
-            if authorizer.has_expired(&self.principal) && !is_login.contains(&header.api_key) {
+            if !self.is_admitted(header.api_key) {
                 return Err(CloseReason::Unauthenticated);
             }
             let is_large = [ProduceRequest::API, JoinGroupRequest::API, SyncGroupRequest::API]
@@ -171,6 +170,17 @@ impl Client {
         Ok(())
     }
 
+    /// Whether the client's login, or its lack of one, allows a request.
+    fn is_admitted(&self, api_key: i16) -> bool {
+        let (authorizer, principal) = (self.broker.authorizer(), &self.principal);
+        if [SaslHandshakeRequest::API.key, SaslAuthenticateRequest::API.key].contains(&api_key) {
+            return true;
+        }
+        !authorizer.has_expired(principal)
+            && (api_key == ApiVersionsRequest::API.key
+                || authorizer.admit(self.session(), principal).is_ok())
+    }
+
     fn handler(&self, version: i16, client_id: &str) -> Handler {
         let (principal, connection) = (Arc::clone(&self.principal), Arc::clone(&self.connection));
         let context =
@@ -190,10 +200,14 @@ impl Client {
     /// Processes one SASL message. The last one changes the principal.
     async fn log_in(&mut self, message: &[u8]) -> Result<Vec<u8>, ApiError> {
         let authorizer = self.broker.authorizer();
-        let step = self.sasl.next(authorizer, self.connection.session(), message).await;
         let (response, principal) =
-            step.inspect_err(|_| authorizer.record_failed_login(&self.principal))?;
+            self.sasl.next(authorizer, self.connection.session(), message).await?;
         if let Some(principal) = principal {
+            // The connection's sessions and leases belong to its first user (KIP-368).
+            if self.principal.has_logged_in() && principal.name() != self.principal.name() {
+                let message = "a connection cannot reauthenticate as another user";
+                return Err(ApiError::new(ErrorReason::AuthenticationFailed, message));
+            }
             self.principal = principal;
         }
         Ok(response)
@@ -236,6 +250,7 @@ impl Client {
     ) -> SaslHandshakeResponse {
         let offered = mechanisms(self.broker.authorizer(), self.session());
         let is_known = self.sasl.choose(&request.mechanism, version, &offered);
+        self.login_failed = !is_known;
         let error_code =
             if is_known { ErrorCode::None } else { ErrorCode::UnsupportedSaslMechanism };
         SaslHandshakeResponse { error_code, mechanisms: offered }

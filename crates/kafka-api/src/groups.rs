@@ -2,7 +2,7 @@
 
 use super::errors::{of_coordinator, of_group};
 use super::shares::share_state;
-use super::{Handler, Operations, endpoint, epoch_number, int32, java_address, unique};
+use super::{Handler, Operations, epoch_number, int32, java_address, unique};
 use bytes::Bytes;
 use ottla_access::Resource;
 use ottla_broker::group::{
@@ -22,6 +22,8 @@ pub(super) const CONSUMER: &str = "consumer";
 const CLASSIC: &str = "classic";
 
 const SHARE: &str = "share";
+
+pub(super) const HIDDEN_TOPICS: &str = "the group uses topics that the client may not describe";
 
 impl Handler {
     pub(super) async fn find_coordinator(
@@ -63,7 +65,7 @@ impl Handler {
                 .map_err(|error| of_coordinator(&error))?,
             _ => return Err(ErrorCode::InvalidRequest),
         };
-        endpoint(&node).ok_or(ErrorCode::CoordinatorNotAvailable)
+        self.endpoint(&node).ok_or(ErrorCode::CoordinatorNotAvailable)
     }
 
     pub(super) async fn list_groups(&self, request: ListGroupsRequest) -> ListGroupsResponse {
@@ -160,8 +162,14 @@ impl Handler {
             let found = self.call(DescribeGroup(group_id.clone())).await;
             let group =
                 DescribedConsumerGroup { group_id, authorized_operations, ..Default::default() };
-            groups.push(match found.map(|found| found.consumer) {
-                Ok(found) if found.epoch > 0 => DescribedConsumerGroup {
+            groups.push(match found.map(|found| (found.consumer, found.hides_assignments)) {
+                Ok((_, true)) => DescribedConsumerGroup {
+                    error_code: ErrorCode::TopicAuthorizationFailed,
+                    error_message: Some(HIDDEN_TOPICS.to_owned()),
+                    authorized_operations: NO_OPERATIONS,
+                    ..group
+                },
+                Ok((found, _)) if found.epoch > 0 => DescribedConsumerGroup {
                     group_state: consumer_state(found.state()).to_owned(),
                     group_epoch: epoch_number(found.epoch),
                     assignment_epoch: epoch_number(found.epoch),
@@ -198,7 +206,7 @@ impl Handler {
 }
 
 /// Describes a group of either protocol in the classic format.
-fn as_classic(GroupDescription { consumer, classic }: GroupDescription) -> DescribedGroup {
+fn as_classic(GroupDescription { consumer, classic, .. }: GroupDescription) -> DescribedGroup {
     if classic.members.is_empty() {
         let topic = |one: v1::TopicPartitions| AssignedTopic {
             name: one.topic,

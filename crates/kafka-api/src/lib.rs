@@ -74,12 +74,18 @@ impl Handler {
         self.broker.call(&self.context, operation, deadline).await
     }
 
+    /// The id, host and port of a node on the client's listener, if it has that listener.
+    fn endpoint(&self, node: &NodeInfo) -> Option<(i32, String, i32)> {
+        let (host, port) = self.context.addresses(node).kafka?;
+        Some((node_number(node.node_id), host, port.into()))
+    }
+
     /// The caller's ACL operations on a resource, if it requested them.
     fn authorized_operations(&self, all: Operations, is_requested: bool, on: Resource<'_>) -> i32 {
-        if is_requested {
-            all as i32 & i32::from(self.context.rights(on).bits())
-        } else {
-            NO_OPERATIONS
+        match (is_requested, self.context.can_describe(on)) {
+            (true, true) => all as i32 & i32::from(self.context.rights(on).bits()),
+            (true, false) if on == Resource::CLUSTER => 0,
+            _ => NO_OPERATIONS,
         }
     }
 }
@@ -130,12 +136,6 @@ fn repeated() -> ApiError {
 fn deadline(timeout_ms: i32) -> Instant {
     let timeout = Duration::from_millis(u64::try_from(timeout_ms).unwrap_or_default());
     Instant::now() + timeout.clamp(Duration::from_millis(1), MAX_TIMEOUT)
-}
-
-/// Returns the id, host and port of a node's Kafka listener, if it has one.
-fn endpoint(node: &NodeInfo) -> Option<(i32, String, i32)> {
-    let (host, port) = node.kafka.clone()?;
-    Some((node_number(node.node_id), host, port.into()))
 }
 
 /// Nodes with a Kafka listener have ids that fit. -1 means none.

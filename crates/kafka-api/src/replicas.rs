@@ -6,6 +6,7 @@ use super::topics::partition_replicas;
 use super::{
     Handler, deadline, group_by_topic, int32, node_number, offset_number, partition_index,
 };
+use ottla_access::{Operation, Resource};
 use ottla_broker::admin::{DescribeLogDirs, ListAssignments};
 use ottla_broker::{Catalog, Partition, Topic};
 use ottla_kafka::ErrorCode;
@@ -113,7 +114,11 @@ impl Handler {
             }
             results.push(TopicOutcomes { name: topic.name, partitions });
         }
-        ElectLeadersResponse { results, ..Default::default() }
+        ElectLeadersResponse {
+            error_code: self.alter_cluster_code(),
+            results,
+            ..Default::default()
+        }
     }
 
     pub(super) async fn reassign_partitions(
@@ -132,7 +137,16 @@ impl Handler {
             }
             responses.push(TopicOutcomes { name: topic.name, partitions });
         }
-        AlterPartitionReassignmentsResponse { responses, ..Default::default() }
+        let error_code = self.alter_cluster_code();
+        AlterPartitionReassignmentsResponse { error_code, responses, ..Default::default() }
+    }
+
+    /// Kafka reports a missing permission for the whole request, as well as for each partition.
+    fn alter_cluster_code(&self) -> ErrorCode {
+        match self.context.rights(Resource::CLUSTER).has(Operation::Alter) {
+            true => ErrorCode::None,
+            false => ErrorCode::ClusterAuthorizationFailed,
+        }
     }
 
     async fn reassign(

@@ -1,7 +1,7 @@
 //! SASL authentication (KIP-43, KIP-152, KIP-255).
 
 use ottla_access::scram::Mechanism as Scram;
-use ottla_broker::auth::{Authorizer, Login, Principal, Session, invalid_credentials};
+use ottla_broker::auth::{AuthMethod, Authorizer, Login, Principal, Session, invalid_credentials};
 use ottla_proto::ApiError;
 use ottla_proto::v1::ErrorReason;
 use std::sync::Arc;
@@ -12,12 +12,12 @@ const OAUTHBEARER: &str = "OAUTHBEARER";
 /// The challenge for a rejected token. The login fails only after the client replies (RFC 7628).
 const INVALID_TOKEN: &str = r#"{"status":"invalid_token"}"#;
 
-/// Lists the mechanisms of a connection. Those that send a password or token in the clear need TLS.
+/// Lists the mechanisms of a connection.
 pub(super) fn mechanisms(authorizer: &Authorizer, session: &Session) -> Vec<String> {
-    let scram = Scram::ALL.into_iter().rev().map(Scram::name);
-    let cleartext = [Some(PLAIN), authorizer.accepts_tokens().then_some(OAUTHBEARER)];
-    let cleartext = cleartext.into_iter().flatten().filter(|_| session.is_secure());
-    scram.chain(cleartext).map(str::to_owned).collect()
+    let scram = Scram::ALL.into_iter().rev().map(|scram| (AuthMethod::Scram, scram.name()));
+    let token = authorizer.accepts_tokens().then_some((AuthMethod::Oauth, OAUTHBEARER));
+    let all = scram.chain([(AuthMethod::Plain, PLAIN)]).chain(token);
+    all.filter(|(method, _)| session.allows(*method)).map(|(_, name)| name.to_owned()).collect()
 }
 
 #[derive(Clone, Copy)]
@@ -98,15 +98,13 @@ impl Sasl {
                 }
             }
             (Some(Mechanism::Scram(mechanism)), None) => {
-                let login =
-                    authorizer.scram(mechanism, message).map_err(|_| invalid_credentials())?;
+                let login = authorizer.scram(mechanism, message)?;
                 let challenge = login.exchange.challenge().into();
                 self.scram_login = Some(login);
                 Ok((challenge, None))
             }
             (Some(Mechanism::Scram(_)), Some(login)) => {
-                let done = authorizer.finish_scram(login, message, session);
-                let (proof, principal) = done.map_err(|_| invalid_credentials())?;
+                let (proof, principal) = authorizer.finish_scram(login, message, session)?;
                 self.is_raw = false;
                 Ok((proof.into(), Some(Arc::new(principal))))
             }

@@ -4,11 +4,13 @@ use super::configs::topic_configs;
 use super::errors::{code_and_message, failed};
 use super::options::is_fixed;
 use super::{Handler, deadline, partition_index, repeated, split_duplicates};
+use ottla_access::{Operation, Resource};
 use ottla_broker::admin::DeleteTopicById;
 use ottla_kafka::ErrorCode;
 use ottla_kafka::messages::*;
 use ottla_proto::v1::ErrorReason as R;
 use ottla_proto::{ApiError, TopicId, v1};
+use std::collections::BTreeSet;
 use std::collections::HashMap;
 use tokio::time::Instant;
 
@@ -69,6 +71,11 @@ impl Handler {
         };
         let created = self.call_until(create, deadline).await?;
         let topic = created.topic.unwrap_or_default();
+        let topic_id = topic.topic_id[..].try_into().unwrap_or_default();
+        if !self.context.rights(Resource::topic(&topic.name)).has(Operation::DescribeConfigs) {
+            let configs = Some(Vec::new());
+            return Ok(CreatedTopic { topic_id, configs, name: topic.name, ..Default::default() });
+        }
         // With `validate_only` the topic does not exist, and has no configs.
         let configs = self
             .broker
@@ -78,7 +85,7 @@ impl Handler {
             .unwrap_or_default();
         let replicas = topic.partitions.first().map_or(0, |partition| partition.replicas.len());
         Ok(CreatedTopic {
-            topic_id: topic.topic_id[..].try_into().unwrap_or_default(),
+            topic_id,
             num_partitions: i32::try_from(topic.partitions.len()).unwrap_or(i32::MAX),
             replication_factor: i16::try_from(replicas).unwrap_or(i16::MAX),
             configs: Some(configs.into_iter().map(created_config).collect()),
@@ -125,8 +132,9 @@ impl Handler {
             let (error_code, error_message) = code_and_message(error);
             DeletedTopic { name: topic.name, topic_id: topic.topic_id, error_code, error_message }
         };
-        let requested = request.topics.into_iter().chain(named);
-        let requested = requested.map(|topic| self.deletable(topic)).collect();
+        let requested: Vec<_> = request.topics.into_iter().chain(named).collect();
+        let names: BTreeSet<_> = requested.iter().filter_map(|topic| topic.name.clone()).collect();
+        let requested = requested.into_iter().map(|topic| self.deletable(topic)).collect();
         let (singles, duplicates) =
             split_duplicates(requested, |(topic, _)| (topic.name.clone(), topic.topic_id));
         let mut responses: Vec<_> = duplicates
@@ -134,14 +142,29 @@ impl Handler {
             .map(|(name, topic_id)| outcome(DeletableTopic { name, topic_id }, Some(repeated())))
             .collect();
         for (topic, error_code) in singles {
+            let Some(name) = topic.name.clone() else {
+                responses.push(DeletedTopic { error_code, ..outcome(topic, None) });
+                continue;
+            };
             let id = TopicId::from_wire(&topic.topic_id).filter(|_| error_code == ErrorCode::None);
-            let delete = DeleteTopicById { name: topic.name.clone().unwrap_or_default(), id };
-            responses.push(match self.call_until(delete, deadline).await.err() {
-                Some(error) if id.is_none() && error.reason == R::UnknownTopic => {
-                    DeletedTopic { error_code, ..outcome(topic, None) }
+            responses.push(
+                match self.call_until(DeleteTopicById { name, id }, deadline).await.err() {
+                    Some(error) if id.is_none() && error.reason == R::UnknownTopic => {
+                        DeletedTopic { error_code, ..outcome(topic, None) }
+                    }
+                    error => outcome(topic, error),
+                },
+            );
+        }
+        // A rejected client must not learn what it did not send: a topic's id, or a hidden name.
+        for response in responses.iter_mut().filter(|one| one.error_code != ErrorCode::None) {
+            match &response.name {
+                Some(name) if names.contains(name) => response.topic_id = Default::default(),
+                Some(name) if !self.context.can_see_topic(name) => {
+                    (response.name, response.error_message) = (None, None);
                 }
-                error => outcome(topic, error),
-            });
+                _ => {}
+            }
         }
         DeleteTopicsResponse { throttle_time_ms: 0, responses }
     }

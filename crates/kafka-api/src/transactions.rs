@@ -37,7 +37,9 @@ impl Handler {
                 producer_epoch: epoch,
                 ..Default::default()
             },
-            Err(error_code) => InitProducerIdResponse { error_code, ..Default::default() },
+            Err(error_code) => {
+                InitProducerIdResponse { error_code, producer_epoch: -1, ..Default::default() }
+            }
         }
     }
 

@@ -1,7 +1,9 @@
 //! Certificates and keys as people save them: files of PEM.
 
-use rustls::pki_types::pem::PemObject as _;
-use rustls::pki_types::{CertificateDer, PrivateKeyDer};
+use crate::{ClientAuth, TlsError};
+use rustls::pki_types::pem::PemObject;
+use rustls::pki_types::{CertificateDer, CertificateRevocationListDer, PrivateKeyDer};
+use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
 /// Where the certificates of a process are.
@@ -22,53 +24,72 @@ pub struct OwnFiles {
     pub key: PathBuf,
 }
 
-/// Why certificates cannot be used.
-#[derive(Debug, thiserror::Error)]
-#[error("{}: {message}", path.display())]
-pub struct TlsError {
-    /// The file.
-    pub path: PathBuf,
-    /// What is wrong with it, and what was expected.
-    pub message: String,
+/// The TLS configuration of a client or of a listener.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct TlsOptions {
+    /// The CAs of the nodes that this process connects to. They are trusted for clients too.
+    pub ca: Option<PathBuf>,
+    /// This end's certificate and key.
+    pub own: Option<OwnFiles>,
+    /// Whether clients present a certificate.
+    pub client_auth: ClientAuth,
+    /// CAs that are trusted only for clients.
+    pub client_ca: Option<PathBuf>,
+    /// Certificate revocation lists.
+    pub crl: Option<PathBuf>,
+    /// The hosts at which this end is reached. Empty for a client.
+    pub hosts: Vec<String>,
 }
 
-impl TlsError {
-    pub(crate) fn new(path: &Path, message: impl ToString) -> Self {
-        Self { path: path.to_owned(), message: message.to_string() }
+impl From<TlsFiles> for TlsOptions {
+    fn from(TlsFiles { ca, own }: TlsFiles) -> Self {
+        Self { ca: Some(ca), own, ..Self::default() }
     }
 }
 
-/// The content of the files, as it was read. No `Debug`: one of them is a secret.
+/// The content of the files. No `Debug`: one of them is a secret.
 #[derive(PartialEq, Eq)]
-pub(crate) struct Texts {
-    ca: String,
-    own: Option<(String, String)>,
+pub(crate) struct Texts(BTreeMap<PathBuf, String>);
+
+impl Texts {
+    pub(crate) fn of(&self, path: &Path) -> &str {
+        self.0.get(path).map_or("", String::as_str)
+    }
 }
 
-/// What they say.
+/// The parsed files.
 pub(crate) struct Parts {
     pub(crate) ca: Vec<CertificateDer<'static>>,
+    pub(crate) client_ca: Vec<CertificateDer<'static>>,
+    pub(crate) crls: Vec<CertificateRevocationListDer<'static>>,
     pub(crate) own: Option<(Vec<CertificateDer<'static>>, PrivateKeyDer<'static>)>,
 }
 
-impl TlsFiles {
+impl TlsOptions {
     /// Blocks.
     pub(crate) fn read(&self) -> Result<Texts, TlsError> {
-        let own = match &self.own {
-            Some(own) => Some((read(&own.certificate)?, read(&own.key)?)),
-            None => None,
-        };
-        Ok(Texts { ca: read(&self.ca)?, own })
+        let own = self.own.iter().flat_map(|own| [&own.certificate, &own.key]);
+        let paths = own.chain(&self.ca).chain(&self.client_ca).chain(&self.crl);
+        paths.map(|path| Ok((path.clone(), read(path)?))).collect::<Result<_, _>>().map(Texts)
     }
 
     pub(crate) fn parse(&self, texts: &Texts) -> Result<Parts, TlsError> {
-        let own = match self.own.as_ref().zip(texts.own.as_ref()) {
-            Some((files, (certificate, text))) => {
-                Some((certificates(&files.certificate, certificate)?, key(&files.key, text)?))
-            }
-            None => None,
+        let text = |path: &Path| texts.of(path);
+        let own = self.own.as_ref().map(|OwnFiles { certificate, key: path }| {
+            Ok((certificates(certificate, text(certificate))?, key(path, text(path))?))
+        });
+        let authorities = |path: &Option<PathBuf>| {
+            path.as_ref().map_or(Ok(Vec::new()), |path| certificates(path, text(path)))
         };
-        Ok(Parts { ca: certificates(&self.ca, &texts.ca)?, own })
+        let crls = self.crl.as_ref().map(|path| {
+            sections(path, text(path), "a revocation list, which begins with -----BEGIN X509 CRL")
+        });
+        Ok(Parts {
+            own: own.transpose()?,
+            ca: authorities(&self.ca)?,
+            client_ca: authorities(&self.client_ca)?,
+            crls: crls.transpose()?.unwrap_or_default(),
+        })
     }
 }
 
@@ -92,11 +113,14 @@ fn read(path: &Path) -> Result<String, TlsError> {
 }
 
 fn certificates(path: &Path, text: &str) -> Result<Vec<CertificateDer<'static>>, TlsError> {
-    let found: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(text.as_bytes()).collect();
+    sections(path, text, "a certificate, which begins with -----BEGIN CERTIFICATE")
+}
+
+fn sections<T: PemObject>(path: &Path, text: &str, expected: &str) -> Result<Vec<T>, TlsError> {
+    let found: Result<Vec<_>, _> = T::pem_slice_iter(text.as_bytes()).collect();
     let found = found.map_err(|error| TlsError::new(path, error))?;
     if found.is_empty() {
-        let message = "expected a certificate, which begins with -----BEGIN CERTIFICATE-----";
-        return Err(TlsError::new(path, message));
+        return Err(TlsError::new(path, format!("expected {expected}-----")));
     }
     Ok(found)
 }

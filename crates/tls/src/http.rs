@@ -1,13 +1,41 @@
 //! TLS settings for outgoing HTTP requests.
 
+use crate::{TlsError, TlsFiles, TlsOptions};
 use rustls::pki_types::CertificateDer;
-use ureq::tls::{Certificate, TlsConfig, TlsProvider};
+use ureq::tls::{Certificate, ClientCert, PrivateKey, TlsConfig, TlsProvider};
 
 /// Returns settings for a ureq agent that trusts exactly `roots`.
 pub fn ureq_config<'a>(roots: impl Iterator<Item = &'a CertificateDer<'a>>) -> TlsConfig {
+    config(roots.map(certificate).collect(), None)
+}
+
+/// Returns settings with the CAs and the client certificate in `files`. Blocks.
+///
+/// # Errors
+/// A file cannot be used.
+pub fn ureq_config_of(files: TlsFiles) -> Result<TlsConfig, TlsError> {
+    let options = TlsOptions::from(files);
+    let texts = options.read()?;
+    let parts = options.parse(&texts)?;
+    // ureq panics on a key that does not match its certificate.
+    crate::settings::Settings::new(&options, &parts)?;
+    let own = options.own.as_ref().zip(parts.own).map(|(own, (chain, _))| {
+        let key = PrivateKey::from_pem(texts.of(&own.key).as_bytes());
+        let key = key.map_err(|error| TlsError::new(&own.key, error))?;
+        Ok(ClientCert::new_with_certs(&Vec::from_iter(chain.iter().map(certificate)), key))
+    });
+    Ok(config(parts.ca.iter().map(certificate).collect(), own.transpose()?))
+}
+
+fn certificate(der: &CertificateDer<'_>) -> Certificate<'static> {
+    Certificate::from_der(der).to_owned()
+}
+
+fn config(roots: Vec<Certificate<'static>>, own: Option<ClientCert>) -> TlsConfig {
     TlsConfig::builder()
         .provider(TlsProvider::Rustls)
         .unversioned_rustls_crypto_provider(crate::cryptography())
-        .root_certs(roots.map(|root| Certificate::from_der(root).to_owned()).into())
+        .root_certs(roots.into())
+        .client_cert(own)
         .build()
 }

@@ -1,5 +1,6 @@
 //! Connections that others make to this process.
 
+use crate::errors::handshake_cause;
 use crate::{Plain, Protocol, Tls};
 use ottla_host::{Accept, Listener, Peer, Stream};
 use std::collections::VecDeque;
@@ -15,7 +16,7 @@ use tokio_rustls::TlsAcceptor;
 
 /// Handshakes at the same time. For one more, the oldest is cut off: they take milliseconds,
 /// so it is one that does not go on.
-const MAX_HANDSHAKES: usize = 1024;
+const MAX_HANDSHAKES: usize = 4096;
 
 /// How long a handshake may take, over the slowest network.
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
@@ -61,7 +62,10 @@ impl Incoming {
                 Ok(stream) => Some((stream, from)),
                 Err(error) => {
                     tls.failed.fetch_add(1, Relaxed);
-                    tracing::debug!(%from, "no TLS: {error}");
+                    match handshake_cause(&error).filter(|cause| tls.failures.admits(cause)) {
+                        Some(cause) => tracing::warn!(%from, "TLS handshake failed: {cause}"),
+                        None => tracing::debug!(%from, "TLS handshake failed: {error}"),
+                    }
                     None
                 }
             }
@@ -105,7 +109,7 @@ async fn shake_hands(
     let settings = tls.settings().await;
     let server = settings.server(protocol).ok_or(io::ErrorKind::Unsupported)?;
     let stream = TlsAcceptor::from(Arc::clone(server)).accept(stream).await?;
-    let certificates = stream.get_ref().1.peer_certificates();
-    let certificate = certificates.and_then(<[_]>::first).map(|certificate| certificate[..].into());
-    Ok(Stream::with_peer(stream, Peer::Secure { certificate }))
+    let certificates = stream.get_ref().1.peer_certificates().unwrap_or_default();
+    let chain = certificates.iter().map(|certificate| certificate[..].into()).collect();
+    Ok(Stream::with_peer(stream, Peer::Secure { chain }))
 }

@@ -1,7 +1,7 @@
 //! TLS 1.2 and 1.3 below every connection of a node and of a client, by rustls.
 //!
 //! - [`Tls`] holds what a process shows and whom it trusts, from files that are read again
-//!   when they change ([`TlsFiles`]).
+//!   when they change ([`TlsOptions`]).
 //! - [`outgoing`] wraps a network, and so every connection that is made through it.
 //! - [`incoming`] wraps a listener. What accepts from it sees only finished handshakes.
 //! - [`Authority`] makes certificates, for clusters without an authority of their own.
@@ -12,12 +12,13 @@
 
 #[cfg(feature = "server")]
 mod authority;
-#[cfg(feature = "server")]
-mod expiry;
+mod errors;
 mod files;
 #[cfg(feature = "server")]
 mod http;
 mod incoming;
+#[cfg(feature = "server")]
+mod inspect;
 mod outgoing;
 mod settings;
 #[cfg(feature = "server")]
@@ -28,17 +29,18 @@ mod tls;
 
 #[cfg(feature = "server")]
 pub use authority::{Authority, Issued};
+pub use errors::TlsError;
+pub use files::{OwnFiles, TlsFiles, TlsOptions, authorities};
 #[cfg(feature = "server")]
-pub use expiry::Expiry;
-pub use files::{OwnFiles, TlsError, TlsFiles, authorities};
-#[cfg(feature = "server")]
-pub use http::ureq_config;
+pub use http::{ureq_config, ureq_config_of};
 pub use incoming::incoming;
+#[cfg(feature = "server")]
+pub use inspect::{Expiry, is_valid_for};
 pub use outgoing::outgoing;
 pub use settings::{ClientAuth, Protocol, cryptography};
 #[cfg(feature = "server")]
 pub use subject::Subject;
-pub use tls::Tls;
+pub use tls::{RELOAD_INTERVAL, Tls};
 
 /// Whether connections without TLS are allowed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

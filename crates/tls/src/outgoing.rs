@@ -1,5 +1,6 @@
 //! Connections that this process makes.
 
+use crate::errors::handshake_cause;
 use crate::{Plain, Tls};
 use futures::FutureExt as _;
 use futures::future::BoxFuture;
@@ -33,7 +34,8 @@ impl Network for Outgoing {
             let name = ServerName::try_from(host.clone())
                 .map_err(|error| io::Error::new(io::ErrorKind::InvalidInput, error))?;
             let stream = network.connect(&host, port).await?;
-            let connector = TlsConnector::from(Arc::clone(&tls.settings().await.client));
+            let client = tls.settings().await.client.clone().ok_or(io::ErrorKind::Unsupported)?;
+            let connector = TlsConnector::from(client);
             match connector.connect(name, stream).await {
                 Ok(stream) => Ok(Stream::new(stream)),
                 Err(error) if plain == Plain::Allowed => {
@@ -41,7 +43,8 @@ impl Network for Outgoing {
                     network.connect(&host, port).await
                 }
                 Err(error) => {
-                    let message = format!("no TLS with {host}:{port}: {error}");
+                    let cause = handshake_cause(&error).unwrap_or_else(|| error.to_string());
+                    let message = format!("no TLS with {host}:{port}: {cause}");
                     Err(io::Error::new(error.kind(), message))
                 }
             }

@@ -1,8 +1,10 @@
 //! Both ends over connections in memory, with certificates made for the test.
 
+mod defects;
+
 use crate::{
-    Authority, ClientAuth, Issued, OwnFiles, Plain, Protocol, Tls, TlsError, TlsFiles, incoming,
-    outgoing,
+    Authority, ClientAuth, Issued, OwnFiles, Plain, Protocol, Tls, TlsError, TlsFiles, TlsOptions,
+    incoming, outgoing,
 };
 use futures::FutureExt as _;
 use futures::future::BoxFuture;
@@ -94,7 +96,7 @@ impl Office {
 }
 
 async fn open(files: TlsFiles, client_auth: ClientAuth) -> Arc<Tls> {
-    Tls::open(files, client_auth).await.expect("good files")
+    Tls::open(TlsOptions { client_auth, ..files.into() }).await.expect("good files")
 }
 
 /// Serves what arrives: each byte is answered by itself.
@@ -250,14 +252,14 @@ async fn silent_connections_keep_nobody_waiting() {
     let tls = open(office.issue("node-1", &["node-1"], DAY), ClientAuth::None).await;
     echo(incoming(Arc::clone(&tls), listener, Protocol::Kafka, Plain::Refused));
     let mut silent = Vec::new();
-    for _ in 0..2000 {
+    for _ in 0..5000 {
         silent.push(pipes.connect("node-1", 1).await.expect("a pipe"));
     }
     ask(&outgoing(Arc::new(pipes), Arc::clone(&tls), Plain::Refused), "node-1")
         .await
         .expect("in time");
-    let open = 2000 - tls.failed_handshakes();
-    assert!(open <= 1024, "{open} handshakes are open");
+    let open = 5000 - tls.failed_handshakes();
+    assert!(open <= 4096, "{open} handshakes are open");
 }
 
 /// Only handshakes that still go on count: many quick ones cut no slow one off.
@@ -269,7 +271,7 @@ async fn a_slow_connection_outlives_many_quick_ones() {
     echo(incoming(Arc::clone(&tls), listener, Protocol::Kafka, Plain::Allowed));
     let pipes: Arc<dyn Network> = Arc::new(pipes);
     let mut slow = pipes.connect("node-1", 1).await.expect("a pipe");
-    for _ in 0..1500 {
+    for _ in 0..4500 {
         ask(&pipes, "node-1").await.expect("answered");
     }
     slow.write_u8(b'P').await.expect("still open");
@@ -294,12 +296,12 @@ async fn certificates_are_replaced_while_they_are_in_use() {
     office.issue("node-1", &["node-2"], 9 * DAY);
     let new = fs::read(&own.key).expect("the key");
     fs::write(&own.key, old).expect("written");
-    server.read_again().await;
+    server.reload().await;
     assert_eq!(server.expiry(), before);
     ask(&network, "node-1").await.expect("the old one stays");
 
     fs::write(&own.key, new).expect("written");
-    server.read_again().await;
+    server.reload().await;
     let later = server.expiry().own.zip(before.own).map(|(new, old)| new - old);
     assert!(later.is_some_and(|seconds| seconds > 7 * 24 * 60 * 60), "{later:?}");
     ask(&network, "node-2").await.expect("the new one");
@@ -317,7 +319,7 @@ async fn wrong_files_are_named() {
     let try_out = async |path: &Path, content: &[u8]| {
         let good = read(path);
         fs::write(path, content).expect("written");
-        let opened = Tls::open(files.clone(), ClientAuth::Required).await.map(drop);
+        let opened = Tls::open(files.clone()).await.map(drop);
         fs::write(path, good).expect("written");
         opened.map_err(|TlsError { path: named, message }| {
             assert_eq!(named, path, "{message}");
@@ -349,6 +351,6 @@ async fn wrong_files_are_named() {
     let message = try_out(&own.key, &read(&other.key)).await.expect_err("another key");
     assert!(message.contains("it is not the key of"), "{message}");
     fs::remove_file(&own.key).expect("removed");
-    let missing = Tls::open(files, ClientAuth::None).await.expect_err("no key").to_string();
+    let missing = Tls::open(files).await.expect_err("no key").to_string();
     assert!(missing.contains("node-1.key") && missing.contains("No such file"), "{missing}");
 }

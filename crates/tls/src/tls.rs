@@ -1,154 +1,205 @@
-//! The certificates in use, which follow their files.
+//! The certificates in use, which are reloaded when their files change.
 
-use crate::files::{Texts, TlsError, TlsFiles};
-use crate::settings::{ClientAuth, Settings};
+use crate::errors::TlsError;
+use crate::files::{Texts, TlsOptions};
+use crate::settings::Settings;
 #[cfg(feature = "server")]
-use crate::{Expiry, Subject};
+use crate::{Expiry, Subject, files::Parts, inspect};
+use ottla_host::LogLimiter;
 use parking_lot::Mutex;
+#[cfg(feature = "server")]
+use rustls::pki_types::{CertificateDer, UnixTime};
 use std::fmt;
+use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// How old what was read may be when a connection begins. Certificates hold for days at least,
-/// and are replaced long before their end.
-const READ_AGAIN_AFTER: Duration = Duration::from_secs(10);
+/// How long changed files may go unnoticed.
+pub const RELOAD_INTERVAL: Duration = Duration::from_secs(10);
 
-/// What a process shows at connections and whom it trusts. Files that have changed are read at
-/// the next connection; while they are wrong, what was read before stays in use.
+/// The certificate that a process presents, and the CAs that it trusts.
+///
+/// Changed files replace those in use, unless they cannot be parsed or have a defect that those
+/// in use do not have. A defect that both have must not block a renewal.
 pub struct Tls {
-    files: TlsFiles,
-    client_auth: ClientAuth,
-    read: Mutex<Read>,
-    /// Handshakes with this end that failed.
+    options: TlsOptions,
+    state: Mutex<State>,
+    /// The number of failed handshakes with this end.
     pub(crate) failed: AtomicU64,
+    pub(crate) failures: LogLimiter,
 }
 
-struct Read {
-    at: Instant,
+struct State {
+    loaded: Arc<Loaded>,
+    checked_at: Instant,
+    problems: Vec<String>,
+}
+
+/// One version of the files.
+struct Loaded {
+    generation: u64,
     texts: Texts,
     settings: Arc<Settings>,
     #[cfg(feature = "server")]
-    expiry: Expiry,
-    /// Of the certificate that this end shows.
-    #[cfg(feature = "server")]
-    subject: Subject,
-    /// Why the files cannot be used now.
-    wrong: Option<String>,
+    parts: Parts,
 }
 
 impl fmt::Debug for Tls {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Tls").field("files", &self.files).finish_non_exhaustive()
+        f.debug_struct("Tls").field("options", &self.options).finish_non_exhaustive()
     }
 }
 
 impl Tls {
-    /// Reads the files.
+    /// Reads the files. Defects are only logged: corrected files are picked up without a restart.
     ///
     /// # Errors
-    /// Names the file that cannot be used, and what was expected.
-    pub async fn open(files: TlsFiles, client_auth: ClientAuth) -> Result<Arc<Self>, TlsError> {
-        let ca = files.ca.clone();
-        let open = move || Self::open_now(files, client_auth).map(Arc::new);
-        ottla_host::blocking(open).await.unwrap_or_else(|error| Err(TlsError::new(&ca, error)))
+    /// A file cannot be read or parsed.
+    pub async fn open(options: impl Into<TlsOptions>) -> Result<Arc<Self>, TlsError> {
+        let options = options.into();
+        let loaded = Arc::new(Loaded::new(&options, read(&options).await?, 0)?);
+        let defects = loaded.defects(&options);
+        let state = Mutex::new(State { loaded, checked_at: Instant::now(), problems: Vec::new() });
+        let tls = Self { options, state, failed: AtomicU64::new(0), failures: Default::default() };
+        tls.report(defects.iter().map(TlsError::to_string).collect());
+        Ok(Arc::new(tls))
     }
 
-    /// Blocks.
-    fn open_now(files: TlsFiles, client_auth: ClientAuth) -> Result<Self, TlsError> {
-        let read = Read::parse(&files, files.read()?, client_auth)?;
-        Ok(Self { files, client_auth, read: Mutex::new(read), failed: AtomicU64::new(0) })
-    }
-
-    /// Whether the files can be used. Blocks.
-    ///
-    /// # Errors
-    /// Those of [`open`](Self::open).
-    pub fn check(files: &TlsFiles, client_auth: ClientAuth) -> Result<(), TlsError> {
-        Read::parse(files, files.read()?, client_auth).map(drop)
-    }
-
-    /// When the certificates end that are in use.
-    #[cfg(feature = "server")]
+    /// Returns every reason for which the files cannot work. Blocks.
     #[must_use]
-    pub fn expiry(&self) -> Expiry {
-        self.read.lock().expiry
+    pub fn check(options: &TlsOptions) -> Vec<TlsError> {
+        let loaded = options.read().and_then(|texts| Loaded::new(options, texts, 0));
+        loaded.map_or_else(|error| vec![error], |loaded| loaded.defects(options))
     }
 
-    /// Who this end is, by its certificate.
-    #[cfg(feature = "server")]
+    /// The defects of the files in use, and why changed files were rejected.
     #[must_use]
-    pub fn subject(&self) -> Subject {
-        self.read.lock().subject.clone()
+    pub fn problems(&self) -> Vec<String> {
+        self.state.lock().problems.clone()
     }
 
-    /// Handshakes with this end that failed.
+    /// Increases whenever changed files are accepted.
+    #[must_use]
+    pub fn generation(&self) -> u64 {
+        self.loaded().generation
+    }
+
+    /// The number of failed handshakes with this end.
     #[must_use]
     pub fn failed_handshakes(&self) -> u64 {
         self.failed.load(Relaxed)
     }
 
+    fn loaded(&self) -> Arc<Loaded> {
+        Arc::clone(&self.state.lock().loaded)
+    }
+
     pub(crate) async fn settings(&self) -> Arc<Settings> {
-        let due = {
-            let mut read = self.read.lock();
-            let due = read.at.elapsed() >= READ_AGAIN_AFTER;
-            if due {
-                // Connections that begin meanwhile do not read too.
-                read.at = Instant::now();
-            }
-            due
-        };
-        if due {
-            self.read_again().await;
+        let is_due = self.state.lock().checked_at.elapsed() > RELOAD_INTERVAL;
+        if is_due {
+            self.reload().await;
         }
-        Arc::clone(&self.read.lock().settings)
+        Arc::clone(&self.loaded().settings)
     }
 
-    pub(crate) async fn read_again(&self) {
-        let files = self.files.clone();
-        let read = ottla_host::blocking(move || files.read()).await;
-        let texts = match read.unwrap_or_else(|error| Err(TlsError::new(&self.files.ca, error))) {
-            Ok(texts) => texts,
-            Err(error) => return self.stays(&error),
-        };
-        if texts == self.read.lock().texts {
-            return;
-        }
-        match Read::parse(&self.files, texts, self.client_auth) {
-            Ok(read) => {
-                tracing::info!("certificates were read again");
-                *self.read.lock() = read;
-            }
-            Err(error) => self.stays(&error),
-        }
+    /// Reads the files again.
+    pub async fn reload(&self) {
+        // First, so that connections that start in the meantime do not read too.
+        self.state.lock().checked_at = Instant::now();
+        let texts = read(&self.options).await;
+        let rejected = texts.and_then(|texts| self.replace(texts)).err();
+        let rejected = rejected.map(|why| format!("the previous certificates stay in use: {why}"));
+        let defects = self.loaded().defects(&self.options);
+        self.report(defects.iter().map(TlsError::to_string).chain(rejected).collect());
     }
 
-    /// Says once why new files are not used.
-    fn stays(&self, error: &TlsError) {
-        let why = error.to_string();
-        let mut read = self.read.lock();
-        if read.wrong.as_ref() != Some(&why) {
-            tracing::warn!("certificates that were read before stay in use: {why}");
-            read.wrong = Some(why);
+    fn replace(&self, texts: Texts) -> Result<(), TlsError> {
+        let old = self.loaded();
+        if texts == old.texts {
+            return Ok(());
         }
+        let new = Loaded::new(&self.options, texts, old.generation + 1)?;
+        let known = old.defects(&self.options);
+        if let Some(defect) = new.defects(&self.options).iter().find(|one| !known.contains(one)) {
+            return Err(defect.clone());
+        }
+        tracing::info!("certificates were reloaded");
+        self.state.lock().loaded = Arc::new(new);
+        Ok(())
+    }
+
+    /// Logs each problem once.
+    fn report(&self, problems: Vec<String>) {
+        let mut state = self.state.lock();
+        for problem in problems.iter().filter(|problem| !state.problems.contains(problem)) {
+            tracing::error!("{problem}");
+        }
+        state.problems = problems;
     }
 }
 
-impl Read {
-    fn parse(files: &TlsFiles, texts: Texts, client_auth: ClientAuth) -> Result<Self, TlsError> {
-        let parts = files.parse(&texts)?;
+#[cfg(feature = "server")]
+impl Tls {
+    /// When the certificates in use expire.
+    #[must_use]
+    pub fn expiry(&self) -> Expiry {
+        inspect::expiry(&self.loaded().parts)
+    }
+
+    /// The subject of this end's certificate.
+    #[must_use]
+    pub fn subject(&self) -> Subject {
+        let loaded = self.loaded();
+        let own = loaded.parts.own.as_ref().and_then(|(chain, _)| chain.first());
+        own.map(|certificate| Subject::of(certificate)).unwrap_or_default()
+    }
+
+    /// Whether a CA for servers issued a peer's chain for a server.
+    #[must_use]
+    pub fn trusts_as_server(&self, chain: &[Box<[u8]>]) -> bool {
+        inspect::verify_server(&der(chain), &self.loaded().settings.roots, UnixTime::now()).is_ok()
+    }
+
+    /// Whether a handshake with a client's chain would succeed now.
+    #[must_use]
+    pub fn trusts_as_client(&self, chain: &[Box<[u8]>]) -> bool {
+        inspect::verify_client(&der(chain), &self.loaded().settings, UnixTime::now()).is_ok()
+    }
+}
+
+#[cfg(feature = "server")]
+fn der(chain: &[Box<[u8]>]) -> Vec<CertificateDer<'_>> {
+    chain.iter().map(|certificate| CertificateDer::from(&**certificate)).collect()
+}
+
+async fn read(options: &TlsOptions) -> Result<Texts, TlsError> {
+    let options = options.clone();
+    let texts = ottla_host::blocking(move || options.read()).await;
+    texts.unwrap_or_else(|error| Err(TlsError::new(Path::new("TLS"), error)))
+}
+
+impl Loaded {
+    fn new(options: &TlsOptions, texts: Texts, generation: u64) -> Result<Self, TlsError> {
+        let parts = options.parse(&texts)?;
         Ok(Self {
-            at: Instant::now(),
+            generation,
             texts,
-            settings: Arc::new(Settings::new(files, &parts, client_auth)?),
+            settings: Arc::new(Settings::new(options, &parts)?),
             #[cfg(feature = "server")]
-            expiry: crate::expiry::expiry(files, &parts)?,
-            #[cfg(feature = "server")]
-            subject: (parts.own.as_ref().and_then(|(chain, _)| chain.first()))
-                .map(|certificate| Subject::of(certificate))
-                .unwrap_or_default(),
-            wrong: None,
+            parts,
         })
+    }
+
+    #[cfg(feature = "server")]
+    fn defects(&self, options: &TlsOptions) -> Vec<TlsError> {
+        inspect::defects(options, &self.parts, &self.settings, ottla_host::wall_clock_ms() / 1000)
+    }
+
+    /// Only a server's certificate is inspected.
+    #[cfg(not(feature = "server"))]
+    fn defects(&self, _: &TlsOptions) -> Vec<TlsError> {
+        Vec::new()
     }
 }

@@ -73,7 +73,11 @@ pub(crate) fn alter_acls(request: v1::AlterAclsRequest) -> Result<Command, ApiEr
     Ok(Command::AlterAcls(AlterAcls { add: acls(request.add)?, remove: acls(request.remove)? }))
 }
 
-fn acl(acl: v1::Acl) -> Result<Acl, ApiError> {
+/// Converts an ACL from a message.
+///
+/// # Errors
+/// It has an unknown number.
+pub fn acl(acl: v1::Acl) -> Result<Acl, ApiError> {
     Ok(Acl {
         kind: resource_kind(acl.kind)?,
         name: acl.name,

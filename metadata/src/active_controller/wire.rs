@@ -7,7 +7,7 @@ use crate::controller::{
     PartitionState, PlannedTopic, Precondition, Reassign, RegisterBroker, Reply, ReportOffline,
 };
 use crate::image::{Partition, Topic};
-use crate::records::{ConfigResource, FeatureLevel, FeatureLevels};
+use crate::records::{Addresses, ConfigResource, FeatureLevel, FeatureLevels};
 use ottla_proto::internal::v1 as internal;
 use ottla_proto::internal::v1::administer_request::Precondition as WirePrecondition;
 use ottla_proto::v1::{self, ErrorReason};
@@ -34,10 +34,24 @@ pub(crate) fn registration(
         port,
         rack: request.rack,
         kafka: request.kafka_endpoint.map(host_port).transpose()?,
+        listeners: request.listeners.into_iter().map(listener).collect::<Result<_, _>>()?,
         levels: levels(request.min_feature_level, request.max_feature_level)?,
         previous_broker_epoch: request.previous_broker_epoch.map(BrokerEpoch),
         previous_stream_open: false,
     })
+}
+
+fn listener(listener: v1::Listener) -> Result<(String, Addresses), ApiError> {
+    let [grpc, kafka] = [listener.grpc, listener.kafka].map(|one| one.map(host_port).transpose());
+    Ok((listener.name, Addresses { grpc: grpc?, kafka: kafka? }))
+}
+
+/// A listener as a message.
+#[must_use]
+pub fn listener_to_wire(name: &str, addresses: &Addresses) -> v1::Listener {
+    let [grpc, kafka] = [&addresses.grpc, &addresses.kafka]
+        .map(|address| address.as_ref().map(|(host, port)| endpoint(host, *port)));
+    v1::Listener { name: name.to_owned(), grpc, kafka }
 }
 
 fn host_port(endpoint: v1::Endpoint) -> Result<(String, u16), ApiError> {
@@ -82,6 +96,7 @@ pub(crate) fn registration_request(request: &RegisterBroker) -> internal::Regist
         endpoint: Some(endpoint(&request.host, request.port)),
         rack: request.rack.clone(),
         kafka_endpoint: request.kafka.as_ref().map(|(host, port)| endpoint(host, *port)),
+        listeners: request.listeners.iter().map(|(name, it)| listener_to_wire(name, it)).collect(),
         min_feature_level: request.levels.min.0.into(),
         max_feature_level: request.levels.max.0.into(),
         previous_broker_epoch: request.previous_broker_epoch.map(|epoch| epoch.0),

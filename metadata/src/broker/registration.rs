@@ -12,6 +12,7 @@ use crate::context::eviction::Evicted;
 use crate::context::heartbeat_streams::OpenStream;
 use crate::controller::{Heartbeat, RegisterBroker};
 use crate::health::MAX_GRACE_MS;
+use crate::records::FeatureLevel;
 use crate::status::BrokerStatus;
 use ottla_proto::internal::v1 as internal;
 use ottla_proto::v1::ErrorReason;
@@ -91,6 +92,9 @@ async fn stay(context: &Arc<Context>, place: Place, failures: &mut usize) -> Res
     let mut link = Link::open(context, &place, epoch).await?;
     let mut worked = false;
     loop {
+        if lacks_listeners(context, epoch) {
+            register(context, &place).await?;
+        }
         let sent = Sent {
             offset: context.image().offset,
             leaving: *context.leaving.borrow(),
@@ -190,6 +194,22 @@ async fn registered(context: &Context, place: &Place) -> Result<BrokerEpoch, Api
     if let Some(epoch) = context.broker.borrow().epoch {
         return Ok(epoch);
     }
+    let epoch = register(context, place).await?;
+    tracing::info!(%epoch, "registered as a broker");
+    let status = BrokerStatus { epoch: Some(epoch), ..BrokerStatus::default() };
+    context.broker.send_replace(status);
+    Ok(epoch)
+}
+
+/// Whether this process registered before the feature level allowed named listeners.
+fn lacks_listeners(context: &Context, epoch: BrokerEpoch) -> bool {
+    let (image, options) = (context.image(), &context.options);
+    let registered = image.brokers.get(&options.node_id).filter(|broker| broker.epoch == epoch);
+    image.feature_level >= FeatureLevel::LISTENERS
+        && registered.is_some_and(|broker| broker.listeners != options.listeners)
+}
+
+async fn register(context: &Context, place: &Place) -> Result<BrokerEpoch, ApiError> {
     let options = &context.options;
     let request = RegisterBroker {
         cluster_id: options.cluster_id.clone(),
@@ -200,17 +220,14 @@ async fn registered(context: &Context, place: &Place) -> Result<BrokerEpoch, Api
         port: options.advertised.1,
         rack: options.rack.clone(),
         kafka: options.kafka.clone(),
+        listeners: options.listeners.clone(),
         levels: options.levels,
         previous_broker_epoch: options.previous_broker_epoch,
         previous_stream_open: false,
     };
     let within = response_timeout(context);
     let register = client::register(context, place, &request);
-    let epoch = tokio::time::timeout(within, register).await.unwrap_or_else(|_| Err(silent()))?;
-    tracing::info!(%epoch, "registered as a broker");
-    let status = BrokerStatus { epoch: Some(epoch), ..BrokerStatus::default() };
-    context.broker.send_replace(status);
-    Ok(epoch)
+    tokio::time::timeout(within, register).await.unwrap_or_else(|_| Err(silent()))
 }
 
 /// Reconnecting to a controller that is only slow would delay the next heartbeat further.

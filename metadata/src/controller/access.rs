@@ -2,8 +2,8 @@
 
 use super::draft::Draft;
 use super::{AlterAcls, AlterUser, Expected, Reply};
-use crate::records::{AclAdded, AclRemoved, DecoyKeyDrawn, UserChanged, UserDeleted};
-use ottla_access::{ANYBODY, Acl, Pattern, User, check_user_name};
+use crate::records::{AclAdded, AclRemoved, DecoyKeyDrawn, FeatureLevel, UserChanged, UserDeleted};
+use ottla_access::{Acl, MAX_ACLS_AT_ONCE, User, check_user_name};
 use ottla_proto::ApiError;
 use ottla_proto::v1::ErrorReason;
 
@@ -12,12 +12,6 @@ pub const MAX_USERS: usize = 10_000;
 
 /// ACLs of a cluster: each takes about 200 bytes in the image, and as much for decisions.
 pub const MAX_ACLS: usize = 100_000;
-
-/// ACLs that one request adds and removes.
-pub const MAX_ACLS_AT_ONCE: usize = 1000;
-
-/// Longest name in an ACL, of a resource or a host.
-const MAX_ACL_NAME_BYTES: usize = 255;
 
 /// Creates a user or changes it. One without a password and without rights of its own is
 /// nothing to remember, and is deleted.
@@ -31,19 +25,20 @@ pub(super) fn alter_user(draft: &mut Draft, request: &AlterUser) -> Result<Reply
             return Err(ApiError::new(ErrorReason::UserAlreadyExists, message));
         }
         (Expected::Known, None) => return Err(unknown_user(name)),
-        (_, None) => {
-            check_user_name(name).map_err(ApiError::invalid)?;
-            if access.users().len() >= MAX_USERS {
-                return Err(ApiError::invalid(format!(
-                    "there are {MAX_USERS} users, which is the most"
-                )));
-            }
+        (_, None) if access.users().len() >= MAX_USERS => {
+            let message = format!("there are {MAX_USERS} users, which is the most");
+            return Err(ApiError::invalid(message));
         }
         _ => {}
     }
+    check_user_name(name, !set.is_empty()).map_err(ApiError::invalid)?;
     let mut user = known.map(|user| User::clone(user)).unwrap_or_default();
     user.credentials.retain(|mechanism, _| !unset.contains(mechanism));
     user.credentials.extend(set.clone());
+    if !set.is_empty() && draft.image().feature_level >= FeatureLevel::LATEST_PASSWORD {
+        let is_separate = set.len() < user.credentials.len();
+        user.latest = set.keys().next().copied().filter(|_| is_separate);
+    }
     user.superuser = superuser.unwrap_or(user.superuser);
     let (is_new, is_known) = (known.is_none_or(|known| **known != user), known.is_some());
     let is_anything = user.is_anything();
@@ -84,7 +79,7 @@ pub(super) fn alter_acls(draft: &mut Draft, request: &AlterAcls) -> Result<Reply
             "{asked} ACLs, expected at most {MAX_ACLS_AT_ONCE} at once"
         )));
     }
-    add.iter().try_for_each(check)?;
+    add.iter().try_for_each(Acl::validate).map_err(ApiError::invalid)?;
     let mut after = draft.image().access.acls().clone();
     let before = after.len();
     remove.iter().for_each(|acl| drop(after.remove(acl)));
@@ -109,24 +104,11 @@ pub(super) fn alter_acls(draft: &mut Draft, request: &AlterAcls) -> Result<Reply
     Ok(Reply::AclsAltered { added, removed })
 }
 
-fn check(acl: &Acl) -> Result<(), ApiError> {
-    let fits = |name: &str| !name.is_empty() && name.len() <= MAX_ACL_NAME_BYTES;
-    if ![&acl.name, &acl.host, &acl.user].into_iter().all(|name| fits(name)) {
-        let message = format!("an ACL has names of 1 to {MAX_ACL_NAME_BYTES} bytes, or `*`");
-        return Err(ApiError::invalid(message));
-    }
-    if acl.pattern == Pattern::Prefixed && acl.name == ANYBODY {
-        let message = "no name begins with `*`: for all of a kind the pattern is literal";
-        return Err(ApiError::invalid(message));
-    }
-    Ok(())
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
     use crate::image::Image;
-    use ottla_access::{Operation, Permission, ResourceKind};
+    use ottla_access::{ANYBODY, Operation, Pattern, Permission, ResourceKind};
 
     #[test]
     fn a_cluster_has_a_limited_number_of_acls() {

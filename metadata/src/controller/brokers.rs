@@ -18,7 +18,7 @@ use super::parts::MAX_TOGETHER;
 use super::voters::check_not_retired;
 use super::{Controller, RegisterBroker, Reply};
 use crate::image::{Broker, Image};
-use crate::records::{BrokerFenced, BrokerRegistered};
+use crate::records::{BrokerFenced, BrokerRegistered, FeatureLevel};
 use ottla_proto::v1::ErrorReason;
 use ottla_proto::{ApiError, BrokerEpoch, MetadataOffset, NodeId};
 use std::sync::Arc;
@@ -34,10 +34,14 @@ impl Controller {
     pub(super) fn register(
         &mut self,
         draft: &mut Draft,
-        request: RegisterBroker,
+        mut request: RegisterBroker,
         now_ms: u64,
     ) -> Result<Reply, ApiError> {
         self.check_registration(draft.image(), &request)?;
+        if draft.image().feature_level < FeatureLevel::LISTENERS {
+            // The broker registers again when the level rises.
+            request.listeners.clear();
+        }
         let node_id = request.node_id;
         let existing = draft.image().brokers.get(&node_id).map(Arc::clone);
         match existing {
@@ -59,8 +63,9 @@ impl Controller {
             );
             return Err(ApiError::new(ErrorReason::WrongCluster, message));
         }
-        let (own, kafka) = ((&request.host, request.port), request.kafka.as_ref());
-        let mut endpoints = [own].into_iter().chain(kafka.map(|(host, port)| (host, *port)));
+        let named = request.listeners.values().flat_map(|one| one.grpc.iter().chain(&one.kafka));
+        let others = request.kafka.iter().chain(named).map(|(host, port)| (host, *port));
+        let mut endpoints = [(&request.host, request.port)].into_iter().chain(others);
         let is_host = |host: &str| (1..=MAX_HOST_BYTES).contains(&host.len());
         let problem = if request.node_id == NodeId(0) {
             "node ids start from 1".to_owned()
@@ -99,6 +104,7 @@ impl Controller {
             && broker.port == request.port
             && broker.rack == request.rack
             && broker.kafka == request.kafka
+            && broker.listeners == request.listeners
             && broker.levels == request.levels;
         let clean_restart = request.previous_broker_epoch == Some(broker.epoch);
         if !unchanged {
@@ -237,6 +243,7 @@ fn record(
         port: request.port,
         rack: request.rack,
         kafka: request.kafka,
+        listeners: request.listeners,
         fenced,
         shutting_down,
         levels: request.levels,

@@ -2,7 +2,7 @@
 
 use super::Chosen;
 use crate::image::{Partition, Topic};
-use crate::records::{ConfigResource, FeatureLevel, FeatureLevels};
+use crate::records::{Addresses, ConfigResource, FeatureLevel, FeatureLevels};
 use bytes::Bytes;
 use ottla_access::scram::{Credential, Mechanism};
 use ottla_access::{Acl, User};
@@ -150,6 +150,8 @@ pub struct RegisterBroker {
     pub rack: Option<String>,
     /// Host and port of its Kafka listener, if it has one.
     pub kafka: Option<(String, u16)>,
+    /// Its named listeners.
+    pub listeners: BTreeMap<String, Addresses>,
     /// The feature levels that its release supports.
     pub levels: FeatureLevels,
     /// From its clean-shutdown marker, if there was one.

@@ -45,7 +45,7 @@ mod voters;
 #[cfg(test)]
 mod tests;
 
-pub use access::{MAX_ACLS, MAX_ACLS_AT_ONCE, MAX_USERS};
+pub use access::{MAX_ACLS, MAX_USERS};
 pub use balance::MAX_LEADER_MOVES;
 pub use brokers::{MAX_HOST_BYTES, MAX_RACK_BYTES};
 pub use chosen::Chosen;

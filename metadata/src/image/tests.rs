@@ -27,6 +27,7 @@ fn broker(node: u64, incarnation: u128, epoch: u64) -> BrokerRegistered {
         port: 7401,
         rack: None,
         kafka: None,
+        listeners: Default::default(),
         fenced: true,
         shutting_down: false,
         levels: Default::default(),

@@ -88,6 +88,8 @@ fn registration() -> impl Strategy<Value = MetadataRecord> {
     let levels = (level(), level()).prop_map(|(min, max)| FeatureLevels { min, max });
     (identity, rest, levels).prop_map(|((node_id, epoch, incarnation, directory), rest, levels)| {
         let ((host, port), rack, kafka, (fenced, shutting_down)) = rest;
+        let addresses = super::Addresses { grpc: None, kafka: kafka.clone() };
+        let listeners = rack.iter().map(|name| (name.clone(), addresses.clone())).collect();
         MetadataRecord::from(BrokerRegistered {
             node_id,
             epoch,
@@ -97,6 +99,7 @@ fn registration() -> impl Strategy<Value = MetadataRecord> {
             port,
             rack,
             kafka,
+            listeners,
             fenced,
             shutting_down,
             levels,
@@ -230,9 +233,9 @@ fn user() -> impl Strategy<Value = User> {
         Credential { iterations, salt, stored_key: bytes.into(), server_key }
     });
     let mechanism = proptest::sample::select(&Mechanism::ALL[..]);
-    let credentials = proptest::collection::btree_map(mechanism, credential, 0..3);
-    (credentials, any::<bool>())
-        .prop_map(|(credentials, superuser)| User { credentials, superuser })
+    let credentials = proptest::collection::btree_map(mechanism.clone(), credential, 0..3);
+    (credentials, any::<bool>(), option::of(mechanism))
+        .prop_map(|(credentials, superuser, latest)| User { credentials, superuser, latest })
 }
 
 fn acl() -> impl Strategy<Value = Acl> {

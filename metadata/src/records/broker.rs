@@ -3,6 +3,21 @@
 use super::FeatureLevels;
 use ottla_proto::{BrokerEpoch, DirectoryId, IncarnationId, NodeId, PartitionId};
 use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
+
+/// The listener of a node's top-level options. Nodes reach each other through it.
+pub const DEFAULT_LISTENER: &str = "default";
+
+/// The hosts and ports that one listener advertises.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Addresses {
+    /// Of its gRPC port, if it has one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub grpc: Option<(String, u16)>,
+    /// Of its Kafka port, if it has one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub kafka: Option<(String, u16)>,
+}
 
 /// A process registered as a broker, or the registered process changed its address, rack or
 /// levels. In a snapshot: the broker at that offset.
@@ -27,6 +42,9 @@ pub struct BrokerRegistered {
     /// Host and port of its Kafka listener, if it has one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub kafka: Option<(String, u16)>,
+    /// Its named listeners.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub listeners: BTreeMap<String, Addresses>,
     /// A fenced broker has no leaderships and is in no ISR. A new process always starts fenced.
     pub fenced: bool,
     /// In controlled shutdown: it gets no leadership and joins no ISR.
@@ -34,6 +52,25 @@ pub struct BrokerRegistered {
     /// The feature levels that its release supports.
     #[serde(default, skip_serializing_if = "FeatureLevels::are_first")]
     pub levels: FeatureLevels,
+}
+
+impl BrokerRegistered {
+    /// The addresses of a listener. Empty if the broker does not have it.
+    #[must_use]
+    pub fn addresses(&self, listener: &str) -> Addresses {
+        match listener {
+            DEFAULT_LISTENER => {
+                Addresses { grpc: Some((self.host.clone(), self.port)), kafka: self.kafka.clone() }
+            }
+            name => self.listeners.get(name).cloned().unwrap_or_default(),
+        }
+    }
+
+    /// All listeners, starting with the default one.
+    pub fn all_listeners(&self) -> impl Iterator<Item = (&str, Addresses)> {
+        let names = [DEFAULT_LISTENER].into_iter().chain(self.listeners.keys().map(String::as_str));
+        names.map(|name| (name, self.addresses(name)))
+    }
 }
 
 /// A broker lost its leaderships and ISR memberships.

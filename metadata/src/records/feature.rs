@@ -15,7 +15,7 @@ use std::fmt;
 /// The newest record version of each level, starting with level 1. A new record version gets a
 /// new entry, unless no release contains the last entry yet. A level that only changes the
 /// coordinators' records repeats the previous version.
-const NEWEST_VERSIONS: [u8; 5] = [6, 9, 10, 12, 12];
+const NEWEST_VERSIONS: [u8; 5] = [6, 9, 10, 12, 13];
 
 /// A feature level of a cluster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
@@ -42,6 +42,12 @@ impl FeatureLevel {
     /// From this level on small appends are synced through a journal, which older releases would
     /// not replay.
     pub const JOURNAL: Self = Self(5);
+
+    /// From this level on nodes register their named listeners.
+    pub const LISTENERS: Self = Self(5);
+
+    /// From this level on a user's entry says which of its passwords was set last.
+    pub const LATEST_PASSWORD: Self = Self(5);
 
     /// The newest level that this release supports.
     #[expect(clippy::cast_possible_truncation, reason = "a handful")]

@@ -35,8 +35,8 @@ mod tests;
 
 pub use access::{AclAdded, AclRemoved, DecoyKeyDrawn, UserChanged, UserDeleted};
 pub use broker::{
-    BrokerDraining, BrokerFenced, BrokerRegistered, BrokerShutdownStarted, BrokerUnfenced,
-    BrokerUnregistered, ReplicasOffline,
+    Addresses, BrokerDraining, BrokerFenced, BrokerRegistered, BrokerShutdownStarted,
+    BrokerUnfenced, BrokerUnregistered, DEFAULT_LISTENER, ReplicasOffline,
 };
 pub use config::{
     CleanupPolicy, ClientQuotas, CompressionType, ConfigError, DEFAULT_PARTITIONS, Durability,
@@ -65,7 +65,7 @@ use std::io::Cursor;
 /// The newest version that this release reads. A record is written in the oldest version that
 /// can express it, so that older nodes refuse only what they would misread. A new version
 /// needs an entry in `feature` too.
-pub const RECORD_VERSION: u8 = 12;
+pub const RECORD_VERSION: u8 = 13;
 
 /// The oldest version that this release reads.
 pub const OLDEST_RECORD_VERSION: u8 = 1;
@@ -105,6 +105,9 @@ const DATES_VERSION: u8 = 11;
 
 /// First version with users and ACLs, and with transactions.
 const ACCESS_VERSION: u8 = 12;
+
+/// First version with named listeners, and with a user's latest password.
+const LISTENERS_VERSION: u8 = 13;
 
 /// One record of the metadata log.
 ///
@@ -232,6 +235,8 @@ impl MetadataRecord {
             {
                 ACCESS_VERSION
             }
+            Self::BrokerRegistered(record) if !record.listeners.is_empty() => LISTENERS_VERSION,
+            Self::UserChanged(record) if record.user.latest.is_some() => LISTENERS_VERSION,
             Self::TopicGrown(_) => GROWTH_VERSION,
             Self::PartitionCreated(record) if record.needs_reassignment() => REASSIGNMENT_VERSION,
             Self::PartitionChanged(record) if record.needs_reassignment() => REASSIGNMENT_VERSION,

@@ -174,7 +174,7 @@ fn users_and_acls_are_read_as_they_were_written() {
         server_key: bytes(b"v"),
     };
     let credentials = [(Mechanism::Sha256, credential)].into();
-    let (name, user) = ("alice".to_owned(), User { credentials, superuser: false });
+    let (name, user) = ("alice".to_owned(), User { credentials, ..User::default() });
     let acl = Acl {
         kind: ResourceKind::Topic,
         name: "orders".to_owned(),

@@ -149,6 +149,7 @@ impl Cluster {
             advertised: self.places[&id].clone(),
             rack: None,
             kafka: None,
+            listeners: Default::default(),
             levels: self.levels,
             replace_directory: false,
             timings: Timings { broker_session_timeout: self.session_timeout, ..Timings::default() },

@@ -43,6 +43,7 @@ impl World {
             port: 7401,
             rack: None,
             kafka: None,
+            listeners: Default::default(),
             levels: FeatureLevels::SUPPORTED,
             previous_broker_epoch: None,
             previous_stream_open: false,

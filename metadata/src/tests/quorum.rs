@@ -210,6 +210,7 @@ async fn a_second_process_is_refused_while_the_first_lives() {
             endpoint: Some(v1::Endpoint { host: host.clone(), port: (*port).into() }),
             rack: None,
             kafka_endpoint: None,
+            listeners: Vec::new(),
             previous_broker_epoch: None,
         };
         let status = client.register_broker(request).await.expect_err("is refused");

@@ -89,6 +89,7 @@ pub(crate) fn broker(node: u64, epoch: u64) -> MetadataRecord {
         port: 1,
         rack: None,
         kafka: None,
+        listeners: Default::default(),
         fenced: true,
         shutting_down: false,
         levels: Default::default(),
@@ -147,7 +148,11 @@ fn user() -> String {
 }
 
 fn known(superuser: bool) -> User {
-    User { superuser, credentials: [(Mechanism::Sha256, decoy(b"any", "alice"))].into() }
+    User {
+        superuser,
+        latest: None,
+        credentials: [(Mechanism::Sha256, decoy(b"any", Mechanism::Sha256, "alice"))].into(),
+    }
 }
 
 fn acl(topic: &str) -> Acl {

@@ -1,26 +1,54 @@
-//! Ports at which strangers may do everything.
+//! Warnings about configurations that work, but may admit strangers.
 
-use super::{AccessMode, NodeConfig, TlsClientAuth, TlsMode};
+use super::{AccessMode, AuthMethod, NodeConfig, TlsMode};
+use ottla_tls::ClientAuth;
 
 impl NodeConfig {
-    /// Ports that others can reach, and use without TLS or without saying who they are. One
-    /// sentence for each. The HTTP port is not among them: it changes nothing.
+    /// A sentence for each port that other hosts can use without TLS or without authenticating.
     #[must_use]
     pub fn open_ports(&self) -> Vec<String> {
-        let says_who = self.access_control == AccessMode::On
-            || self.tls_client_auth == TlsClientAuth::Required;
-        let lacks = match (self.tls, says_who) {
-            (TlsMode::Require, true) => return Vec::new(),
-            (TlsMode::Require, false) => "without a login",
-            _ => "without TLS",
-        };
-        let ports =
-            [("gRPC", "listen", Some(self.listen)), ("Kafka", "kafka_listen", self.kafka_listen)];
-        let reached = ports.into_iter().filter_map(|(what, option, address)| {
-            let address = address.filter(|address| !address.ip().is_loopback())?;
-            Some(format!("the {what} port {address} (`{option}`) can be used by others {lacks}"))
-        });
-        reached.collect()
+        let mut open = Vec::new();
+        for listener in self.listeners() {
+            let authenticates = self.access_control == AccessMode::On
+                || listener.tls.client_auth == ClientAuth::Required;
+            let lacks = match listener.mode {
+                TlsMode::Require if authenticates => continue,
+                TlsMode::Require => "without a login",
+                TlsMode::Off if listener.lists(AuthMethod::Node) => "with the rights of a node",
+                TlsMode::Off | TlsMode::Allow => "without TLS",
+            };
+            for (what, option, port) in
+                listener.ports().filter(|it| !it.2.listen.ip().is_loopback())
+            {
+                let (address, option) = (port.listen, listener.option(option));
+                open.push(format!(
+                    "the {what} port {address} (`{option}`) can be used by others {lacks}"
+                ));
+            }
+        }
+        let is_guarded =
+            self.access_control == AccessMode::On || self.console_requires_certificate();
+        if self.has_console() && !self.http_listen.ip().is_loopback() && !is_guarded {
+            let address = self.http_listen;
+            open.push(format!(
+                "the console at {address} (`http_listen`) shows records without a login"
+            ));
+        }
+        open
+    }
+
+    pub(crate) fn console_requires_certificate(&self) -> bool {
+        let listener = self.listener_of_http();
+        listener.mode == TlsMode::Require && listener.tls.client_auth == ClientAuth::Required
+    }
+
+    /// Misspelled environment variables, and options that are easy to overlook.
+    #[must_use]
+    pub fn warnings(&self) -> Vec<String> {
+        let any_issuer = (self.oauth_jwks.is_some() && self.oauth_issuer.is_none()).then_some(
+            "`oauth_issuer` is not set: tokens of every issuer that shares these keys are accepted",
+        );
+        self.misspelled.iter().cloned().chain(any_issuer.map(str::to_owned)).collect()
     }
 }
 
@@ -46,5 +74,10 @@ mod tests {
         let certificates = [everywhere, ("tls", "require"), ("tls_client_auth", "required")];
         assert!(config(&certificates).is_empty());
         assert!(config(&[everywhere, ("tls", "require"), ("access_control", "on")]).is_empty());
+        let console = [("console", "true"), ("http_listen", "0.0.0.0:7501")];
+        assert!(config(&console)[0].contains("console"));
+        assert!(config(&[&console[..], &certificates].concat()).is_empty());
+        let nodes = [everywhere, ("access_control", "on"), ("authentication", "node")];
+        assert!(config(&nodes)[0].ends_with("with the rights of a node"));
     }
 }

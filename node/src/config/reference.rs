@@ -2,6 +2,7 @@
 //! and default, and whether it changes at run time. It is generated from the table of options,
 //! so it is never out of date.
 
+use super::listeners;
 use super::options::default;
 use ottla_metadata::records::{NodeOption, NodeValue, node_options};
 use std::fmt::Write as _;
@@ -30,14 +31,23 @@ const VOTERS: &str = "\
 3 = \"ottla-3.example.net:7401\"
 ";
 
+const LISTENER: &str = "\
+#   [listeners.external]
+#   kafka_listen = \"0.0.0.0:9094\"
+#   kafka_advertise = \"ottla-1.example.com:9094\"
+";
+
 /// Examples for optional options without a default.
-const EXAMPLES: [(&str, &str); 16] = [
+const EXAMPLES: [(&str, &str); 21] = [
     ("advertise", "\"ottla-1.example.net:7401\""),
+    ("authentication", "[\"scram\", \"certificate\"]"),
     ("console", "true"),
     ("console_writes", "true"),
     ("extra_data_dirs", "[\"/disk2/ottla\", \"/disk3/ottla\"]"),
+    ("http_listener", "\"external\""),
     ("kafka_advertise", "\"ottla-1.example.net:9092\""),
     ("kafka_listen", "\"0.0.0.0:9092\""),
+    ("metrics_users", "[\"prometheus\"]"),
     ("oauth_audience", "\"ottla\""),
     ("oauth_issuer", "\"https://id.example.net/realms/staff\""),
     ("oauth_jwks", "\"https://id.example.net/realms/staff/protocol/openid-connect/certs\""),
@@ -45,6 +55,8 @@ const EXAMPLES: [(&str, &str); 16] = [
     ("rack", "\"rack-1\""),
     ("tls_ca", "\"/etc/ottla/certs/ca.pem\""),
     ("tls_certificate", "\"/etc/ottla/certs/ottla-1.pem\""),
+    ("tls_client_ca", "\"/etc/ottla/certs/clients-ca.pem\""),
+    ("tls_crl", "\"/etc/ottla/certs/revoked.pem\""),
     ("tls_key", "\"/etc/ottla/certs/ottla-1.key\""),
     ("tls_node_names", "[\"ottla-1\", \"ottla-2\", \"ottla-3\"]"),
     ("tls_user_pattern", "'^CN=([^,]+),OU=staff,'"),
@@ -80,6 +92,12 @@ pub fn reference() -> String {
         comment(&mut text, option);
         text.push_str(VOTERS);
     }
+    let options = listeners::OPTIONS.join(", ");
+    wrap(
+        &mut text,
+        &format!("Named listeners, for clients on other networks. Options: {options}."),
+    );
+    text.push_str(LISTENER);
     text
 }
 

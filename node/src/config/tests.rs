@@ -173,3 +173,46 @@ fn only_whoever_asks_for_the_console_has_it() {
     assert_eq!(has(&[("dev", "true")]), Ok(true));
     assert_eq!(has(&[("dev", "true"), ("console", "false")]), Ok(false));
 }
+
+#[test]
+fn a_named_listener_inherits_tls_but_never_the_nodes_ca() {
+    let text = format!(
+        "tls = 'require'\ntls_ca = 'ca'\ntls_certificate = 'cert'\ntls_key = 'key'\n\
+         access_control = 'on'\n{GOOD}\n[listeners.out]\nkafka_listen = '0.0.0.0:9094'\n\
+         kafka_advertise = 'old:1'\nauthentication = ['scram']\n"
+    );
+    let config = load(&text, &[("listeners.out.kafka_advertise", "new:2")]).expect("valid");
+    let [_, out] = &config.listeners()[..] else { panic!("two listeners") };
+    assert_eq!((out.addresses().grpc, out.addresses().kafka), (None, Some(("new".to_owned(), 2))));
+    assert_eq!(
+        (out.mode, &out.tls.ca, &out.tls.hosts),
+        (TlsMode::Require, &None, &vec!["new".into()])
+    );
+    assert_eq!(out.tls.client_auth, ottla_tls::ClientAuth::None);
+    let variable = listeners::split_variable("OTTLA_LISTENERS_MY_NET_KAFKA_LISTEN");
+    assert_eq!(variable, Some(("my_net".to_owned(), "kafka_listen")));
+}
+
+#[test]
+fn a_listener_that_cannot_work_is_rejected() {
+    let (port, on) = (("listeners.out.listen", "127.0.0.1:1"), ("access_control", "on"));
+    let nodes = ("authentication", "node");
+    for (flags, expected) in [
+        (&[("listeners.out.listen", "0.0.0.0:1")][..], "`out`: configuration option `advertise`"),
+        (&[("listeners.out.listen", "127.0.0.1:7401")], "another port uses"),
+        (&[("listeners.out.advertise", "a:1")], "unless `kafka_listen`"),
+        (&[("listeners.out.kafka_lisen", "127.0.0.1:1")], "did you mean `kafka_listen`"),
+        (&[("listeners.default.listen", "127.0.0.1:1")], "cannot name a listener"),
+        (&[port, ("listeners.out.tls", "require")], "`tls_certificate`: needed"),
+        (&[port, ("listeners.out.authentication", "plain")], "needs `access_control`"),
+        (&[port, on, nodes, ("listeners.out.authentication", "node")], "stands alone"),
+        (&[port, on, nodes, ("listeners.out.authentication", "ldap")], "expected one of"),
+        (&[port, on, nodes, ("listeners.out.authentication", "certificate")], "needs `tls`"),
+        (&[on, nodes, ("kafka_listen", "127.0.0.1:1")], "excludes `kafka_listen`"),
+        (&[("http_listener", "out")], "no listener is named"),
+    ] {
+        let error = load(GOOD, flags).expect_err(expected);
+        assert!(error.contains(expected), "{error}");
+    }
+    load(GOOD, &[port, on, nodes, ("listeners.out.authentication", "plain")]).expect("a mesh");
+}

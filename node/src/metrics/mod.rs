@@ -53,8 +53,8 @@ impl Metrics {
         let (started, node_id) = (ottla_host::unix_time(), NodeId(node.config.node_id));
         let (broker, coordinator) = (Arc::clone(&runtime.broker), runtime.transactions());
         let (quotas, shared) = (Arc::clone(&node.quotas), Arc::clone(&node.shared));
-        let (metadata, replicas, tls) =
-            (node.metadata.clone(), node.replicas.clone(), node.tls.clone());
+        let (metadata, replicas, certificates) =
+            (node.metadata.clone(), node.replicas.clone(), node.certificates.clone());
         register(&mut few, move |to| {
             machine::encode(to, started)?;
             disks::encode(to, &replicas.disks())?;
@@ -62,7 +62,7 @@ impl Metrics {
             requests::encode(to, broker.metrics())?;
             quotas::encode(to, &quotas)?;
             connections::encode(to, &connections)?;
-            tls::encode(to, tls.as_deref())?;
+            tls::encode(to, &certificates)?;
             access::encode(to, broker.authorizer())?;
             transactions::encode(to, &coordinator)?;
             logs::encode(to, &shared)?;

@@ -18,6 +18,16 @@ pub struct Endpoint {
     #[prost(uint32, tag = "2")]
     pub port: u32,
 }
+/// The addresses that a node advertises to the clients of one listener.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Listener {
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    #[prost(message, optional, tag = "2")]
+    pub grpc: ::core::option::Option<Endpoint>,
+    #[prost(message, optional, tag = "3")]
+    pub kafka: ::core::option::Option<Endpoint>,
+}
 /// A record header. Names may repeat, and order is kept.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Header {
@@ -1273,6 +1283,9 @@ pub struct GetClusterInfoResponse {
     /// sentence for each.
     #[prost(string, repeated, tag = "11")]
     pub open_ports: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// Problems with the certificates and listeners of the responding node, a sentence each.
+    #[prost(string, repeated, tag = "12")]
+    pub warnings: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 /// Replicas on one node, counted by what they are at this moment.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -1328,7 +1341,7 @@ pub struct DataDirectory {
     #[prost(uint64, optional, tag = "11")]
     pub log_bytes: ::core::option::Option<u64>,
 }
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ClusterNode {
     #[prost(uint64, tag = "1")]
     pub node_id: u64,
@@ -1358,6 +1371,10 @@ pub struct ClusterNode {
     /// Of its replicas, those on their way to another node.
     #[prost(uint32, tag = "12")]
     pub leaving_replicas: u32,
+    /// All its listeners, starting with `default`. `endpoint` is the address of the listener that
+    /// the caller came through.
+    #[prost(message, repeated, tag = "13")]
+    pub listeners: ::prost::alloc::vec::Vec<Listener>,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct DescribeQuorumRequest {}
@@ -1539,6 +1556,9 @@ pub struct GetClusterHealthResponse {
     /// what is said of their partitions is from before.
     #[prost(uint64, repeated, tag = "11")]
     pub starting_nodes: ::prost::alloc::vec::Vec<u64>,
+    /// Advertised addresses that are missing on some nodes or shared by several, a sentence each.
+    #[prost(string, repeated, tag = "12")]
+    pub address_problems: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct CheckRestartRequest {

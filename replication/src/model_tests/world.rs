@@ -132,6 +132,7 @@ impl World {
             port: 1,
             rack: None,
             kafka: None,
+            listeners: Default::default(),
             levels: FeatureLevels::SUPPORTED,
             previous_broker_epoch: stopped,
             previous_stream_open: false,

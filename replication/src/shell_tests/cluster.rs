@@ -269,6 +269,7 @@ impl Machine {
             port,
             rack: None,
             kafka: None,
+            listeners: Default::default(),
             levels: FeatureLevels::SUPPORTED,
             previous_broker_epoch: None,
             previous_stream_open: false,

@@ -1,8 +1,15 @@
-//! Destructive operations are audited, whichever port they come through.
+//! The audit log has every change, whichever port it comes through, and users cannot erase it.
 
-use super::{Guarded, NAME, local};
+use super::kafka::log_in;
+use super::{Guarded, NAME, acl, local};
+use crate::queue_edges::PATIENCE;
+use ottla_access::{Operation as O, ResourceKind as K};
 use ottla_chaos::kafka::Connection;
+use ottla_client::v1::{self, ErrorReason as R};
+use ottla_client::{PartitionReader, ReaderOptions, StartPosition, TopicChange};
 use ottla_kafka::messages::*;
+use ottla_proto::AUDIT_TOPIC;
+use tokio::time::timeout;
 
 #[tokio::test]
 async fn deletions_are_audited_on_both_ports() -> anyhow::Result<()> {
@@ -37,5 +44,48 @@ async fn deletions_are_audited_on_both_ports() -> anyhow::Result<()> {
     ] {
         assert_eq!(entries(parts), 1, "{parts:?} in\n{log}");
     }
+    Ok(())
+}
+
+#[tokio::test]
+async fn the_topic_names_every_acl_reset_and_guessed_user() -> anyhow::Result<()> {
+    let guarded = Guarded::start().await?;
+    let acls = (0..600).map(|number| acl("bob", O::Read, K::Topic, &format!("orders-{number}")));
+    guarded.admin.alter_acls(acls.collect(), vec![]).await?;
+    let offset = v1::OffsetCommit { topic: NAME.to_owned(), ..Default::default() };
+    for _ in 0..3 {
+        guarded.admin.commit_offsets("standalone", vec![offset.clone()]).await?;
+    }
+    let address = local(&guarded.cluster.nodes()[0].kafka_address())?;
+    for user in ["hunter2", "alice", "eve"] {
+        log_in(&*guarded.plain, &address, user, "wrong").await?;
+    }
+
+    let (start, options) = (StartPosition::Start, ReaderOptions::default());
+    let mut reader = PartitionReader::open(&guarded.client, AUDIT_TOPIC, 0, start, options).await?;
+    let (mut actions, mut guessed) = (String::new(), Vec::new());
+    while guessed.len() < 3 {
+        let batch = timeout(PATIENCE, reader.next_batch()).await??;
+        for record in batch.into_iter().flat_map(|batch| batch.records) {
+            let event: serde_json::Value =
+                serde_json::from_slice(&record.value.unwrap_or_default())?;
+            let action = event["action"].as_str().unwrap_or_default();
+            guessed.extend(action.starts_with("a login").then(|| event["user"].clone()));
+            actions += action;
+        }
+    }
+    assert_eq!(actions.matches("bob may Read topic `orders-").count(), 600);
+    assert_eq!(actions.matches("CommitOffsets { group: \"standalone\"").count(), 1);
+    assert_eq!(guessed, ["ANONYMOUS", "alice", "eve"]);
+
+    guarded.allow("alice", O::All, K::Topic, "*").await?;
+    let alice = guarded.admin_as("alice").await?;
+    let set = [("retention.ms".to_owned(), "1".to_owned())].into();
+    let altered =
+        alice.alter_topic(AUDIT_TOPIC, TopicChange { set, ..Default::default() }).await.map(drop);
+    let deleted = alice.delete_records(AUDIT_TOPIC, 0, None).await.map(drop);
+    assert!(
+        [altered, deleted].iter().all(|it| it.as_ref().is_err_and(|it| it.is(R::AccessDenied)))
+    );
     Ok(())
 }

@@ -17,12 +17,8 @@ pub(super) async fn log_in(
     password: &str,
 ) -> anyhow::Result<(Connection, ErrorCode)> {
     let mut connection = Connection::open_over(network, address).await?;
-    let mechanism = "PLAIN".to_owned();
-    let chosen = connection.ask(1, &SaslHandshakeRequest { mechanism }).await?;
-    assert_eq!(chosen.error_code, ErrorCode::None, "{chosen:?}");
-    let auth_bytes = format!("\0{user}\0{password}").into();
-    let answer = connection.ask(2, &SaslAuthenticateRequest { auth_bytes }).await?;
-    Ok((connection, answer.error_code))
+    let code = connection.log_in(user, password).await?;
+    Ok((connection, code))
 }
 
 /// The callers, each with its connection.

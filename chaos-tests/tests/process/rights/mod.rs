@@ -3,9 +3,13 @@
 
 mod audit;
 mod grpc;
+mod identities;
 mod kafka;
+mod listeners;
+mod logins;
 mod revocation;
 mod secrets;
+mod tenants;
 mod tools;
 
 use anyhow::Context as _;
@@ -15,7 +19,7 @@ use ottla_client::{
     Admin, Client, ClientOptions, HostPort, Login, OwnFiles, TlsFiles, UserChange, v1,
 };
 use ottla_host::{Network, Tcp};
-use ottla_tls::{ClientAuth, Plain, Tls};
+use ottla_tls::{Plain, Tls};
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::sync::Arc;
@@ -84,7 +88,7 @@ fn certificates(dir: &Path) -> anyhow::Result<()> {
 }
 
 async fn network(files: TlsFiles) -> anyhow::Result<Arc<dyn Network>> {
-    let tls = Tls::open(files, ClientAuth::None).await?;
+    let tls = Tls::open(files).await?;
     Ok(ottla_tls::outgoing(Arc::new(Tcp::default()), tls, Plain::Refused))
 }
 

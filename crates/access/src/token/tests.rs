@@ -84,7 +84,8 @@ fn a_token_stands_for_its_user_until_it_ends() {
     ] {
         let token = provider.token(&header, &claims());
         let holder = provider.keys().check(&token, &expected(), NOW_MS);
-        assert_eq!(holder, Ok(Holder { user: "alice".to_owned(), lasts_ms: 60_000 }), "{header}");
+        let Holder { user, lasts_ms, .. } = holder.expect("accepted");
+        assert_eq!((&*user, lasts_ms), ("alice", 60_000), "{header}");
     }
 }
 
@@ -101,20 +102,27 @@ fn what_a_token_says_is_checked() {
     assert_eq!(with("aud", json!(["other", "ottla"])), good);
     assert_eq!(with("exp", json!(NOW_S as f64 + 0.5)), good);
     assert_eq!(with("nbf", json!(NOW_S + 20)), good, "the provider's clock is ahead");
+    for subject in [
+        "system:serviceaccount:shop:billing",
+        "spiffe://example.org/ns/shop/sa/billing",
+        "repo:octo/app:ref:refs/heads/main",
+    ] {
+        assert_eq!(with("sub", json!(subject)).as_deref(), Ok(subject));
+    }
     for (name, value, why) in [
         ("aud", json!("other"), "aud"),
         ("aud", json!([]), "aud"),
         ("aud", json!(null), "aud"),
         ("iss", json!("https://elsewhere.example"), "iss"),
         ("iss", json!(null), "iss"),
-        ("exp", json!(NOW_S), "ended"),
+        ("exp", json!(NOW_S), "expired"),
         ("exp", json!("tomorrow"), "exp"),
         ("exp", json!(null), "exp"),
-        ("nbf", json!(NOW_S + 40), "not hold yet"),
+        ("nbf", json!(NOW_S + 40), "not valid yet"),
         ("nbf", json!("yesterday"), "nbf"),
         ("sub", json!(7), "sub"),
-        ("sub", json!(""), "name of a user"),
-        ("sub", json!("ANONYMOUS"), "name of a user"),
+        ("sub", json!(""), "user name"),
+        ("sub", json!("ANONYMOUS"), "user name"),
     ] {
         let refused = with(name, value.clone()).expect_err("wrong").to_string();
         assert!(refused.contains(why), "{name} {value}: {refused}");
@@ -179,5 +187,31 @@ fn rsa_is_checked_as_others_sign() {
 fn a_set_without_a_usable_key_is_refused() {
     for text in ["", "{}", "[]", r#"{"keys": []}"#, r#"{"keys": [{"kty": "oct", "k": "AAAA"}]}"#] {
         assert!(Keys::read(text).is_err(), "{text}");
+    }
+}
+
+#[test]
+fn a_key_is_valid_only_for_its_own_issuer() {
+    let provider = Provider::new();
+    let mut set: Value = serde_json::from_str(&provider.published()).expect("JSON");
+    set["keys"][0]["issuer"] = json!("https://id.example");
+    set["keys"][0]["use"] = json!("jwt-svid");
+    let (keys, any) = (Keys::read(&set.to_string()), Expected { issuer: None, ..expected() });
+    let keys = keys.expect("keys");
+    for (issuer, is_accepted) in [("https://id.example", true), ("https://other.example", false)] {
+        let mut claims = claims();
+        claims["iss"] = json!(issuer);
+        let token = provider.token(&json!({"alg": "ES256", "kid": "curve"}), &claims);
+        assert_eq!(keys.check(&token, &any, NOW_MS).is_ok(), is_accepted, "{issuer}");
+    }
+}
+
+#[test]
+fn an_unsupported_algorithm_is_named() {
+    let provider = Provider::new();
+    for algorithm in ["ES512", "HS256", "none"] {
+        let token = provider.token(&json!({"alg": algorithm}), &claims());
+        let refused = provider.keys().check(&token, &expected(), NOW_MS);
+        assert_eq!(refused, Err(unsupported_algorithm()), "{algorithm}");
     }
 }

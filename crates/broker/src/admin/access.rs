@@ -1,8 +1,8 @@
 //! Reads users and ACLs, and deletes ACLs by filter.
 
 use crate::operation::{Call, Operation};
-use ottla_access::{Acl, Ask, Because, Resource};
-use ottla_metadata::access_wire::{acl_to_wire, operation, resource_kind, user};
+use ottla_access::{Acl, Ask, Because, MAX_ACLS_AT_ONCE, Permission, Resource};
+use ottla_metadata::access_wire::{acl, acl_to_wire, operation, resource_kind, user};
 use ottla_proto::{ApiError, v1};
 use std::sync::Arc;
 
@@ -46,10 +46,28 @@ impl Operation for DeleteAcls<'_> {
         let image = call.broker.metadata.current_image(call.deadline).await?;
         let matching: Vec<_> =
             image.access.acls().iter().filter(|acl| matches(acl)).cloned().collect();
-        let remove = matching.iter().map(|acl| acl_to_wire(acl)).collect();
-        call.run(v1::AlterAclsRequest { remove, ..Default::default() }).await?;
+        // Denials go last, so that a failure in between leaves no more access than before.
+        let mut ordered = Vec::from_iter(&matching);
+        ordered.sort_by_key(|acl| acl.permission == Permission::Deny);
+        for chunk in ordered.chunks(MAX_ACLS_AT_ONCE) {
+            let remove = chunk.iter().map(|acl| acl_to_wire(acl)).collect();
+            call.run(v1::AlterAclsRequest { remove, ..Default::default() }).await?;
+        }
         Ok(matching)
     }
+}
+
+/// The audit entry of a change, which names every ACL.
+pub(crate) fn describe_change(request: &v1::AlterAclsRequest) -> String {
+    let list = |acls: &[v1::Acl]| -> Vec<String> {
+        let describe = |one: &v1::Acl| acl(one.clone()).map(|acl| acl.to_string());
+        acls.iter().map(|one| describe(one).unwrap_or_else(|_| format!("{one:?}"))).collect()
+    };
+    format!(
+        "AlterAclsRequest {{ add: {:?}, remove: {:?} }}",
+        list(&request.add),
+        list(&request.remove)
+    )
 }
 
 impl Operation for v1::CheckAccessRequest {

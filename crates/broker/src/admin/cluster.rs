@@ -1,12 +1,13 @@
 //! Describes the nodes, their disks and the health of the cluster.
 
+use super::addresses;
 use super::metadata::describe;
-use crate::Broker;
 use crate::operation::{Call, Operation};
+use crate::{Broker, RequestContext};
 use ottla_commitlog::data_dir::DirectoryState;
-use ottla_metadata::QuorumStatus;
 use ottla_metadata::controller::MAX_MEMBER_LAG;
 use ottla_metadata::image::{Image, Partition};
+use ottla_metadata::{QuorumStatus, listener_to_wire};
 use ottla_proto::{ApiError, NodeId, PartitionId, restart, v1};
 use ottla_replication::{DiskStatus, LocalLog, ReplicaCounts, Room};
 use std::collections::{BTreeMap, BTreeSet};
@@ -22,7 +23,7 @@ impl Operation for v1::GetClusterInfoRequest {
 
     async fn execute(
         self,
-        Call { broker, deadline, .. }: Call<'_>,
+        Call { broker, context, deadline }: Call<'_>,
     ) -> Result<Self::Response, ApiError> {
         let image = broker.image(self.local, deadline).await?;
         let quorum = broker.metadata.quorum();
@@ -30,13 +31,14 @@ impl Operation for v1::GetClusterInfoRequest {
             header: broker.header(),
             controller_id: quorum.leader.map(|id| id.0),
             controller_term: quorum.term,
-            nodes: nodes(broker, &image, &members(&quorum)),
+            nodes: nodes(broker, context, &image, &members(&quorum)),
             voters: quorum.voters.iter().map(|id| id.0).collect(),
             learners: quorum.learners.iter().map(|id| id.0).collect(),
             version: env!("CARGO_PKG_VERSION").to_owned(),
             data_directories: broker.replicas.disks().iter().map(directory).collect(),
             feature_level: image.feature_level.0.into(),
             open_ports: broker.settings.open_ports.clone(),
+            warnings: (broker.settings.warnings)(&image),
             local_replicas: Some(local_replicas(broker.replicas.counts())),
         })
     }
@@ -47,12 +49,12 @@ impl Operation for v1::CheckRestartRequest {
 
     async fn execute(
         self,
-        Call { broker, deadline, .. }: Call<'_>,
+        Call { broker, context, deadline }: Call<'_>,
     ) -> Result<Self::Response, ApiError> {
         let quorum = broker.metadata.administer(v1::DescribeQuorumRequest {}, deadline).await?;
         // Read last: a node that has just started must not be judged by the ISRs from before.
         let image = broker.metadata.current_image(deadline).await?;
-        let nodes = nodes(broker, &image, &members(&broker.metadata.quorum()));
+        let nodes = nodes(broker, context, &image, &members(&broker.metadata.quorum()));
         let by_name = image.topic_ids.values().filter_map(|id| image.topics.get(id));
         let topics = by_name
             .map(|topic| (describe(&image, topic), topic.config.min_insync_replicas as usize));
@@ -102,7 +104,10 @@ impl Operation for v1::GetClusterHealthRequest {
         };
         let silent = members_where(|one| one.voter && !one.up);
         let behind = members_where(|one| !one.voter && (!one.up || one.lag > MAX_MEMBER_LAG));
+        let listeners = image.brokers.iter().map(|(id, node)| (*id, node.all_listeners()));
+        let address_problems = addresses::problems(listeners);
         let healthy = has_controller
+            && address_problems.is_empty()
             && silent.is_empty()
             && behind.is_empty()
             && starting.is_empty()
@@ -122,6 +127,7 @@ impl Operation for v1::GetClusterHealthRequest {
             silent_voters: silent,
             learners_behind: behind,
             starting_nodes: starting,
+            address_problems,
         })
     }
 }
@@ -137,7 +143,12 @@ impl Operation for DescribeLogDirs {
     }
 }
 
-fn nodes(broker: &Broker, image: &Image, members: &[NodeId]) -> Vec<v1::ClusterNode> {
+fn nodes(
+    broker: &Broker,
+    context: &RequestContext,
+    image: &Image,
+    members: &[NodeId],
+) -> Vec<v1::ClusterNode> {
     let mut leaders: BTreeMap<NodeId, u32> = BTreeMap::new();
     let mut replicas: BTreeMap<NodeId, u32> = BTreeMap::new();
     let mut leaving: BTreeMap<NodeId, u32> = BTreeMap::new();
@@ -157,12 +168,16 @@ fn nodes(broker: &Broker, image: &Image, members: &[NodeId]) -> Vec<v1::ClusterN
         .into_iter()
         .map(|id| {
             let node = image.brokers.get(&id);
-            let endpoint = node
-                .map(|node| (node.host.clone(), node.port))
-                .or_else(|| broker.settings.voters.get(&id).cloned());
+            let configured = || {
+                let voter = broker.settings.voters.get(&id).cloned();
+                let (host, port) = voter.filter(|_| context.uses_default_listener())?;
+                Some(v1::Endpoint { host, port: port.into() })
+            };
+            let listeners = node.into_iter().flat_map(|node| node.all_listeners());
             v1::ClusterNode {
                 node_id: id.0,
-                endpoint: endpoint.map(|(host, port)| v1::Endpoint { host, port: port.into() }),
+                endpoint: node.map_or_else(configured, |node| context.endpoint(node)),
+                listeners: listeners.map(|(name, at)| listener_to_wire(name, &at)).collect(),
                 rack: node.and_then(|node| node.rack.clone()),
                 registered: node.is_some(),
                 fenced: node.is_none_or(|node| node.fenced),

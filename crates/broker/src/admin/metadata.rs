@@ -116,7 +116,7 @@ async fn snapshot(
         .values()
         .map(|node| v1::NodeMetadata {
             node_id: node.node_id.0,
-            endpoint: Some(v1::Endpoint { host: node.host.clone(), port: node.port.into() }),
+            endpoint: context.endpoint(node),
             rack: node.rack.clone(),
             fenced: node.fenced,
             broker_epoch: node.epoch.0,

@@ -1,6 +1,7 @@
 //! Operations on the cluster's metadata: topics, nodes, configuration, users and ACLs.
 
 mod access;
+mod addresses;
 mod cluster;
 mod configs;
 mod metadata;
@@ -8,6 +9,7 @@ mod reassignments;
 mod settings;
 mod topics;
 
+pub(crate) use access::describe_change;
 pub use access::{DeleteAcls, ListAcls, ListUsers};
 pub use cluster::DescribeLogDirs;
 pub use configs::{

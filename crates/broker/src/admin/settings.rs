@@ -12,6 +12,8 @@ use std::collections::BTreeMap;
 /// The value and source of each option in this node's own configuration.
 type LocalOptions = BTreeMap<&'static str, (String, S)>;
 
+type FromImage<T> = Box<dyn Fn(&Image) -> T + Send + Sync>;
+
 /// What operations need to know of this node's configuration.
 pub struct NodeSettings {
     pub options: LocalOptions,
@@ -19,9 +21,11 @@ pub struct NodeSettings {
     pub voters: BTreeMap<NodeId, (String, u16)>,
     /// Warnings about unprotected ports.
     pub open_ports: Vec<String>,
+    /// Current problems with certificates and listeners.
+    pub warnings: FromImage<Vec<String>>,
     pub auto_create_topics: bool,
     /// The default partition count, which the metadata can override.
-    pub num_partitions: Box<dyn Fn(&Image) -> u32 + Send + Sync>,
+    pub num_partitions: FromImage<u32>,
 }
 
 /// Returns the options of `node` as `local_id` knows them, sorted by name.

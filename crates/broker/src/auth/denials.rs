@@ -1,6 +1,5 @@
 //! Counts denials, and rate-limits their logging because clients retry.
 
-use super::Principal;
 use parking_lot::Mutex;
 use std::collections::HashMap;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
@@ -13,15 +12,21 @@ const DEDUP_WINDOW: Duration = Duration::from_secs(60);
 /// The deduplication cache is cleared at this size.
 const MAX_CACHED: usize = 1000;
 
-/// Anonymous denials logged per hour. A client can request unlimited new names and must not evict
-/// audit records: at this rate, three nodes take about the month of retention to fill its 1 GiB.
-const MAX_ANONYMOUS_PER_HOUR: usize = 600;
+/// Denials logged per hour for each [`Unverified`] kind, so that strangers cannot fill a disk.
+const MAX_UNVERIFIED_PER_HOUR: usize = 600;
 const HOUR: Duration = Duration::from_secs(3600);
-const LIMIT_NOTICE: &str =
-    "further requests without a login, only counted for the rest of the hour";
+const LIMIT_NOTICE: &str = "further such requests, only counted for the rest of the hour";
 
 /// Longer actions are truncated, because the client chooses the names in them.
 const MAX_BYTES: usize = 512;
+
+/// A caller that has not proven who it is. Separate limits keep noise from hiding guesses.
+#[derive(Clone, Copy)]
+pub(super) enum Unverified {
+    Anonymous,
+    /// It gave a wrong password for an existing user.
+    WrongPassword,
+}
 
 #[derive(Default)]
 pub(super) struct Denials {
@@ -31,11 +36,11 @@ pub(super) struct Denials {
 
 #[derive(Default)]
 struct Logged {
-    /// Keyed by user, host and action. The host is set only for anonymous clients: a user may have
-    /// hundreds of hosts that all lack the same ACL.
+    /// Keyed by user, host and action. The host is set only for unverified callers: a user may
+    /// have hundreds of hosts that all lack the same ACL.
     last: HashMap<[String; 3], Instant>,
-    /// The start of the current hour, and its number of anonymous denials.
-    anonymous_window: Option<(Instant, usize)>,
+    /// For each unverified kind, the start of the current hour and its number of denials.
+    windows: [Option<(Instant, usize)>; 2],
 }
 
 impl Denials {
@@ -43,31 +48,29 @@ impl Denials {
         self.count.load(Relaxed)
     }
 
-    /// Counts a denial, and returns the text to log, if any. The anonymous limit applies only if
-    /// `is_enforced`: in `observe` mode all clients may be anonymous, and every missing ACL must
-    /// show.
+    /// Counts a denial, and returns the text to log, if any.
     pub(super) fn record<'a>(
         &self,
-        principal: &Principal,
+        user: &str,
+        host: &str,
         action: &'a str,
-        is_enforced: bool,
+        unverified: Option<Unverified>,
     ) -> Option<&'a str> {
         self.count.fetch_add(1, Relaxed);
         let action = &action[..action.floor_char_boundary(MAX_BYTES)];
         let mut logged = self.logged.lock();
-        let is_limited = is_enforced && principal.is_anonymous();
-        let host = if is_limited { principal.host() } else { "" };
-        let key = [principal.name(), host, action].map(str::to_owned);
+        let key = [user, unverified.map_or("", |_| host), action].map(str::to_owned);
         if logged.last.get(&key).is_some_and(|at| at.elapsed() < DEDUP_WINDOW) {
             return None;
         }
-        if is_limited {
-            let hour = logged.anonymous_window.filter(|(started, _)| started.elapsed() < HOUR);
+        if let Some(kind) = unverified {
+            let window = &mut logged.windows[kind as usize];
+            let hour = window.filter(|(started, _)| started.elapsed() < HOUR);
             let (started, before) = hour.unwrap_or_else(|| (Instant::now(), 0));
-            logged.anonymous_window = Some((started, before + 1));
+            *window = Some((started, before + 1));
             match before {
-                ..MAX_ANONYMOUS_PER_HOUR => {}
-                MAX_ANONYMOUS_PER_HOUR => return Some(LIMIT_NOTICE),
+                ..MAX_UNVERIFIED_PER_HOUR => {}
+                MAX_UNVERIFIED_PER_HOUR => return Some(LIMIT_NOTICE),
                 _ => return None,
             }
         }
@@ -82,57 +85,38 @@ impl Denials {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use std::net::Ipv4Addr;
     use tokio::time::advance;
 
     #[tokio::test(start_paused = true)]
-    async fn logs_each_denial_once_a_minute() {
+    async fn logs_each_denial_of_a_user_once_a_minute() {
         let denials = Denials::default();
-        let user = Principal::with_token("a".into(), Ipv4Addr::LOCALHOST.into(), Instant::now());
-        assert_eq!(denials.record(&user, "Read topic `t`", true), Some("Read topic `t`"));
-        assert_eq!(denials.record(&user, "Read topic `t`", true), None);
-        assert_eq!(denials.record(&user, "Read topic `u`", true), Some("Read topic `u`"));
+        let record = |host, action| denials.record("a", host, action, None);
+        assert_eq!(record("::1", "Read topic `t`"), Some("Read topic `t`"));
+        assert_eq!(record("::2", "Read topic `t`"), None);
+        assert_eq!(record("::1", "Read topic `u`"), Some("Read topic `u`"));
         advance(DEDUP_WINDOW).await;
-        assert_eq!(denials.record(&user, "Read topic `t`", true), Some("Read topic `t`"));
+        assert_eq!(record("::1", "Read topic `t`"), Some("Read topic `t`"));
         assert_eq!(denials.count(), 4);
-        let long = denials.record(&user, &"ä".repeat(MAX_BYTES), true).map(str::len);
+        let long = denials.record("a", "", &"ä".repeat(MAX_BYTES), None).map(str::len);
         assert_eq!(long, Some(MAX_BYTES));
     }
 
     #[tokio::test(start_paused = true)]
-    async fn deduplicates_across_hosts_of_a_user() {
+    async fn strangers_can_neither_fill_the_audit_log_nor_hide_other_denials() {
         let denials = Denials::default();
-        let logged = (0..2 * MAX_CACHED as u32).filter(|host| {
-            let user =
-                Principal::with_token("a".into(), Ipv4Addr::from(*host).into(), Instant::now());
-            denials.record(&user, "Read topic `t`", true).is_some()
-        });
-        assert_eq!(logged.count(), 1);
-    }
-
-    #[tokio::test(start_paused = true)]
-    async fn observe_mode_has_no_anonymous_limit() {
-        let denials = Denials::default();
-        let needs = (0..2 * MAX_ANONYMOUS_PER_HOUR).map(|n| format!("Read topic `{n}`"));
-        let logged = needs.filter(|n| denials.record(&Principal::anonymous(), n, false).is_some());
-        assert_eq!(logged.count(), 2 * MAX_ANONYMOUS_PER_HOUR);
-    }
-
-    #[tokio::test(start_paused = true)]
-    async fn anonymous_clients_cannot_fill_the_audit_log() {
-        let denials = Denials::default();
-        let user = Principal::with_token("a".into(), Ipv4Addr::LOCALHOST.into(), Instant::now());
+        let flood = |unverified| {
+            let actions = (0..2_000).map(|n| format!("Read topic `{n}`"));
+            actions
+                .filter(|action| denials.record("a", "::1", action, unverified).is_some())
+                .count()
+        };
         for _ in 0..2 {
-            let flood = (0..10_000).map(|n| format!("Read topic `{n}`"));
-            let logged = flood
-                .filter(|action| denials.record(&Principal::anonymous(), action, true).is_some());
-            assert_eq!(logged.count(), MAX_ANONYMOUS_PER_HOUR + 1, "and that there was more");
+            assert_eq!(flood(Some(Unverified::Anonymous)), MAX_UNVERIFIED_PER_HOUR + 1);
             assert!(
-                denials.record(&user, "Read topic `t`", true).is_some(),
-                "users are not strangers"
+                denials.record("a", "::1", "a login", Some(Unverified::WrongPassword)).is_some()
             );
+            assert_eq!(flood(None), 2_000);
             advance(HOUR).await;
         }
-        assert_eq!(denials.count(), 20_002);
     }
 }

@@ -3,23 +3,20 @@
 //! Every gRPC and HTTP request carries an `authorization` header. The result is cached per
 //! connection, because hashing a password takes milliseconds.
 
-use super::{Authorizer, LOGIN, MAX_WAITING_PASSWORDS, Principal, Session};
+use super::principal::{Forwarded, Proof};
+use super::{AuthMethod, Authorizer, Principal, Session};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use ottla_access::scram::{Credential, Exchange, First, Mechanism, Refused, decoy};
-use ottla_access::{Access, User};
+use ottla_access::Access;
+use ottla_access::scram::{Credential, Exchange, First, Mechanism, decoy};
 use ottla_proto::ApiError;
 use ottla_proto::v1::ErrorReason;
-use ring::hmac;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// Maximum size of an `authorization` header.
-const MAX_HEADER_BYTES: usize = 8 * 1024;
-
-/// The backoff for clients when the password queue is full.
-const LOGIN_BACKOFF: Duration = Duration::from_secs(1);
+/// The authorization scheme by which a node passes on a caller. Earlier releases reject it.
+const FORWARDED: &str = "Ottla-Forwarded";
 
 /// A token login expires after a month, even if the token is valid for longer.
 const MAX_LOGIN_MS: u64 = 30 * 24 * 3600 * 1000;
@@ -34,15 +31,30 @@ impl Authorizer {
         session: &Session,
         authorization: Option<&[u8]>,
     ) -> Result<Arc<Principal>, ApiError> {
-        let by_connection = || session.principal(self);
-        let Some(header) = authorization else { return Ok(by_connection()) };
+        let Some(header) = authorization else {
+            let principal = session.principal(self);
+            return self.admit(session, &principal).map(|()| principal);
+        };
         match self.authenticate_header(session, header).await {
-            Err(error) => {
-                let principal = by_connection();
-                self.fail_if_enforced(&principal, LOGIN, error).map(|()| principal)
-            }
-            known => known,
+            Err(_) if !self.is_enforced() => Ok(session.principal(self)),
+            result => result,
         }
+    }
+
+    /// Rejects an anonymous client on a listener that requires authentication.
+    pub fn admit(&self, session: &Session, principal: &Principal) -> Result<(), ApiError> {
+        if !principal.is_anonymous() || session.allows(AuthMethod::Anonymous) {
+            return Ok(());
+        }
+        let action = format!("anonymous access to listener `{}`", session.listener().name);
+        let error = failed(format!("{action} is not allowed by its option `authentication`"));
+        self.fail_if_enforced(principal, &action, error)
+    }
+
+    /// The `authorization` header with which this node makes a call for a principal.
+    pub fn forwarding_header(principal: &Principal) -> String {
+        let json = serde_json::to_vec(&principal.forwarded()).unwrap_or_default();
+        format!("{FORWARDED} {}", STANDARD.encode(json))
     }
 
     async fn authenticate_header(
@@ -50,52 +62,56 @@ impl Authorizer {
         session: &Session,
         header: &[u8],
     ) -> Result<Arc<Principal>, ApiError> {
-        let tag = hmac::sign(&self.header_key, header);
-        if let Some((known, principal)) = &*session.header.lock()
-            && known.as_ref() == tag.as_ref()
-            && principal.is_valid(&self.image().access)
-        {
-            return Ok(Arc::clone(principal));
+        let digest = self.passwords.digest(header);
+        let cached = || {
+            let (known, principal) = session.header.lock().clone()?;
+            (known == digest && principal.is_valid(&self.image().access)).then_some(principal)
+        };
+        if let Some(principal) = cached() {
+            return Ok(principal);
         }
-        let principal = Arc::new(match credentials(header)? {
+        let _exclusive = session.login.lock().await;
+        if let Some(principal) = cached() {
+            return Ok(principal);
+        }
+        let credentials = credentials(header).map_err(|error| self.reject(session, None, error))?;
+        let principal = Arc::new(match credentials {
             Credentials::Password(name, password) => {
                 self.authenticate_password(&name, &password, session).await?
             }
             Credentials::Token(token) => self.authenticate_token(token, session).await?,
+            Credentials::Forwarded(json) => return self.accept_forwarded(&json, session),
         });
-        *session.header.lock() = Some((tag, Arc::clone(&principal)));
+        *session.header.lock() = Some((digest, Arc::clone(&principal)));
         Ok(principal)
     }
 
-    /// Verifies a user name and password. Requires TLS.
+    fn accept_forwarded(&self, json: &[u8], session: &Session) -> Result<Arc<Principal>, ApiError> {
+        let forwarded = serde_json::from_slice::<Forwarded>(json).ok();
+        let forwarded = forwarded.filter(|_| session.principal(self).is_node());
+        let principal = forwarded.and_then(|it| Principal::of_forwarded(it, &self.image().access));
+        principal.map(Arc::new).ok_or_else(|| self.reject(session, None, invalid_credentials()))
+    }
+
+    /// Verifies a user name and password.
     pub async fn authenticate_password(
         &self,
         name: &str,
         password: &[u8],
         session: &Session,
     ) -> Result<Principal, ApiError> {
-        if !session.is_secure() {
-            let message = "a password is taken only over TLS";
-            return Err(ApiError::new(ErrorReason::AuthenticationFailed, message));
-        }
-        let access = &self.image().access;
-        let mut mechanism = Mechanism::Sha256;
-        let credential = credential_or_decoy(access, name, |user| {
-            let (found, credential) = user.credentials.first_key_value()?;
-            mechanism = *found;
-            Some(credential.clone())
-        });
-        let _queue_permit = self.password_queue.try_acquire().map_err(|_| {
-            let message = format!("{MAX_WAITING_PASSWORDS} logins wait already");
-            ApiError::new(ErrorReason::Overloaded, message).with_retry_after(LOGIN_BACKOFF)
-        })?;
-        let _permit = self.passwords.acquire().await.map_err(|_| invalid_credentials())?;
-        let password = password.to_vec();
-        let check = move || credential.is_password(mechanism, &password);
-        let is_valid = ottla_host::blocking(check).await.unwrap_or(false);
-        let user = access.user(name).filter(|_| is_valid).ok_or_else(invalid_credentials)?;
+        self.check_method(session, AuthMethod::Plain, "a password")?;
+        let user = self.image().access.user(name).cloned();
+        let (mechanism, credential) = match user.as_ref().and_then(|user| user.password()) {
+            Some((mechanism, credential)) => (mechanism, credential.clone()),
+            None => (Mechanism::Sha256, decoy_of(&self.image().access, Mechanism::Sha256, name)),
+        };
+        let is_correct = self.passwords.verify(mechanism, credential, password).await;
+        let Some(user) = user.filter(|_| is_correct) else {
+            return Err(self.reject_password(session, name));
+        };
         session.mark_authenticated();
-        Ok(Principal::with_password(name.to_owned(), session.host, Arc::clone(user)))
+        Ok(Principal::new(name, session.host(), Proof::Password(user)))
     }
 
     /// Whether an identity provider is configured.
@@ -103,32 +119,32 @@ impl Authorizer {
         self.tokens.is_some()
     }
 
-    /// Verifies a token of the identity provider. Requires TLS.
+    /// Verifies a token of the identity provider.
     pub async fn authenticate_token(
         &self,
         token: &str,
         session: &Session,
     ) -> Result<Principal, ApiError> {
-        let reject = |message| Err(ApiError::new(ErrorReason::AuthenticationFailed, message));
-        let Some(tokens) = &self.tokens else {
-            return reject("tokens are not taken here: `oauth_jwks` is not set");
-        };
-        if !session.is_secure() {
-            return reject("a token is taken only over TLS");
-        }
-        let holder = tokens.check(token).await?;
+        let reject = |error| self.reject(session, None, error);
+        let unconfigured = || reject(failed("tokens are not accepted: `oauth_jwks` is not set"));
+        let tokens = self.tokens.as_ref().ok_or_else(unconfigured)?;
+        self.check_method(session, AuthMethod::Oauth, "a token")?;
+        let (holder, key) = tokens.check(token).await.map_err(reject)?;
         session.mark_authenticated();
         let expires_at = Instant::now() + Duration::from_millis(holder.lasts_ms.min(MAX_LOGIN_MS));
-        Ok(Principal::with_token(holder.user, session.host, expires_at))
+        Ok(Principal::new(
+            &holder.user,
+            session.host(),
+            Proof::Token { expires_at, key: Some(key) },
+        ))
     }
 
     /// Starts a SCRAM exchange.
-    pub fn scram(&self, mechanism: Mechanism, message: &[u8]) -> Result<Login, Refused> {
-        let first = First::read(message)?;
-        let access = &self.image().access;
-        let name = first.user.clone();
-        let credential =
-            credential_or_decoy(access, &name, |user| user.credentials.get(&mechanism).cloned());
+    pub fn scram(&self, mechanism: Mechanism, message: &[u8]) -> Result<Login, ApiError> {
+        let first = First::read(message).map_err(|_| invalid_credentials())?;
+        let (access, name) = (&self.image().access, first.user.clone());
+        let credential = access.user(&name).and_then(|user| user.credentials.get(&mechanism));
+        let credential = credential.cloned().unwrap_or_else(|| decoy_of(access, mechanism, &name));
         let nonce = STANDARD.encode(rand::random::<[u8; NONCE_BYTES]>());
         Ok(Login { name, exchange: Exchange::begin(mechanism, first, credential, &nonce) })
     }
@@ -136,35 +152,70 @@ impl Authorizer {
     /// Completes a SCRAM exchange. Returns the server's final message and the principal.
     pub fn finish_scram(
         &self,
-        login: Login,
+        Login { name, exchange }: Login,
         message: &[u8],
         session: &Session,
-    ) -> Result<(String, Principal), Refused> {
-        let Login { name, exchange } = login;
-        let proof = exchange.finish(message)?;
-        let image = self.image();
-        // The user may have been deleted during the exchange.
-        let user = image.access.user(&name).ok_or(Refused::Wrong)?;
+    ) -> Result<(String, Principal), ApiError> {
+        // The user may have been deleted or given a new password during the exchange.
+        let user = self.image().access.user(&name).cloned();
+        let user = user.filter(|user| user.credentials.values().any(|one| exchange.uses(one)));
+        let Some((proof, user)) = exchange.finish(message).ok().zip(user) else {
+            return Err(self.reject_password(session, &name));
+        };
         session.mark_authenticated();
-        Ok((proof, Principal::with_password(name, session.host, Arc::clone(user))))
+        Ok((proof, Principal::new(&name, session.host(), Proof::Password(user))))
+    }
+
+    /// Whether the user was deleted, the password changed, or the token is no longer valid.
+    pub fn has_expired(&self, principal: &Principal) -> bool {
+        principal.has_logged_in() && !principal.is_valid(&self.image().access)
+    }
+
+    fn check_method(
+        &self,
+        session: &Session,
+        method: AuthMethod,
+        what: &str,
+    ) -> Result<(), ApiError> {
+        if session.allows(method) {
+            return Ok(());
+        }
+        let listener = session.listener();
+        let message = match listener.allows(method, true) {
+            true => format!("{what} is accepted only over TLS"),
+            false => format!("listener `{}` does not accept {what}", listener.name),
+        };
+        Err(self.reject(session, None, failed(message)))
+    }
+
+    fn reject_password(&self, session: &Session, name: &str) -> ApiError {
+        // People type passwords into the name field, so only an existing user is recorded.
+        let user = self.image().access.user(name).map(|_| name);
+        let error = self.reject(session, user, invalid_credentials());
+        self.check_joined().err().unwrap_or(error)
+    }
+
+    /// Records a failed login.
+    fn reject(&self, session: &Session, user: Option<&str>, error: ApiError) -> ApiError {
+        self.record_failed_login(user, &session.host().to_string(), &error.message);
+        error
     }
 }
 
-/// The credential to compare with. An unknown user gets a decoy.
-fn credential_or_decoy(
-    access: &Access,
-    name: &str,
-    find: impl FnOnce(&User) -> Option<Credential>,
-) -> Credential {
+/// The credential that stands in for that of an unknown user.
+fn decoy_of(access: &Access, mechanism: Mechanism, name: &str) -> Credential {
     // Before the first user exists there is no key, and no name to hide.
-    let key = access.decoy_key().map_or(&[][..], |key| key);
-    access.user(name).and_then(|user| find(user)).unwrap_or_else(|| decoy(key, name))
+    decoy(access.decoy_key().map_or(&[][..], |key| key), mechanism, name)
+}
+
+fn failed(message: impl Into<String>) -> ApiError {
+    ApiError::new(ErrorReason::AuthenticationFailed, message)
 }
 
 /// The same error for every cause, so that it does not reveal which users exist.
 #[must_use]
 pub fn invalid_credentials() -> ApiError {
-    ApiError::new(ErrorReason::AuthenticationFailed, "the user or the password is wrong")
+    failed("the user or the password is wrong")
 }
 
 /// A SCRAM login in progress.
@@ -180,20 +231,24 @@ enum Credentials<'a> {
     Password(String, Vec<u8>),
     /// RFC 6750.
     Token(&'a str),
+    Forwarded(Vec<u8>),
 }
 
 fn credentials(header: &[u8]) -> Result<Credentials<'_>, ApiError> {
     let unknown = || {
         let message = "expected the header `authorization: Basic` with user and password, or \
                        `authorization: Bearer` with a token";
-        ApiError::new(ErrorReason::AuthenticationFailed, message)
+        failed(message)
     };
-    let text = std::str::from_utf8(header).ok().filter(|text| text.len() <= MAX_HEADER_BYTES);
+    let text = std::str::from_utf8(header).ok();
     let (scheme, rest) = text.and_then(|text| text.split_once(' ')).ok_or_else(unknown)?;
     if scheme.eq_ignore_ascii_case("bearer") {
         return Ok(Credentials::Token(rest.trim()));
     }
     let decoded = STANDARD.decode(rest.trim()).ok();
+    if scheme == FORWARDED {
+        return decoded.map(Credentials::Forwarded).ok_or_else(unknown);
+    }
     let decoded = decoded.filter(|_| scheme.eq_ignore_ascii_case("basic")).ok_or_else(unknown)?;
     let colon = decoded.iter().position(|byte| *byte == b':').ok_or_else(unknown)?;
     let name = String::from_utf8(decoded[..colon].to_vec()).map_err(|_| unknown())?;

@@ -3,48 +3,42 @@
 //! An adapter establishes the [`Principal`] of a request from the connection's certificate or from
 //! a login. The [`Authorizer`] denies whatever no ACL allows.
 //!
-//! - **Nodes** are identified by their certificates and may do everything, so an operator on a
-//!   node's host can always create a user.
+//! - **Nodes** use the default listener and may do everything, so an operator on a node's host can
+//!   always create a user.
 //! - **A login ends** when its user is deleted, its password changes or its token expires.
 //!   Requests that wait are authorized again afterwards, and streams end.
 //! - **`observe`** mode logs denials without enforcing them, for clusters that have clients.
 
+mod certificate;
 mod denials;
+mod listener;
 mod login;
+mod passwords;
 mod permission;
 mod principal;
 mod session;
 mod tokens;
 
+pub use certificate::CertificateRules;
+pub use listener::{AuthMethod, ListenerPolicy, NodeAuth};
 pub use login::{Login, invalid_credentials};
 pub use permission::Permission;
 pub use principal::Principal;
 pub use session::Session;
 pub use tokens::TokenOptions;
 
-use crate::audit::AuditLog;
-use denials::Denials;
-use ottla_access::{Ask, Operation, Resource, Rights};
+use crate::audit::{AuditLog, EventKind};
+use denials::{Denials, Unverified};
+use ottla_access::{ANONYMOUS, Ask, Operation, Resource, ResourceKind, Rights};
 use ottla_metadata::Metadata;
 use ottla_metadata::image::Image;
 use ottla_proto::v1::ErrorReason;
 use ottla_proto::{ApiError, reason_name};
-use ottla_tls::Tls;
-use regex::Regex;
-use ring::hmac;
+use passwords::Passwords;
 use serde::Deserialize;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use tokens::Tokens;
-use tokio::sync::Semaphore;
-
-/// Concurrent password checks. Each takes milliseconds of CPU, so guessing must not get more.
-const CONCURRENT_PASSWORDS: usize = 1;
-
-/// Password checks that may wait. Further ones are rejected.
-const MAX_WAITING_PASSWORDS: usize = 256;
-
-/// Describes a failed login. It omits the user name, because people type passwords there.
-const LOGIN: &str = "a login";
 
 /// How a node treats requests that no ACL allows.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize)]
@@ -59,11 +53,7 @@ pub enum AccessMode {
 
 pub struct AuthOptions {
     pub mode: AccessMode,
-    pub tls: Option<Arc<Tls>>,
-    /// Common names of nodes, in addition to the one in this node's certificate.
-    pub node_names: Vec<String>,
-    /// Extracts the user name from a certificate's subject.
-    pub user_pattern: Option<Regex>,
+    pub certificates: CertificateRules,
     pub tokens: Option<TokenOptions>,
 }
 
@@ -71,26 +61,44 @@ pub struct AuthOptions {
 pub struct Authorizer {
     options: AuthOptions,
     pub(crate) metadata: Metadata,
-    passwords: Semaphore,
-    password_queue: Semaphore,
-    /// Verified `authorization` headers are cached by their HMAC under this key.
-    header_key: hmac::Key,
+    passwords: Passwords,
     tokens: Option<Arc<Tokens>>,
     denials: Denials,
     audit: AuditLog,
+    /// Whether this node has caught up with the metadata since it started.
+    has_joined: AtomicBool,
 }
 
 impl Authorizer {
     pub(crate) fn new(mut options: AuthOptions, metadata: Metadata, audit: AuditLog) -> Self {
         Self {
             metadata,
-            passwords: Semaphore::new(CONCURRENT_PASSWORDS),
-            password_queue: Semaphore::new(MAX_WAITING_PASSWORDS),
-            header_key: hmac::Key::new(hmac::HMAC_SHA256, &rand::random::<[u8; 32]>()),
+            passwords: Passwords::new(),
             tokens: options.tokens.take().map(Tokens::new),
             options,
             denials: Denials::default(),
             audit,
+            has_joined: AtomicBool::new(false),
+        }
+    }
+
+    pub(crate) fn mark_joined(&self) {
+        self.has_joined.store(true, Relaxed);
+    }
+
+    /// Clients do not retry a denial, so a node that may lack users or ACLs must not issue one.
+    fn check_joined(&self) -> Result<(), ApiError> {
+        if self.has_joined.load(Relaxed) || !self.is_enforced() {
+            return Ok(());
+        }
+        let message = "access cannot be verified: this node has not caught up with the metadata";
+        Err(ApiError::new(ErrorReason::ControllerNotAvailable, message))
+    }
+
+    /// Keeps the identity provider's keys current.
+    pub(crate) async fn follow_keys(&self) {
+        if let Some(tokens) = &self.tokens {
+            Arc::clone(tokens).follow().await;
         }
     }
 
@@ -124,35 +132,42 @@ impl Authorizer {
         if self.is_disabled() || principal.is_node() {
             return Ok(());
         }
+        match permission {
+            // One by one, so that `observe` mode logs every missing ACL.
+            Permission::All(all) => all.iter().try_for_each(|one| self.authorize(principal, one)),
+            Permission::Node if self.is_enforced() => Err(only_for_nodes(principal)),
+            _ => match self.missing(principal, permission) {
+                Some((operation, on)) => self.deny(principal, operation, on),
+                None => Ok(()),
+            },
+        }
+    }
+
+    /// The first operation that the ACLs do not allow, if any. Nothing is recorded.
+    pub(crate) fn missing<'a>(
+        &self,
+        principal: &Principal,
+        permission: &Permission<'a>,
+    ) -> Option<(Operation, Resource<'a>)> {
         match *permission {
             Permission::OnClusterOr(operation, _)
                 if self.allows(principal, operation, Resource::CLUSTER) =>
             {
-                Ok(())
+                None
             }
             Permission::On(operation, on) | Permission::OnClusterOr(operation, on) => {
-                if self.allows(principal, operation, on) {
-                    Ok(())
-                } else {
-                    self.deny(principal, operation, on)
-                }
+                (!self.allows(principal, operation, on)).then_some((operation, on))
             }
-            Permission::OnAny(operation, kind) => {
-                let access = &self.image().access;
-                if principal.is_valid(access)
-                    && access.allows_any(principal.name(), principal.host(), operation, kind)
-                {
-                    return Ok(());
-                }
-                self.deny(principal, operation, Resource { kind, name: "*" })
+            Permission::Idempotence => {
+                let (access, user, host) =
+                    (&self.image().access, principal.name(), principal.host());
+                let writes = principal.is_valid(access)
+                    && access.allows_any(user, host, Operation::Write, ResourceKind::Topic);
+                self.missing(principal, &Permission::cluster(Operation::IdempotentWrite))
+                    .filter(|_| !writes)
             }
-            Permission::All(ref all) => {
-                all.iter().try_for_each(|one| self.authorize(principal, one))
-            }
-            Permission::Node if self.is_enforced() => {
-                self.authorize_node(principal, "an internal call")
-            }
-            Permission::Node | Permission::PerResource | Permission::Release => Ok(()),
+            Permission::All(ref all) => all.iter().find_map(|one| self.missing(principal, one)),
+            Permission::Node | Permission::PerResource | Permission::Release => None,
         }
     }
 
@@ -160,14 +175,18 @@ impl Authorizer {
     ///
     /// # Errors
     /// `ACCESS_DENIED`.
-    pub fn authorize_node(&self, principal: &Principal, call: &str) -> Result<(), ApiError> {
+    pub fn authorize_node(
+        &self,
+        session: &Session,
+        principal: &Principal,
+        call: &str,
+    ) -> Result<(), ApiError> {
         if principal.is_node() {
             return Ok(());
         }
-        let message = "only nodes of this cluster may call this, by their certificates";
-        let error =
-            ApiError::new(ErrorReason::AccessDenied, message).with("user", principal.name());
-        self.fail_if_enforced(principal, call, error)
+        let action =
+            format!("{call} with {}, which is not a node's", session.describe_certificate());
+        self.fail_if_enforced(principal, &action, only_for_nodes(principal))
     }
 
     /// Whether an ACL allows the operation, and the login is still valid.
@@ -200,7 +219,7 @@ impl Authorizer {
         if principal.expires_in().is_some() {
             return Err(ApiError::token_expired());
         }
-        self.record_failed_login(principal);
+        self.record_failed_login(Some(principal.name()), principal.host(), "it was revoked");
         Err(invalid_credentials())
     }
 
@@ -211,6 +230,7 @@ impl Authorizer {
         on: Resource<'_>,
     ) -> Result<(), ApiError> {
         self.check_login(principal)?;
+        self.check_joined()?;
         let (action, name) = (format!("{operation} {on}"), principal.name());
         let message = match principal.is_anonymous() {
             true => format!("without a login nobody may {action}"),
@@ -230,21 +250,29 @@ impl Authorizer {
         action: &str,
         error: ApiError,
     ) -> Result<(), ApiError> {
-        self.record_denial(principal, action, self.is_enforced());
+        // In `observe` mode all clients may be anonymous, and every missing ACL must show.
+        let is_limited = self.is_enforced() && principal.is_anonymous();
+        let (user, host) = (principal.name(), principal.host());
+        let unverified = is_limited.then_some(Unverified::Anonymous);
+        if let Some(action) = self.denials.record(user, host, action, unverified) {
+            self.log_denial(user, host, action, self.is_enforced());
+        }
         if self.is_enforced() { Err(error) } else { Ok(()) }
     }
 
-    pub fn record_failed_login(&self, principal: &Principal) {
-        self.record_denial(principal, LOGIN, true);
+    fn record_failed_login(&self, user: Option<&str>, host: &str, cause: &str) {
+        let kind = user.map_or(Unverified::Anonymous, |_| Unverified::WrongPassword);
+        let (user, action) = (user.unwrap_or(ANONYMOUS), format!("a login: {cause}"));
+        if let Some(action) = self.denials.record(user, host, &action, Some(kind)) {
+            self.log_denial(user, host, action, true);
+        }
     }
 
-    fn record_denial(&self, principal: &Principal, action: &str, is_enforced: bool) {
-        let Some(action) = self.denials.record(principal, action, is_enforced) else { return };
-        let (user, host) = (principal.name(), principal.host());
+    fn log_denial(&self, user: &str, host: &str, action: &str, is_enforced: bool) {
         let (prefix, outcome) =
             if is_enforced { ("refused", "refused") } else { ("would be refused", "observed") };
         tracing::warn!(target: "ottla_audit", ?user, host, "{prefix}: {action}");
-        self.audit.append(user, host, action, outcome);
+        self.audit.append(EventKind::Denial, user, host, action, outcome);
     }
 
     /// Writes a change and its outcome to the audit log.
@@ -252,6 +280,12 @@ impl Authorizer {
         let (user, host) = (principal.name(), principal.host());
         let outcome = error.map_or("done", |error| reason_name(error.reason));
         tracing::info!(target: "ottla_audit", ?user, host, outcome, "{change}");
-        self.audit.append(user, host, change, outcome);
+        self.audit.append(EventKind::Change, user, host, change, outcome);
     }
+}
+
+fn only_for_nodes(principal: &Principal) -> ApiError {
+    let message = "only nodes of this cluster may call this; a node's certificate has the same \
+                   subject as this node's, or a name in `tls_node_names`";
+    ApiError::new(ErrorReason::AccessDenied, message).with("user", principal.name())
 }

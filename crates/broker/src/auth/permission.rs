@@ -1,6 +1,6 @@
 //! What an operation requires of its caller.
 
-use ottla_access::{Operation, Resource, ResourceKind};
+use ottla_access::{Operation, Resource};
 
 /// A requirement that the ACLs must meet.
 pub enum Permission<'a> {
@@ -8,8 +8,8 @@ pub enum Permission<'a> {
     On(Operation, Resource<'a>),
     /// An ACL operation on the cluster, or else on this resource.
     OnClusterOr(Operation, Resource<'a>),
-    /// An ACL operation on at least one resource of a kind.
-    OnAny(Operation, ResourceKind),
+    /// Write on at least one topic, or IdempotentWrite on the cluster.
+    Idempotence,
     /// Each of these, checked in order.
     All(Vec<Self>),
     /// The caller is a node of this cluster.
@@ -28,6 +28,10 @@ impl<'a> Permission<'a> {
 
     pub(crate) fn topic(operation: Operation, name: &'a str) -> Self {
         Self::On(operation, Resource::topic(name))
+    }
+
+    pub(crate) fn create_topic(name: &'a str) -> Self {
+        Self::OnClusterOr(Operation::Create, Resource::topic(name))
     }
 
     pub(crate) fn group(operation: Operation, name: &'a str) -> Self {

@@ -1,46 +1,70 @@
 //! The identity of a caller.
 
-use super::Authorizer;
 use ottla_access::{ANONYMOUS, Access, User};
-use ottla_host::Peer;
 use ottla_metadata::records::ClientQuotas;
-use ottla_tls::Subject;
-use std::net::IpAddr;
-use std::sync::{Arc, LazyLock};
+use parking_lot::Mutex;
+use serde::{Deserialize, Serialize};
+use std::collections::HashMap;
+use std::sync::{Arc, LazyLock, Weak};
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// A user, a node or an anonymous client.
+/// Commits to a group that are less than this apart count as one series.
+const COMMIT_SERIES_GAP: Duration = Duration::from_secs(60);
+
+/// The series are forgotten at this number.
+const MAX_COMMIT_SERIES: usize = 100;
+
+/// A user, a node or an anonymous client, as logged in on one connection.
 #[derive(Debug)]
 pub struct Principal {
     name: String,
     /// The quota key. `None` if anonymous.
     quota_name: Option<Arc<str>>,
     host: String,
-    is_node: bool,
-    method: AuthMethod,
+    proof: Proof,
+    /// The time of the last offset commit to each group of which it is not a member.
+    last_commits: Mutex<HashMap<String, Instant>>,
 }
 
 /// How the principal authenticated.
 #[derive(Debug)]
-enum AuthMethod {
-    /// By its connection. Never expires.
+pub(super) enum Proof {
+    /// As a node, by its connection.
+    Node,
+    /// By its connection, which is closed when the certificate is no longer valid.
     Connection,
     /// By password. Holds the user's entry at login time.
     Password(Arc<User>),
-    /// By a token that expires at this time.
-    Token(Instant),
+    /// By a token. `key` is dropped when the provider withdraws the signing key.
+    Token { expires_at: Instant, key: Option<Weak<()>> },
 }
 
-static UNAUTHENTICATED: LazyLock<Arc<Principal>> = LazyLock::new(|| {
-    Arc::new(Principal::new(ANONYMOUS.to_owned(), String::new(), false, AuthMethod::Connection))
-});
+/// A principal that one node has authenticated and passes on to another.
+#[derive(Serialize, Deserialize)]
+pub(super) struct Forwarded {
+    name: String,
+    host: String,
+    proof: ForwardedProof,
+}
+
+#[derive(Serialize, Deserialize)]
+enum ForwardedProof {
+    Node,
+    Connection,
+    Password,
+    Token(Duration),
+}
+
+static UNAUTHENTICATED: LazyLock<Arc<Principal>> =
+    LazyLock::new(|| Arc::new(Principal::new(ANONYMOUS, "", Proof::Connection)));
 
 impl Principal {
-    fn new(name: String, host: String, is_node: bool, method: AuthMethod) -> Self {
-        let quota_name = format!("{}{name}", ClientQuotas::USER);
-        let quota_name = (name != ANONYMOUS).then(|| quota_name.into());
-        Self { name, quota_name, host, is_node, method }
+    pub(super) fn new(name: &str, host: impl ToString, proof: Proof) -> Self {
+        let quota_name =
+            (name != ANONYMOUS).then(|| format!("{}{name}", ClientQuotas::USER).into());
+        let (name, host) = (name.to_owned(), host.to_string());
+        Self { name, quota_name, host, proof, last_commits: Mutex::default() }
     }
 
     /// The principal of all requests while access control is off.
@@ -48,17 +72,38 @@ impl Principal {
         Arc::clone(&UNAUTHENTICATED)
     }
 
-    pub(super) fn with_password(name: String, host: IpAddr, user: Arc<User>) -> Self {
-        Self::new(name, host.to_string(), false, AuthMethod::Password(user))
+    /// A user on whose behalf this node works after the user's request has ended.
+    pub(crate) fn delegated(name: &str, host: &str) -> Self {
+        Self::new(name, host, Proof::Connection)
     }
 
-    pub(super) fn with_token(name: String, host: IpAddr, expires_at: Instant) -> Self {
-        Self::new(name, host.to_string(), false, AuthMethod::Token(expires_at))
+    pub(super) fn forwarded(&self) -> Forwarded {
+        let proof = match self.proof {
+            Proof::Node => ForwardedProof::Node,
+            Proof::Connection => ForwardedProof::Connection,
+            Proof::Password(_) => ForwardedProof::Password,
+            Proof::Token { .. } => ForwardedProof::Token(self.expires_in().unwrap_or_default()),
+        };
+        Forwarded { name: self.name.clone(), host: self.host.clone(), proof }
+    }
+
+    /// Returns `None` if the login has already ended.
+    pub(super) fn of_forwarded(forwarded: Forwarded, access: &Access) -> Option<Self> {
+        let Forwarded { name, host, proof } = forwarded;
+        let proof = match proof {
+            ForwardedProof::Node => Proof::Node,
+            ForwardedProof::Connection => Proof::Connection,
+            ForwardedProof::Password => Proof::Password(Arc::clone(access.user(&name)?)),
+            ForwardedProof::Token(left) => {
+                Proof::Token { expires_at: Instant::now().checked_add(left)?, key: None }
+            }
+        };
+        Some(Self::new(&name, host, proof))
     }
 
     /// The remaining lifetime of a token login.
     pub fn expires_in(&self) -> Option<Duration> {
-        let AuthMethod::Token(expires_at) = self.method else { return None };
+        let Proof::Token { expires_at, .. } = self.proof else { return None };
         Some(expires_at.saturating_duration_since(Instant::now()))
     }
 
@@ -70,57 +115,44 @@ impl Principal {
         self.quota_name.clone()
     }
 
-    pub(super) fn host(&self) -> &str {
+    pub(crate) fn host(&self) -> &str {
         &self.host
     }
 
     pub(crate) fn is_node(&self) -> bool {
-        self.is_node
+        matches!(self.proof, Proof::Node)
     }
 
     pub fn is_anonymous(&self) -> bool {
         self.name == ANONYMOUS
     }
 
+    /// Whether it authenticated with a password or a token.
+    pub fn has_logged_in(&self) -> bool {
+        !matches!(self.proof, Proof::Node | Proof::Connection)
+    }
+
     /// Whether the credentials used to log in are still valid.
     pub(super) fn is_valid(&self, access: &Access) -> bool {
-        let login = match &self.method {
-            AuthMethod::Connection => return true,
-            AuthMethod::Token(expires_at) => return Instant::now() < *expires_at,
-            AuthMethod::Password(login) => login,
-        };
-        let current = access.user(&self.name);
-        current
-            .is_some_and(|user| Arc::ptr_eq(user, login) || user.credentials == login.credentials)
-    }
-}
-
-impl Authorizer {
-    /// Identifies a peer by its certificate alone.
-    pub(crate) fn authenticate_certificate(&self, peer: &Peer, host: IpAddr) -> Arc<Principal> {
-        let subject = match peer {
-            Peer::Secure { certificate: Some(certificate) } => Subject::of(certificate),
-            _ => Subject::default(),
-        };
-        let common_name = subject.common_name.as_deref();
-        let own = self.options.tls.as_ref().and_then(|tls| tls.subject().common_name);
-        let is_node = common_name.is_some_and(|name| {
-            own.as_deref() == Some(name) || self.options.node_names.iter().any(|node| node == name)
-        });
-        let name = match &self.options.user_pattern {
-            None => common_name,
-            Some(pattern) => {
-                let found = pattern.captures(&subject.text);
-                found.and_then(|found| found.get(1)).map(|name| name.as_str())
+        match &self.proof {
+            Proof::Node | Proof::Connection => true,
+            Proof::Token { expires_at, key } => {
+                Instant::now() < *expires_at
+                    && key.as_ref().is_none_or(|key| key.strong_count() > 0)
             }
-        };
-        let name = name.filter(|name| !name.is_empty()).unwrap_or(ANONYMOUS).to_owned();
-        Arc::new(Principal::new(name, host.to_string(), is_node, AuthMethod::Connection))
+            Proof::Password(login) => access.user(&self.name).is_some_and(|user| {
+                Arc::ptr_eq(user, login) || user.credentials == login.credentials
+            }),
+        }
     }
 
-    /// Whether the user was deleted, the password changed or the token expired.
-    pub fn has_expired(&self, principal: &Principal) -> bool {
-        !matches!(principal.method, AuthMethod::Connection)
-            && !principal.is_valid(&self.image().access)
+    /// Records a commit to a group without membership, and returns whether it starts a series.
+    pub(crate) fn starts_commit_series(&self, group: &str) -> bool {
+        let mut commits = self.last_commits.lock();
+        if commits.len() >= MAX_COMMIT_SERIES && !commits.contains_key(group) {
+            commits.clear();
+        }
+        let last = commits.insert(group.to_owned(), Instant::now());
+        last.is_none_or(|at| at.elapsed() >= COMMIT_SERIES_GAP)
     }
 }

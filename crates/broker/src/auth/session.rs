@@ -1,48 +1,123 @@
 //! Per-connection authentication state.
 
-use super::{Authorizer, Principal};
+use super::certificate::default_name;
+use super::principal::Proof;
+use super::{AuthMethod, Authorizer, ListenerPolicy, NodeAuth, Principal};
+use ottla_access::{ANONYMOUS, check_user_name};
 use ottla_host::Peer;
+use ottla_tls::{Subject, Tls, is_valid_for};
 use parking_lot::Mutex;
-use ring::hmac;
 use std::net::IpAddr;
-use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 use std::sync::{Arc, OnceLock};
+
+/// The name of a node that has none in a certificate.
+const NODE: &str = "ottla-node";
 
 /// The peer of a connection and its cached logins.
 #[derive(Debug)]
 pub struct Session {
-    pub(super) peer: Peer,
-    pub(super) host: IpAddr,
+    peer: Peer,
+    host: IpAddr,
+    listener: Arc<ListenerPolicy>,
+    /// Of the peer's certificate.
+    subject: Option<Subject>,
+    /// The generation of the TLS files against which that certificate was last verified.
+    verified_with: AtomicU64,
     certificate_principal: OnceLock<Arc<Principal>>,
-    /// The HMAC of the last verified `authorization` header, and its principal.
-    pub(super) header: Mutex<Option<(hmac::Tag, Arc<Principal>)>>,
+    /// The digest of the last verified `authorization` header, and its principal.
+    pub(super) header: Mutex<Option<(Vec<u8>, Arc<Principal>)>>,
+    /// Held while a header is verified, so that concurrent requests share the result.
+    pub(super) login: tokio::sync::Mutex<()>,
     is_authenticated: AtomicBool,
 }
 
 impl Session {
-    pub fn new(peer: Peer, host: IpAddr) -> Self {
-        let (certificate_principal, header) = (OnceLock::new(), Mutex::default());
-        Self { peer, host, certificate_principal, header, is_authenticated: AtomicBool::new(false) }
+    pub fn new(peer: Peer, host: IpAddr, listener: Arc<ListenerPolicy>) -> Self {
+        Self {
+            subject: chain(&peer).first().map(|certificate| Subject::of(certificate)),
+            peer,
+            // A socket that listens on `::` reports IPv4 peers as `::ffff:a.b.c.d`.
+            host: host.to_canonical(),
+            listener,
+            // The handshake may have used an earlier generation than the current one.
+            verified_with: AtomicU64::new(0),
+            certificate_principal: OnceLock::new(),
+            header: Mutex::default(),
+            login: tokio::sync::Mutex::default(),
+            is_authenticated: AtomicBool::new(false),
+        }
     }
 
     pub(crate) fn host(&self) -> IpAddr {
         self.host
     }
 
-    /// The principal that the peer's certificate identifies.
+    pub fn listener(&self) -> &ListenerPolicy {
+        &self.listener
+    }
+
+    /// Whether the peer may authenticate in this way.
+    pub fn allows(&self, method: AuthMethod) -> bool {
+        self.listener.allows(method, self.peer != Peer::Open)
+    }
+
+    pub fn has_certificate(&self) -> bool {
+        self.subject.is_some()
+    }
+
+    /// The principal that the connection itself identifies.
     pub fn principal(&self, authorizer: &Authorizer) -> Arc<Principal> {
         Arc::clone(self.certificate_principal.get_or_init(|| {
-            let principal = authorizer.authenticate_certificate(&self.peer, self.host);
+            let principal = self.identify(authorizer);
             if !principal.is_anonymous() {
-                self.is_authenticated.store(true, Relaxed);
+                self.mark_authenticated();
             }
-            principal
+            Arc::new(principal)
         }))
     }
 
-    /// Whether the connection is protected from eavesdropping.
-    pub fn is_secure(&self) -> bool {
-        self.peer != Peer::Open
+    fn identify(&self, authorizer: &Authorizer) -> Principal {
+        let (rules, chain) = (&authorizer.options.certificates, chain(&self.peer));
+        let is_node = |(subject, tls): (&Subject, &Tls)| {
+            rules.is_node(subject, &tls.subject(), |host| is_valid_for(&chain[0], host))
+                && tls.trusts_as_server(chain)
+        };
+        let is_node = match self.listener.nodes {
+            NodeAuth::Never => false,
+            NodeAuth::Network => true,
+            NodeAuth::Certificate => {
+                self.subject.as_ref().zip(self.listener.tls.as_deref()).is_some_and(is_node)
+            }
+        };
+        let is_valid = |name: &String| check_user_name(name, false).is_ok();
+        if is_node {
+            let name = self.subject.as_ref().and_then(default_name).filter(is_valid);
+            return Principal::new(name.as_deref().unwrap_or(NODE), self.host, Proof::Node);
+        }
+        let subject = self.subject.as_ref().filter(|_| self.allows(AuthMethod::Certificate));
+        let name = subject.and_then(|subject| rules.user(subject)).filter(is_valid);
+        Principal::new(name.as_deref().unwrap_or(ANONYMOUS), self.host, Proof::Connection)
+    }
+
+    /// Whether a client's certificate has expired, was revoked or is no longer trusted. Nodes are
+    /// exempt: their connections outlive a renewal, and closing them would cause failovers.
+    pub(crate) fn has_lost_trust(&self, authorizer: &Authorizer) -> bool {
+        let Some((subject, tls)) = self.subject.as_ref().zip(self.listener.tls.as_ref()) else {
+            return false;
+        };
+        let generation = tls.generation();
+        let may_have_changed = self.verified_with.swap(generation, Relaxed) != generation
+            || subject.expires_at < crate::now_ms() / 1000;
+        may_have_changed
+            && !self.principal(authorizer).is_node()
+            && !tls.trusts_as_client(chain(&self.peer))
+    }
+
+    /// The subject of the peer's certificate, for messages.
+    pub(crate) fn describe_certificate(&self) -> String {
+        let describe = |subject: &Subject| format!("certificate {:?}", subject.text);
+        self.subject.as_ref().map_or_else(|| "no certificate".to_owned(), describe)
     }
 
     pub(super) fn mark_authenticated(&self) {
@@ -52,5 +127,12 @@ impl Session {
     /// Unauthenticated connections are evicted first.
     pub(crate) fn is_authenticated(&self) -> bool {
         self.is_authenticated.load(Relaxed)
+    }
+}
+
+fn chain(peer: &Peer) -> &[Box<[u8]>] {
+    match peer {
+        Peer::Secure { chain } => chain,
+        Peer::Open => &[],
     }
 }

@@ -1,11 +1,12 @@
 //! Verifies tokens against the cached keys of an identity provider.
 
 use crate::now_ms;
-use ottla_access::token::{Expected, Holder, Keys, Refused};
+use ottla_access::token::{Expected, Holder, KeyFingerprint, Keys, Refused};
 use ottla_proto::ApiError;
 use ottla_proto::v1::ErrorReason;
 use parking_lot::Mutex;
-use std::sync::Arc;
+use std::collections::HashMap;
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 use tokio::time::Instant;
 
@@ -32,6 +33,8 @@ pub(super) struct Tokens {
 #[derive(Default)]
 struct KeyCache {
     keys: Option<Arc<Keys>>,
+    /// Logins hold weak references, and so end when their key is withdrawn.
+    published: HashMap<KeyFingerprint, Arc<()>>,
     loaded_at: Option<Instant>,
 }
 
@@ -41,19 +44,26 @@ impl Tokens {
         Arc::new(Self { options, cache, refresh_lock })
     }
 
-    /// Verifies a token, and returns its holder.
-    pub(super) async fn check(self: &Arc<Self>, token: &str) -> Result<Holder, ApiError> {
-        if self.is_older_than(REFRESH_INTERVAL) {
-            // In the background, so that tokens with a known key do not wait.
-            let this = Arc::clone(self);
-            tokio::spawn(async move { this.refresh(REFRESH_INTERVAL).await });
+    /// Refreshes the keys periodically, whether or not anybody logs in.
+    pub(super) async fn follow(self: Arc<Self>) {
+        loop {
+            self.refresh(MIN_REFRESH_INTERVAL).await;
+            tokio::time::sleep(REFRESH_INTERVAL).await;
         }
+    }
+
+    /// Verifies a token. Returns its holder, and a reference that lives as long as its key.
+    pub(super) async fn check(&self, token: &str) -> Result<(Holder, Weak<()>), ApiError> {
         let mut checked = self.check_cached(token);
         if checked == Err(Refused::UnknownKey) {
             self.refresh(MIN_REFRESH_INTERVAL).await;
             checked = self.check_cached(token);
         }
-        checked.map_err(|error| {
+        let with_key = |holder: Holder| {
+            let key = self.cache.lock().published.get(&holder.key).map(Arc::downgrade);
+            (holder, key.unwrap_or_default())
+        };
+        checked.map(with_key).map_err(|error| {
             if self.cache.lock().keys.is_some() {
                 return ApiError::new(ErrorReason::AuthenticationFailed, error.to_string());
             }
@@ -83,7 +93,13 @@ impl Tokens {
         let mut cache = self.cache.lock();
         cache.loaded_at = Some(Instant::now());
         match keys.unwrap_or_else(|error| Err(error.into())) {
-            Ok(keys) => cache.keys = Some(Arc::new(keys)),
+            Ok(keys) => {
+                let kept = |key: &KeyFingerprint| {
+                    (key.clone(), cache.published.get(key).cloned().unwrap_or_default())
+                };
+                cache.published = keys.fingerprints().map(kept).collect();
+                cache.keys = Some(Arc::new(keys));
+            }
             Err(error) => tracing::warn!("keys of the identity provider: {error:#}"),
         }
     }
@@ -108,15 +124,34 @@ mod tests {
         format!("{said}.{signature}")
     }
 
-    #[tokio::test(start_paused = true)]
-    async fn new_keys_are_found() {
+    fn tokens() -> (Arc<Mutex<String>>, Arc<Tokens>) {
         let published = Arc::new(Mutex::new(String::new()));
         let source = Arc::clone(&published);
         let tokens = Tokens::new(TokenOptions {
             expected: Expected { audience: "ottla".into(), issuer: None, user_claim: "sub".into() },
             load_keys: Arc::new(move || Keys::read(&source.lock()).map_err(anyhow::Error::msg)),
         });
-        let user = async |token: &str| tokens.check(token).await.map(|holder| holder.user);
+        (published, tokens)
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_withdrawn_key_ends_its_logins_on_an_idle_node() {
+        let (published, tokens) = tokens();
+        let token = publish(&published, "alice");
+        let (_, key) = tokens.check(&token).await.expect("published");
+        let follow = || tokio::time::timeout(2 * REFRESH_INTERVAL, Arc::clone(&tokens).follow());
+        follow().await.expect_err("it never ends");
+        assert_eq!(key.strong_count(), 1);
+        publish(&published, "bob");
+        follow().await.expect_err("it never ends");
+        assert_eq!(key.strong_count(), 0);
+        assert!(tokens.check(&token).await.is_err());
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn new_keys_are_found() {
+        let (published, tokens) = tokens();
+        let user = async |token: &str| tokens.check(token).await.map(|(holder, _)| holder.user);
         let early = user("a.b.c").await.expect_err("there are no keys");
         assert!(early.is_retriable(), "{early:?}");
         let alice = publish(&published, "alice");
@@ -129,7 +164,7 @@ mod tests {
         assert_eq!(user(&bob).await.as_deref(), Ok("bob"));
         assert!(user(&alice).await.is_err(), "its key is not published any more");
         *published.lock() = "{".to_owned();
-        tokio::time::advance(REFRESH_INTERVAL).await;
+        tokens.refresh(Duration::ZERO).await;
         assert_eq!(user(&bob).await.as_deref(), Ok("bob"), "broken keys are not used");
     }
 }

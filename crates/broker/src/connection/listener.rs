@@ -1,8 +1,8 @@
 //! A listener that enforces the connection limit.
 
 use super::registry::{Connection, Connections};
-use crate::auth::Session;
-use ottla_host::{Listener, Peer, Stream};
+use crate::auth::{ListenerPolicy, Session};
+use ottla_host::{Listener, Stream};
 use std::io;
 use std::net::SocketAddr;
 use std::pin::Pin;
@@ -19,13 +19,14 @@ const ACCEPT_BACKOFF: Duration = Duration::from_millis(100);
 /// Accepts connections, and never fails.
 pub struct LimitedListener {
     listener: Listener,
+    policy: Arc<ListenerPolicy>,
     connections: Arc<Connections>,
     backoff: Option<Pin<Box<Sleep>>>,
 }
 
 impl LimitedListener {
-    pub fn new(listener: Listener, connections: Arc<Connections>) -> Self {
-        Self { listener, connections, backoff: None }
+    pub fn new(listener: Listener, policy: ListenerPolicy, connections: Arc<Connections>) -> Self {
+        Self { listener, policy: Arc::new(policy), connections, backoff: None }
     }
 
     /// The next connection, and its peer's address.
@@ -45,7 +46,8 @@ impl LimitedListener {
             }
             match ready!(self.listener.poll_accept(context)) {
                 Ok((stream, from)) => {
-                    let session = Session::new(stream.peer().clone(), from.ip());
+                    let session =
+                        Session::new(stream.peer().clone(), from.ip(), Arc::clone(&self.policy));
                     let connection = self.connections.add(session);
                     return Poll::Ready((ClientStream { stream, connection }, from));
                 }
@@ -75,10 +77,6 @@ pub struct ClientStream {
 impl ClientStream {
     pub fn connection(&self) -> &Arc<Connection> {
         &self.connection
-    }
-
-    pub fn peer(&self) -> &Peer {
-        self.stream.peer()
     }
 
     /// Fails if the node has closed the connection, and otherwise registers the waker. Writes check

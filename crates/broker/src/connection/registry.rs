@@ -1,7 +1,7 @@
 //! Tracks the open connections of a port, and evicts one at the limit. See [`super`].
 
 use super::budget::Budget;
-use crate::auth::Session;
+use crate::auth::{Authorizer, Session};
 use futures::task::AtomicWaker;
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
@@ -94,6 +94,16 @@ impl Connections {
         self.refused.load(Relaxed)
     }
 
+    /// Closes the connections of clients whose certificates are no longer valid. Blocks.
+    pub fn close_untrusted(&self, authorizer: &Authorizer) {
+        let all: Vec<_> = self.open.lock().by_id.values().cloned().collect();
+        for connection in all.iter().filter(|one| one.session.has_lost_trust(authorizer)) {
+            let certificate = connection.session.describe_certificate();
+            tracing::info!("closing a connection: its {certificate} is no longer valid");
+            connection.close();
+        }
+    }
+
     /// Registers a connection. The caller must remove it with [`Connection::unregister`].
     pub fn add(self: &Arc<Self>, session: Session) -> Arc<Connection> {
         let mut open = self.open.lock();
@@ -176,7 +186,11 @@ mod tests {
     }
 
     fn session() -> Session {
-        Session::new(ottla_host::Peer::Open, std::net::Ipv4Addr::LOCALHOST.into())
+        Session::new(
+            ottla_host::Peer::Open,
+            std::net::Ipv4Addr::LOCALHOST.into(),
+            Default::default(),
+        )
     }
 
     fn closed(connection: &Connection) -> bool {

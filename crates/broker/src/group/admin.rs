@@ -33,7 +33,7 @@ impl Operation for ListGroups {
         let mut all: Self::Response = consumer.collect();
         // A classic group with offsets is in both lists.
         all.extend(classic.into_iter().map(|(id, group)| (id, GroupSummary::Classic(group))));
-        all.retain(|id, _| context.can_describe(Resource::group(id)));
+        all.retain(|id, _| context.can_list_group(id));
         Ok(all)
     }
 }
@@ -44,6 +44,8 @@ pub struct GroupDescription {
     /// The offsets, and the members of the consumer protocol.
     pub consumer: v1::DescribeGroupResponse,
     pub classic: classic::Described,
+    /// Whether members have topics that were omitted because the caller may not describe them.
+    pub hides_assignments: bool,
 }
 
 impl Operation<CoordinatorError> for DescribeGroup {
@@ -63,7 +65,17 @@ impl Operation<CoordinatorError> for DescribeGroup {
         };
         let mut consumer = messages::describe(&call.broker.metadata.image(), name, &group);
         consumer.header = call.broker.header();
-        Ok(GroupDescription { consumer, classic })
+        let (is_visible, mut hides_assignments) =
+            (|it: &str| call.context.can_see_topic(it), false);
+        consumer.offsets.retain(|offset| is_visible(&offset.topic));
+        for member in &mut consumer.members {
+            member.subscription.iter_mut().for_each(|it| it.topics.retain(|name| is_visible(name)));
+            for topics in [&mut member.assigned, &mut member.revoking, &mut member.target] {
+                hides_assignments |=
+                    topics.extract_if(.., |one| !is_visible(&one.topic)).count() > 0;
+            }
+        }
+        Ok(GroupDescription { consumer, classic, hides_assignments })
     }
 }
 
@@ -95,9 +107,10 @@ impl Operation for v1::DescribeLagRequest {
             seconds: lag.seconds,
             before: if group.is_empty() { Vec::new() } else { call.broker.lag_history.of(lag) },
         };
+        let visible = lags.known.iter().filter(|lag| call.context.can_see_topic(&lag.topic));
         Ok(v1::DescribeLagResponse {
             header: call.broker.header(),
-            partitions: lags.known.iter().filter(is_requested).map(convert).collect(),
+            partitions: visible.filter(is_requested).map(convert).collect(),
             left_out: lags.left_out as u64,
         })
     }

@@ -1,6 +1,8 @@
 //! Transactional and plain offset commits.
 
-use super::{CommittedBy, CoordinatorError, coordinate, messages, offsets_partition};
+use super::{
+    CommittedBy, Committer, CoordinatorError, check_group, coordinate, messages, offsets_partition,
+};
 use crate::auth::Permission;
 use crate::operation::{Call, Operation};
 use crate::transaction::{Producer, TransactionRef, add_partitions};
@@ -40,6 +42,34 @@ impl Operation<CoordinatorError> for CommitOffsets {
     type Response = Vec<Option<ApiError>>;
 
     async fn execute(self, call: Call<'_>) -> Result<Self::Response, CoordinatorError> {
+        // An offset reset looks like a commit of a consumer without membership, which repeats every
+        // few seconds. So only the first of a series is audited, except in the console.
+        let (context, principal) = (call.context, call.context.principal());
+        let is_outsider = matches!(self.committer, CommittedBy::Consumer(Committer::Anybody))
+            && self.transaction.is_none()
+            && check_group(&self.group).is_ok();
+        let reset = is_outsider.then(|| (self.group.clone(), self.offsets.clone()));
+        let errors = self.commit(call).await?;
+        if let Some((group, offsets)) = reset
+            && (principal.starts_commit_series(&group) || context.connection.is_none())
+        {
+            let rejected = errors.iter().map(Option::is_some).chain(std::iter::repeat(false));
+            let committed = offsets.iter().zip(rejected).filter(|(_, is_rejected)| !is_rejected);
+            let offsets: Vec<_> =
+                committed.map(|(one, _)| (&one.topic, one.partition, one.offset)).collect();
+            let entry = format!("CommitOffsets {{ group: {group:?}, offsets: {offsets:?} }}");
+            call.broker.authorizer.audit(principal, &entry, None);
+        }
+        Ok(errors)
+    }
+}
+
+impl CommitOffsets {
+    /// Commits without an audit entry. The caller has authorized the group.
+    pub(crate) async fn commit(
+        self,
+        call: Call<'_>,
+    ) -> Result<Vec<Option<ApiError>>, CoordinatorError> {
         let Self { group, committer, transaction, offsets, strict } = self;
         let Call { broker, deadline, .. } = call;
         let partition = offsets_partition(call, &group).await?;
@@ -104,10 +134,10 @@ fn resolve(call: Call<'_>, image: &Image, commit: &v1::OffsetCommit) -> Result<C
     };
     // An unknown id reveals nothing, and its commit may carry no name.
     if topic.is_some() || commit.topic_id.is_empty() {
-        call.context.authorize(&Permission::topic(
-            Read,
-            topic.map_or(&commit.topic, |topic| &topic.name),
-        ))?;
+        let name = topic.map_or(&commit.topic, |topic| &topic.name);
+        call.context.authorize(&Permission::topic(Read, name)).map_err(|error| {
+            if *name == commit.topic { error } else { call.context.hide_topic(name, error) }
+        })?;
     }
     let unknown = || GroupError::UnknownPartition { topic: commit.topic.clone(), partition: index };
     let topic = topic.filter(|topic| index < topic.partitions).ok_or_else(unknown)?.id;

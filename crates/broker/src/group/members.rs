@@ -59,6 +59,7 @@ impl Operation for ConsumerHeartbeat {
             groups.options().session_timeout_ms == GroupOptions::default().session_timeout_ms;
         let heartbeat = Heartbeat {
             session_timeout_ms: self.default_session_ms.filter(|_| is_default),
+            user: call.context.acl_user().filter(|_| call.broker.authorizer.is_enforced()),
             ..messages::heartbeat(self.request, call.context.host())?
         };
         let group = Arc::clone(&heartbeat.group);

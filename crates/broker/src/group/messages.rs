@@ -64,6 +64,7 @@ pub(super) fn heartbeat(
         rack: request.rack,
         client_id: request.client_id,
         host,
+        user: None,
         rebalance_timeout_ms: request.rebalance_timeout_ms,
         session_timeout_ms: None,
         subscription: request.subscription.map(subscription).transpose()?,

@@ -5,7 +5,7 @@ use crate::Routing;
 use crate::auth::Permission;
 use crate::operation::{Call, Operation};
 use bytes::Bytes;
-use ottla_access::{Operation::Read, Resource};
+use ottla_access::Operation::Read;
 use ottla_coordinator::group::consumer::{Group, GroupError};
 use ottla_proto::v1::{self, ErrorReason as R};
 use ottla_proto::{ApiError, PartitionId};
@@ -32,9 +32,7 @@ impl Operation for FetchOffsets {
             Routing::Local => fetch_here(call, &self.0).await?,
             Routing::Forward => fetch_anywhere(call, &self.0).await?,
         };
-        // A deleted topic has no name.
-        let is_visible =
-            |topic: &str| topic.is_empty() || call.context.can_describe(Resource::topic(topic));
+        let is_visible = |topic: &str| call.context.can_see_topic(topic);
         response.offsets.retain(|one| is_visible(&one.topic));
         response.appeared.retain(|one| is_visible(&one.topic));
         response.unstable.retain(|one| is_visible(&one.topic));

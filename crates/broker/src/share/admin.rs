@@ -1,11 +1,11 @@
 //! Lists, describes, alters, purges and deletes share groups.
 
 use super::partition_of;
-use crate::Broker;
+use crate::auth::Permission;
 use crate::group::check_group;
 use crate::operation::{Call, Operation};
+use crate::{Broker, RequestContext};
 use futures::future::{join_all, try_join_all};
-use ottla_access::Resource;
 use ottla_coordinator::share::{Alter, Cancel, Delete, Describe, ShareCoordinator, Subscribe};
 use ottla_coordinator::{Coordinator as _, Request};
 use ottla_metadata::controller::check_topic_name;
@@ -35,10 +35,9 @@ impl Operation for ListShareGroups {
             false => call.broker.shares.router.coordinator.list().await,
         };
         all.retain(|one| {
-            one.group
-                .as_ref()
-                .is_some_and(|one| call.context.can_describe(Resource::group(&one.group)))
+            one.group.as_ref().is_some_and(|it| call.context.can_list_group(&it.group))
         });
+        all.iter_mut().for_each(|one| _ = hide_topics(call.context, one));
         Ok(all)
     }
 }
@@ -53,15 +52,40 @@ impl Operation for v1::DescribeShareGroupRequest {
     type Response = v1::DescribeShareGroupResponse;
 
     async fn execute(self, call: Call<'_>) -> Result<Self::Response, ApiError> {
-        let mut found = send(call, &self.group, Describe).await?;
+        Ok(DescribeShareGroup(self.group).execute(call).await?.0)
+    }
+}
+
+pub struct DescribeShareGroup(pub String);
+
+impl Operation for DescribeShareGroup {
+    /// Also whether workers have topics that the caller may not describe.
+    type Response = (v1::DescribeShareGroupResponse, bool);
+
+    async fn execute(self, call: Call<'_>) -> Result<Self::Response, ApiError> {
+        let mut found = send(call, &self.0, Describe).await?;
         measure(call.broker, &mut found).await;
         let catalog = call.broker.catalog();
-        let coordinator = ShareCoordinator::partition_of(&catalog.0, &self.group)
-            .and_then(|id| catalog.leader(id));
+        let coordinator =
+            ShareCoordinator::partition_of(&catalog.0, &self.0).and_then(|id| catalog.leader(id));
         found.coordinator_id = coordinator.map_or(0, |node| node.node_id.0);
         found.header = call.broker.header();
-        Ok(found)
+        let hides_assignments = hide_topics(call.context, &mut found);
+        Ok((found, hides_assignments))
     }
+}
+
+/// Removes the topics that the caller may not describe. Returns whether a worker had one.
+fn hide_topics(context: &RequestContext, group: &mut v1::DescribeShareGroupResponse) -> bool {
+    let is_hidden = |topic: &mut String| !context.can_see_topic(topic);
+    group.partitions.retain(|queue| context.can_see_topic(&queue.topic));
+    if let Some(topic) = group.options.as_mut().and_then(|it| it.dead_letter_topic.as_mut())
+        && is_hidden(topic)
+    {
+        "(hidden)".clone_into(topic);
+    }
+    let hidden = group.workers.iter_mut().flat_map(|one| one.topics.extract_if(.., is_hidden));
+    hidden.count() > 0
 }
 
 impl Operation for v1::AlterShareGroupRequest {
@@ -70,7 +94,20 @@ impl Operation for v1::AlterShareGroupRequest {
     async fn execute(self, call: Call<'_>) -> Result<Self::Response, ApiError> {
         let dead_letters =
             self.options.as_ref().and_then(|options| options.dead_letter_topic.as_deref());
-        dead_letters.filter(|topic| !topic.is_empty()).map_or(Ok(()), check_topic_name)?;
+        if let Some(topic) = dead_letters.filter(|topic| !topic.is_empty()) {
+            check_topic_name(topic)?;
+            // The first dead letter would create it.
+            if call
+                .broker
+                .metadata
+                .current_image(call.deadline)
+                .await?
+                .topic_by_name(topic)
+                .is_none()
+            {
+                call.context.authorize(&Permission::create_topic(topic))?;
+            }
+        }
         let before = match send(call, &self.group, Describe).await {
             Err(error) if error.reason == R::UnknownGroup => Default::default(),
             found => found?,

@@ -113,6 +113,7 @@ pub(super) async fn join(
     let member = Member {
         client_id: call.context.client_id().to_owned(),
         host: call.context.host(),
+        user: call.context.acl_user(),
         partitions,
     };
     send(call, &key.group, Join { member_id: Arc::clone(&key.member), member }).await.map(drop)

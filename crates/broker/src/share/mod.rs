@@ -11,7 +11,7 @@ mod redrive;
 pub(crate) mod retention;
 mod worker;
 
-pub use admin::ListShareGroups;
+pub use admin::{DescribeShareGroup, ListShareGroups};
 pub use batches::{AcquireBatches, AcquiredBatches, Acquisition};
 pub use members::{
     AcknowledgeJobs, CheckShareGroup, JoinShareGroup, LeaveShareGroup, MemberKey, ReleaseJobs,

@@ -2,11 +2,13 @@
 
 use super::dead_letter::dead_letter;
 use super::recent::Recent;
+use crate::auth::{Authorizer, Permission, Principal};
 use crate::internal_topics;
 use crate::log::{FetchParams, Partitions, Position};
 use futures::FutureExt as _;
 use futures::future::BoxFuture;
-use ottla_coordinator::share::{DeadLetter, JobLog, Read, ReadFrom};
+use ottla_access::Operation;
+use ottla_coordinator::share::{DeadLetter, DeadLetters, JobLog, Read, ReadFrom};
 use ottla_metadata::controller::check_topic_name;
 use ottla_proto::v1::{self, ErrorReason as R};
 use ottla_proto::{ApiError, MAX_BATCH_BYTES, Offset, PartitionId};
@@ -32,9 +34,13 @@ const WARNING_INTERVAL: Duration = Duration::from_secs(10);
 /// Backoff after each failed dead-letter write. After the last, the coordinator decides again.
 const LETTER_BACKOFF_MS: [u64; 4] = [100, 400, 1_500, 3_000];
 
+/// Backoff before the permission for a dead letter is checked again.
+const DENIED_BACKOFF: Duration = Duration::from_secs(2);
+
 #[derive(Clone)]
 pub(crate) struct JobRecords {
     partitions: Partitions,
+    authorizer: Arc<Authorizer>,
     recent: Arc<Recent>,
     last_warning: Arc<Mutex<Option<Instant>>>,
 }
@@ -56,6 +62,11 @@ impl JobLog for JobRecords {
     fn dead_letter(&self, letter: DeadLetter) -> BoxFuture<'static, bool> {
         let this = self.clone();
         async move {
+            // The job stays in the queue, and the audit log has the denial.
+            if !this.is_authorized(&letter) {
+                sleep(DENIED_BACKOFF).await;
+                return false;
+            }
             for backoff in LETTER_BACKOFF_MS.map(Duration::from_millis) {
                 let Err(error) = this.write(&letter).await else { return true };
                 let DeadLetter { group, partition, lease, .. } = &letter;
@@ -70,8 +81,8 @@ impl JobLog for JobRecords {
 }
 
 impl JobRecords {
-    pub(crate) fn new(partitions: Partitions) -> Self {
-        Self { partitions, recent: Arc::default(), last_warning: Arc::default() }
+    pub(crate) fn new(partitions: Partitions, authorizer: Arc<Authorizer>) -> Self {
+        Self { partitions, authorizer, recent: Arc::default(), last_warning: Arc::default() }
     }
 
     fn warn_rate_limited(&self, partition: PartitionId, error: &ApiError) {
@@ -143,6 +154,32 @@ impl JobRecords {
             // election.
             Err(error) if error.reason == R::OffsetOutOfRange => Ok(None),
             found => found,
+        }
+    }
+
+    /// Whether one of the group's workers could write the letter itself. A topic that is set in the
+    /// group's options was authorized when it was set.
+    fn is_authorized(&self, letter: &DeadLetter) -> bool {
+        let (authorizer, workers) = (&self.authorizer, &letter.workers);
+        let Ok(from) = self.topic(letter.partition) else { return true };
+        let is_exempt = authorizer.is_disabled() || workers.contains_key(&None);
+        let (false, DeadLetters::BesideTheirTopic, Some(to)) =
+            (is_exempt, &letter.to, letter.to.topic(&from))
+        else {
+            return true;
+        };
+        let mut permission =
+            Permission::topic(Operation::Read, &from).and(Permission::topic(Operation::Write, &to));
+        if self.partitions.metadata.image().topic_by_name(&to).is_none() {
+            permission = permission.and(Permission::create_topic(&to));
+        }
+        let users = workers.iter().filter_map(|(user, host)| Some((user.as_ref()?, host)));
+        let users: Vec<_> = users.map(|(user, host)| Principal::delegated(user, host)).collect();
+        let permitted = users.iter().find(|user| authorizer.missing(user, &permission).is_none());
+        match permitted.or(users.first()) {
+            Some(user) => authorizer.authorize(user, &permission).is_ok(),
+            // No worker has joined since this node became the coordinator.
+            None => !authorizer.is_enforced(),
         }
     }
 

@@ -241,7 +241,7 @@ impl Redrive<'_> {
     }
 
     async fn commit(&self, offset: v1::OffsetCommit) -> Result<(), ApiError> {
-        let Call { broker, context, deadline } = self.call;
+        self.call.context.reauthorize(&Permission::group(Read, &self.group))?;
         let commit = CommitOffsets {
             group: self.group.clone(),
             committer: CommittedBy::Consumer(Committer::Anybody),
@@ -249,6 +249,6 @@ impl Redrive<'_> {
             offsets: vec![offset],
             strict: true,
         };
-        Ok(broker.call(context, commit, deadline).await.map(drop)?)
+        Ok(commit.commit(self.call).await.map(drop)?)
     }
 }

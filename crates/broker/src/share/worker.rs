@@ -97,7 +97,7 @@ impl Worker {
     pub fn coordinator(&self) -> Option<v1::Endpoint> {
         let catalog = self.broker.catalog();
         let node = catalog.leader(ShareCoordinator::partition_of(&catalog.0, &self.group)?)?;
-        Some(v1::Endpoint { host: node.host.clone(), port: node.port.into() })
+        self.context.endpoint(node)
     }
 
     /// The duration of a lease, once the worker has joined.
@@ -117,6 +117,7 @@ impl Worker {
         let member = Member {
             client_id: self.context.client_id().to_owned(),
             host: self.context.host(),
+            user: self.context.acl_user(),
             partitions,
         };
         let lease_ms =
@@ -213,7 +214,7 @@ impl Worker {
         let (mut ids, mut valid, mut outcomes) = (Vec::new(), Vec::new(), Vec::new());
         let outcome = |correlation_id, error: Option<ApiError>| v1::Settled {
             correlation_id,
-            error: error.map(Into::into),
+            error: error.map(|error| self.context.redirect(error).into()),
         };
         for settlement in settlements {
             let id = settlement.correlation_id;

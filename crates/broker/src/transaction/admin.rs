@@ -51,7 +51,8 @@ impl Operation for DescribeTransaction {
         };
         let partitions = partitions.iter().filter_map(|id| {
             let topic = catalog.topic_by_id(id.topic)?.name.clone();
-            Some(v1::TransactionPartition { topic, partition: id.index })
+            let is_visible = call.context.can_see_topic(&topic);
+            is_visible.then_some(v1::TransactionPartition { topic, partition: id.index })
         });
         let coordinator = TransactionCoordinator::partition_of(&catalog.0, &self.id);
         Ok(v1::DescribeTransactionResponse {

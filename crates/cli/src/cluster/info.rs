@@ -1,7 +1,7 @@
 //! `ottla cluster info`: nodes, controller and quorum, and which nodes are reachable from
 //! here.
 
-use super::{address, members, node_json, state};
+use super::{address_or_dash, members, node_json, state};
 use crate::cluster::members::Quorum;
 use crate::connection::Connection;
 use crate::unconfirmed::{Shown, or_known};
@@ -50,7 +50,7 @@ fn info_text(info: &v1::GetClusterInfoResponse, nodes: &[Probe], quorum: &Quorum
     let rows = nodes.iter().map(|Probe { node, answer }| {
         vec![
             node.node_id.to_string(),
-            address(node),
+            address_or_dash(node.endpoint.as_ref()),
             node.rack.clone().unwrap_or_else(|| "-".to_owned()),
             if node.draining {
                 format!("{},draining", state(node))
@@ -63,6 +63,16 @@ fn info_text(info: &v1::GetClusterInfoResponse, nodes: &[Probe], quorum: &Quorum
         ]
     });
     text.push_str(&table(&heading, rows));
+    text.push('\n');
+    let listeners = nodes.iter().flat_map(|Probe { node, .. }| {
+        node.listeners.iter().map(|v1::Listener { name, grpc, kafka }| {
+            let [grpc, kafka] = [grpc, kafka].map(|endpoint| address_or_dash(endpoint.as_ref()));
+            vec![name.clone(), node.node_id.to_string(), grpc, kafka]
+        })
+    });
+    let mut listeners: Vec<_> = listeners.collect();
+    listeners.sort_by(|a, b| a[0].cmp(&b[0]));
+    text.push_str(&table(&["LISTENER", "NODE", "GRPC", "KAFKA"], listeners));
     text.push('\n');
     text.push_str(&members::quorum_text(quorum));
     text

@@ -121,10 +121,12 @@ pub(crate) async fn run(command: Command) -> anyhow::Result<ExitCode> {
     Ok(ExitCode::SUCCESS)
 }
 
-fn node_json(Probe { node, answer }: &Probe) -> Value {
+fn node_json(probe @ Probe { node, answer }: &Probe) -> Value {
     json!({
         "node": node.node_id,
-        "address": address(node),
+        "address": address_or_dash(node.endpoint.as_ref()),
+        "listeners": node.listeners.iter().map(listener_json).collect::<Vec<_>>(),
+        "warnings": warnings(probe).collect::<Vec<_>>(),
         "rack": node.rack,
         "state": state(node),
         "reachable": answer.is_ok(),
@@ -183,15 +185,21 @@ fn bad_directories(probe: &Probe) -> Vec<String> {
     bad.map(line).collect()
 }
 
-fn open_ports(probe: &Probe) -> Vec<String> {
-    let open = probe.answer.iter().flat_map(|info| &info.open_ports);
-    open.map(|port| format!("  node {}: {port}", probe.node.node_id)).collect()
+fn warnings(probe: &Probe) -> impl Iterator<Item = &String> {
+    probe.answer.iter().flat_map(|info| info.warnings.iter().chain(&info.open_ports))
 }
 
-fn address(node: &v1::ClusterNode) -> String {
-    node.endpoint
-        .as_ref()
-        .map_or_else(|| "-".to_owned(), |endpoint| format!("{}:{}", endpoint.host, endpoint.port))
+fn address(endpoint: Option<&v1::Endpoint>) -> Option<String> {
+    let v1::Endpoint { host, port } = endpoint?;
+    Some(if host.contains(':') { format!("[{host}]:{port}") } else { format!("{host}:{port}") })
+}
+
+fn address_or_dash(endpoint: Option<&v1::Endpoint>) -> String {
+    address(endpoint).unwrap_or_else(|| "-".to_owned())
+}
+
+fn listener_json(v1::Listener { name, grpc, kafka }: &v1::Listener) -> Value {
+    json!({ "name": name, "grpc": address(grpc.as_ref()), "kafka": address(kafka.as_ref()) })
 }
 
 fn state(node: &v1::ClusterNode) -> &'static str {
@@ -263,7 +271,12 @@ impl Status {
             }
         }
         lines.extend(self.nodes.iter().flat_map(bad_directories));
-        lines.extend(self.nodes.iter().flat_map(open_ports));
+        lines.extend(self.health.address_problems.iter().map(|problem| format!("  {problem}")));
+        for probe in &self.nodes {
+            lines.extend(
+                warnings(probe).map(|text| format!("  node {}: {text}", probe.node.node_id)),
+            );
+        }
         lines.join("\n")
     }
 
@@ -278,6 +291,7 @@ impl Status {
             "unregistered_nodes": self.health.unregistered_nodes,
             "silent_voters": self.health.silent_voters,
             "learners_behind": self.health.learners_behind,
+            "address_problems": self.health.address_problems,
             "leaderless_partitions": names(&self.health.leaderless_partitions),
             "under_min_isr_partitions": names(&self.health.under_min_isr_partitions),
             "under_replicated_partitions": names(&self.health.under_replicated_partitions),

@@ -21,6 +21,7 @@ pub(super) fn run(config: &NodeConfig, format: Format) -> anyhow::Result<ExitCod
             "data_dirs": dirs,
             "to_be_formatted": blank,
             "open_ports": config.open_ports(),
+            "warnings": config.warnings(),
         }))?,
         Format::Text => {
             output::line(&format!(
@@ -34,7 +35,7 @@ pub(super) fn run(config: &NodeConfig, format: Format) -> anyhow::Result<ExitCod
                 let dirs = blank.join(", ");
                 output::line(&format!("to be formatted first, with `ottla node format`: {dirs}"))?;
             }
-            for open in config.open_ports() {
+            for open in [config.warnings(), config.open_ports()].concat() {
                 output::line(&format!("warning: {open}"))?;
             }
         }

@@ -127,7 +127,7 @@ pub(super) async fn run(args: &Args) -> anyhow::Result<ExitCode> {
 
 /// Returns the password if it was made here.
 fn leave_user(config: &NodeConfig, name: &str, args: &Args) -> anyhow::Result<Option<String>> {
-    ottla_access::check_user_name(name).map_err(anyhow::Error::msg)?;
+    ottla_access::check_user_name(name, true).map_err(anyhow::Error::msg)?;
     let given = args.new_password_file.as_deref().map(ottla_input::first_line).transpose();
     let given = given.map_err(anyhow::Error::msg)?;
     let made = given.is_none().then(random_password);

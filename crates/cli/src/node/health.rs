@@ -8,7 +8,7 @@ use ottla_cli::flags::duration;
 use ottla_cli::http::HttpClient;
 use ottla_cli::output::Format;
 use ottla_cli::tls::TlsFlags;
-use ottla_client::HostPort;
+use ottla_client::{Credentials, HostPort};
 use serde_json::json;
 use std::net::IpAddr;
 use std::process::ExitCode;
@@ -56,7 +56,10 @@ pub(super) struct Args {
 pub(super) async fn run(args: &Args) -> anyhow::Result<ExitCode> {
     let path = if args.live { "/livez" } else { "/readyz" };
     let address = reachable(&args.http);
-    let client = HttpClient::new(&args.tls.credentials(), args.timeout, MAX_BODY_BYTES)?;
+    // Probes need no certificate, and the port may not trust this one.
+    let credentials =
+        Credentials { tls_ca: args.tls.credentials().tls_ca, ..Credentials::default() };
+    let client = HttpClient::new(&credentials, args.timeout, MAX_BODY_BYTES)?;
     let response =
         client.get(&address, path).await.with_context(|| format!("asking {address}{path}"))?;
     let body = response.body.trim_end();

@@ -1,6 +1,7 @@
 //! Runs the binary as a user does, against a cluster of one real node started by `ottla dev`.
 
 mod node;
+mod secured;
 mod typed;
 
 use serde_json::Value;

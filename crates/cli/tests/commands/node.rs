@@ -31,6 +31,11 @@ fn a_configuration_is_checked_without_starting_anything() {
     let told: Value = serde_json::from_slice(&told.stdout).expect("JSON");
     assert_eq!((&told["good"], &told["to_be_formatted"]), (&true.into(), &Value::Array(vec![])));
 
+    let mut misspelled = ottla();
+    misspelled.args(["node", "--check", "--config"]).arg(&config).env("OTTLA_ACCES_CONTROL", "on");
+    let told = String::from_utf8(misspelled.output().expect("started").stdout).expect("UTF-8");
+    assert!(told.contains("did you mean OTTLA_ACCESS_CONTROL?"), "{told}");
+
     // Another node's directory, an invalid log filter, and an unknown option.
     let refused = |args: &[&str], named: &str| {
         let told = node(args, &config);

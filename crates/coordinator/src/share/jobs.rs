@@ -4,6 +4,7 @@ use super::core::{DeadLetters, Leased};
 use crate::group::consumer::GroupId;
 use futures::future::BoxFuture;
 use ottla_proto::{ApiError, Offset, PartitionId, v1};
+use std::collections::BTreeMap;
 
 /// Where to read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -29,6 +30,9 @@ pub struct Read {
     pub log_start: Offset,
 }
 
+/// The last host of each user. `None` stands for workers to which no ACLs apply.
+pub type WorkerUsers = BTreeMap<Option<String>, String>;
+
 /// A job that was rejected or ran out of deliveries.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct DeadLetter {
@@ -42,6 +46,8 @@ pub struct DeadLetter {
     pub cause: String,
     /// The destination.
     pub to: DeadLetters,
+    /// The users that have worked for the group.
+    pub workers: WorkerUsers,
 }
 
 /// Reads jobs and writes dead letters.

@@ -16,6 +16,6 @@ mod wire;
 pub use self::core::records::partition;
 pub use self::core::*;
 pub use coordinator::ShareCoordinator;
-pub use jobs::{DeadLetter, JobLog, Read, ReadFrom};
+pub use jobs::{DeadLetter, JobLog, Read, ReadFrom, WorkerUsers};
 pub use requests::*;
 pub use wire::{read_partition, read_verdict};

@@ -3,6 +3,7 @@
 use super::core::{
     Group, GroupOptions, Millis, Queue, Record, Remembered, ShareRecord, Subscription, Verdict,
 };
+use super::jobs::WorkerUsers;
 use super::requests::Acknowledgement;
 use crate::group::consumer::{GroupId, MemberId};
 use ottla_metadata::image::Image;
@@ -74,12 +75,14 @@ pub(crate) struct Entry<T> {
     records: HashMap<(PartitionId, Offset), (v1::ConsumedRecord, usize)>,
     /// The last error of each open job.
     pub(crate) causes: HashMap<(PartitionId, Offset), String>,
+    /// Kept after the workers leave, because their jobs can die later.
+    pub(crate) users: WorkerUsers,
 }
 
 impl<T> Default for Entry<T> {
     fn default() -> Self {
-        let (group, waiting, topics, set, records, causes) = Default::default();
-        Self { group, waiting, topics, set, records, causes }
+        let (group, waiting, topics, set, records, causes, users) = Default::default();
+        Self { group, waiting, topics, set, records, causes, users }
     }
 }
 

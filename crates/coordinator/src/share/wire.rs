@@ -34,9 +34,9 @@ impl Coordinator for ShareCoordinator {
     ) -> Result<wire::ShareResponse> {
         let (id, fencing_token) = (&request.group.into(), request.fencing_token);
         let answer = match request.request.ok_or_else(|| malformed(UnreadableRecord::Unknown))? {
-            Kind::Join(wire::ShareJoin { member_id, client_id, host, partitions: lists }) => {
+            Kind::Join(wire::ShareJoin { member_id, client_id, host, user, partitions: lists }) => {
                 let partitions = partitions(lists).map_err(malformed)?;
-                let member = Member { client_id, host, partitions };
+                let member = Member { client_id, host, user, partitions };
                 let join = Join { member_id: member_id.into(), member };
                 Some(Answer::LeaseMs(join.execute(self, id, deadline).await?))
             }
@@ -105,9 +105,9 @@ impl Request for Join {
     executed_by!(ShareCoordinator::execute(Shard::join) -> u32);
 
     fn encode(self, id: &str, _: Instant) -> wire::ShareRequest {
-        let Member { client_id, host, partitions } = self.member;
+        let Member { client_id, host, user, partitions } = self.member;
         let (member_id, partitions) = (self.member_id.to_string(), lists(&partitions));
-        request(id, Kind::Join(wire::ShareJoin { member_id, client_id, host, partitions }))
+        request(id, Kind::Join(wire::ShareJoin { member_id, client_id, host, user, partitions }))
     }
 
     answered_by!(Some(Answer::LeaseMs(lease_ms)) => Ok(lease_ms));

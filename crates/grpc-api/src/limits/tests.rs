@@ -36,8 +36,11 @@ fn chunks(chunks: impl IntoIterator<Item = Vec<u8>>) -> Body {
 /// A connection with a budget of 100 bytes in each direction.
 fn connection() -> Arc<Connection> {
     let limits = ConnectionLimits { connections: 1, requests: 10, bytes: 100 };
-    Connections::new(limits)
-        .add(Session::new(ottla_host::Peer::Open, std::net::Ipv4Addr::LOCALHOST.into()))
+    Connections::new(limits).add(Session::new(
+        ottla_host::Peer::Open,
+        std::net::Ipv4Addr::LOCALHOST.into(),
+        Default::default(),
+    ))
 }
 
 fn call(connection: &Arc<Connection>) -> Arc<Call> {
@@ -124,8 +127,11 @@ fn message_waits_for_its_reservation() {
 #[test]
 fn response_is_reserved_until_written() {
     let limits = ConnectionLimits { connections: 1, requests: 10, bytes: 10_000 };
-    let connection = Connections::new(limits)
-        .add(Session::new(ottla_host::Peer::Open, std::net::Ipv4Addr::LOCALHOST.into()));
+    let connection = Connections::new(limits).add(Session::new(
+        ottla_host::Peer::Open,
+        std::net::Ipv4Addr::LOCALHOST.into(),
+        Default::default(),
+    ));
     let unencoded = Encoded::new(connection.outgoing.try_reserve(6000).expect("room"));
     let body = chunks([vec![7; 8000], vec![8; 3000], vec![9; 5000]]);
     let mut outgoing = Outgoing::new(body, call(&connection), Some(unencoded));

@@ -68,7 +68,7 @@ async fn run(
     credit.add(&first);
     let failed = |error: ApiError| {
         broker.metrics().failed(RequestKind::Fetch, &error);
-        Status::from(error)
+        Status::from(context.redirect(error))
     };
     let consumer = broker.call(&context, start(first)?, Instant::now()).await.map_err(failed)?;
     tokio::select! {

@@ -28,13 +28,13 @@ impl v1::log_service_server::LogService for Api {
     async fn produce(&self, request: Request<v1::ProduceRequest>) -> Reply<v1::ProduceResponse> {
         let started = Instant::now();
         let deadline = deadline::of(request.metadata(), request.get_ref().timeout_ms);
-        let result =
-            match self.run_until(deadline, request, |request| Ok(Produce::from(request))).await {
-                Ok(append) => append.response().await,
-                Err(error) => Err(error),
-            };
+        let (context, produce) = (self.context(&request), Produce::from(request.into_inner()));
+        let result = match self.broker.call(&context, produce, deadline).await {
+            Ok(append) => append.response().await,
+            Err(error) => Err(error),
+        };
         self.broker.metrics().produced(started.elapsed(), &result);
-        Ok(Response::new(result?))
+        Ok(Response::new(result.map_err(|error| context.redirect(error))?))
     }
 
     type ProduceStreamStream = Answers<v1::ProduceStreamResponse>;
@@ -77,10 +77,10 @@ impl v1::log_service_server::LogService for Api {
     type SearchStream = ResponseStream<v1::SearchResponse>;
 
     async fn search(&self, request: Request<v1::SearchRequest>) -> Reply<Self::SearchStream> {
-        let search = self.run(request, Ok).await?;
-        Ok(Response::new(
-            self.stream(SEARCH_QUEUE, |sender| async move { Ok(search.run(&sender).await?) }),
-        ))
+        let (context, search) = (self.context(&request), self.run(request, Ok).await?);
+        Ok(Response::new(self.stream(SEARCH_QUEUE, |sender| async move {
+            Ok(search.run(&sender).await.map_err(|error| context.redirect(error))?)
+        })))
     }
 
     async fn list_offsets(

@@ -47,6 +47,7 @@ async fn read(
     responses: &Sender,
 ) -> Result<(), Status> {
     let _open = broker.metrics().open_produce_stream();
+    let context = Arc::new(context);
     let in_flight = Arc::new(Semaphore::new(MAX_IN_FLIGHT));
     while let Some(request) = requests.message().await? {
         let (id, started) = (request.correlation_id, Instant::now());
@@ -58,8 +59,9 @@ async fn read(
         match enqueue(&broker, &context, request).await {
             Ok(request) => {
                 let (broker, responses) = (Arc::clone(&broker), responses.clone());
+                let context = Arc::clone(&context);
                 tokio::spawn(async move {
-                    finish(&broker, (id, started), request, &responses).await;
+                    finish(&broker, &context, (id, started), request, &responses).await;
                     drop(permit);
                 });
             }
@@ -70,7 +72,7 @@ async fn read(
                 drain(&in_flight, requests).await;
                 return Err(error.into());
             }
-            Err(error) => reject(&broker, id, error, responses).await?,
+            Err(error) => reject(&broker, id, context.redirect(error), responses).await?,
         }
     }
     // The client has closed its side. Requests in flight still get their responses.
@@ -109,13 +111,14 @@ fn too_many() -> ApiError {
 /// only be reported by ending the stream, as Kafka closes the connection.
 async fn finish(
     broker: &Broker,
+    context: &RequestContext,
     (id, started): (u64, Instant),
     mut append: PendingAppend,
     responses: &Sender,
 ) {
     let (outcome, unawaited) = match append.immediate.take() {
         Some(response) => (Ok(response), Some(append)),
-        None => (append.response().await, None),
+        None => (append.response().await.map_err(|error| context.redirect(error)), None),
     };
     broker.metrics().produced(started.elapsed(), &outcome);
     // Fails if the client is gone.
@@ -124,7 +127,7 @@ async fn finish(
         && let Err(error) = append.response().await
     {
         broker.metrics().failed(RequestKind::Produce, &error);
-        drop(responses.send(Err(error.into())).await);
+        drop(responses.send(Err(context.redirect(error).into())).await);
     }
 }
 

@@ -2,9 +2,12 @@
 
 use super::id_of;
 use crate::errors::of_coordinator;
+use crate::groups::HIDDEN_TOPICS;
 use crate::{Handler, Operations, int32, java_address, offset_number, unique};
 use ottla_access::Resource;
 use ottla_broker::Catalog;
+use ottla_broker::share::DescribeShareGroup;
+use ottla_kafka::ErrorCode;
 use ottla_kafka::messages::*;
 use ottla_proto::v1;
 use std::collections::BTreeMap;
@@ -16,8 +19,7 @@ impl Handler {
     ) -> ShareGroupDescribeResponse {
         let mut groups = Vec::new();
         for group_id in unique(request.group_ids) {
-            let described =
-                self.call(v1::DescribeShareGroupRequest { group: group_id.clone() }).await;
+            let described = self.call(DescribeShareGroup(group_id.clone())).await;
             let authorized_operations = self.authorized_operations(
                 Operations::Group,
                 request.include_authorized_operations,
@@ -27,7 +29,13 @@ impl Handler {
             let group =
                 DescribedShareGroup { group_id, authorized_operations, ..Default::default() };
             groups.push(match described {
-                Ok(found) => DescribedShareGroup {
+                Ok((_, true)) => DescribedShareGroup {
+                    error_code: ErrorCode::TopicAuthorizationFailed,
+                    error_message: Some(HIDDEN_TOPICS.to_owned()),
+                    authorized_operations: NO_OPERATIONS,
+                    ..group
+                },
+                Ok((found, _)) => DescribedShareGroup {
                     group_state: share_state(found.workers.len()).to_owned(),
                     group_epoch: 1,
                     assignment_epoch: 1,
@@ -90,10 +98,25 @@ impl Handler {
                 let id = catalog.topic(&topic_name).map(|topic| id_of(topic.id));
                 ShareTopicOffsets { topic_id: id.unwrap_or_default(), topic_name, partitions }
             };
-            let topics = by_topic.into_iter().map(topic).collect();
+            let hidden = topics.iter().flatten();
+            let hidden = hidden.filter(|one| !self.context.can_see_topic(&one.topic_name));
+            let topics = by_topic.into_iter().map(topic).chain(hidden.map(unauthorized)).collect();
             groups.push(ShareGroupOffsets { group_id, topics, ..Default::default() });
         }
         DescribeShareGroupOffsetsResponse { throttle_time_ms: 0, groups }
+    }
+}
+
+fn unauthorized(topic: &ShareTopicWanted) -> ShareTopicOffsets {
+    let partition = |index: &i32| SharePartitionOffset {
+        partition_index: *index,
+        error_code: ErrorCode::TopicAuthorizationFailed,
+        ..SharePartitionOffset::default()
+    };
+    ShareTopicOffsets {
+        topic_name: topic.topic_name.clone(),
+        partitions: topic.partitions.iter().map(partition).collect(),
+        ..ShareTopicOffsets::default()
     }
 }
 

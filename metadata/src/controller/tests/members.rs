@@ -101,6 +101,7 @@ fn cluster(known: &[NodeId], active: &[NodeId]) -> Image {
             port: 7401,
             rack: None,
             kafka: None,
+            listeners: Default::default(),
             levels: FeatureLevels::SUPPORTED,
             previous_broker_epoch: None,
             previous_stream_open: false,

@@ -387,7 +387,7 @@ fn settings(step: &Step<'_>) -> AlterConfig {
 }
 
 fn alter_user(step: &Step<'_>) -> AlterUser {
-    let credential = decoy(b"any", step.word(1));
+    let credential = decoy(b"any", Mechanism::Sha256, step.word(1));
     AlterUser {
         name: step.word(1).to_owned(),
         expected: match (step.has("new"), step.has("known")) {
@@ -432,6 +432,7 @@ fn register(step: &Step<'_>, release: FeatureLevels) -> RegisterBroker {
         port: step.number("port").unwrap_or(7401),
         rack: step.named.get("rack").map(|rack| (*rack).to_owned()),
         kafka: None,
+        listeners: Default::default(),
         levels: step.named.get("levels").map_or(release, |range| levels(range)),
         previous_broker_epoch: step.number("previous").map(BrokerEpoch),
         previous_stream_open: step.has("stream-open"),

@@ -251,6 +251,7 @@ impl World {
             port: 7401,
             rack: Some(format!("rack-{}", node.0 % 2)),
             kafka: None,
+            listeners: Default::default(),
             levels: FeatureLevels::SUPPORTED,
             previous_broker_epoch: known.filter(|_| clean).map(|broker| broker.epoch),
             previous_stream_open: open,

@@ -26,8 +26,8 @@ pub(super) const FIXED: &[NodeOption] = &[
         "access_control",
         NodeValue::Word(&["off", "observe", "on"]),
         NodeDefault::Text("off"),
-        "Whether the node refuses what no ACL allows, and who does not log in. `observe` only \
-         logs it. Needs `tls` on every node.",
+        "Whether the node rejects requests that no ACL allows. `observe` only logs them. Needs \
+         `tls`, or a listener that is reserved for nodes.",
     ),
     fixed(
         "advertise",
@@ -35,6 +35,14 @@ pub(super) const FIXED: &[NodeOption] = &[
         NodeDefault::None,
         "Address, HOST:PORT, that clients and other nodes are told. Where there is none, \
          `listen`, which then must not be a wildcard.",
+    ),
+    fixed(
+        "authentication",
+        NodeValue::List,
+        NodeDefault::None,
+        "How clients may authenticate: scram, plain, oauth, certificate, anonymous; or only node, \
+         which reserves the listener for nodes. Listing plain or oauth allows them without TLS. \
+         Default: all, with plain and oauth only over TLS.",
     ),
     fixed(
         "auto_create_topics",
@@ -118,6 +126,13 @@ pub(super) const FIXED: &[NodeOption] = &[
          /startupz, /metrics, /public_metrics.",
     ),
     fixed(
+        "http_listener",
+        NodeValue::Text,
+        NodeDefault::None,
+        "The named listener whose certificate and authentication the HTTP port uses. Default: \
+         those of the top-level options.",
+    ),
+    fixed(
         "http_tls",
         NodeValue::Word(&["allow", "require"]),
         NodeDefault::Text("allow"),
@@ -186,6 +201,12 @@ pub(super) const FIXED: &[NodeOption] = &[
          partition. Further ones are refused (OVERLOADED).",
     ),
     fixed(
+        "metrics_users",
+        NodeValue::List,
+        NodeDefault::None,
+        "Users that may read the metrics without an ACL. ANONYMOUS allows everybody.",
+    ),
+    fixed(
         "node_id",
         NodeValue::Number(1, MAX_LONG),
         NodeDefault::None,
@@ -209,7 +230,8 @@ pub(super) const FIXED: &[NodeOption] = &[
         "oauth_issuer",
         NodeValue::Text,
         NodeDefault::None,
-        "Who must have made them (`iss`). Where there is none, anybody with one of the keys.",
+        "The required issuer of tokens (`iss`). Default: the one that the signing key states, or \
+         else any.",
     ),
     fixed(
         "oauth_jwks",
@@ -261,8 +283,8 @@ pub(super) const FIXED: &[NodeOption] = &[
         "tls_ca",
         NodeValue::Text,
         NodeDefault::None,
-        "File with the certificates of the authorities, in PEM, that vouch for the other nodes \
-         and for clients. It and the next two are read again when they change.",
+        "PEM file with the CAs of the nodes' certificates. They are trusted for clients too. All \
+         TLS files are reloaded when they change.",
     ),
     fixed(
         "tls_certificate",
@@ -279,6 +301,20 @@ pub(super) const FIXED: &[NodeOption] = &[
          shown where it is requested must hold, too.",
     ),
     fixed(
+        "tls_client_ca",
+        NodeValue::Text,
+        NodeDefault::None,
+        "PEM file with further CAs for client certificates. Their certificates are never those \
+         of nodes.",
+    ),
+    fixed(
+        "tls_crl",
+        NodeValue::Text,
+        NodeDefault::None,
+        "PEM file with certificate revocation lists. The node closes the connections of clients \
+         whose certificates are revoked.",
+    ),
+    fixed(
         "tls_key",
         NodeValue::Text,
         NodeDefault::None,
@@ -288,15 +324,16 @@ pub(super) const FIXED: &[NodeOption] = &[
         "tls_node_names",
         NodeValue::List,
         NodeDefault::None,
-        "Names (CN) in the certificates of nodes, where they differ. The one in the node's own \
-         certificate is always one of them. Nodes may do everything.",
+        "Common names, subjects or alternative names of other nodes' certificates, if their \
+         subjects differ from this node's. Nodes may do everything.",
     ),
     fixed(
         "tls_user_pattern",
         NodeValue::Text,
         NodeDefault::None,
-        "Regular expression whose first group is the user's name in the subject of its \
-         certificate, such as CN=alice,OU=sales,O=Example. Where there is none, it is the CN.",
+        "Regular expression whose first group is the user name in a certificate's subject, such \
+         as CN=alice,OU=sales,O=Example; or in an alternative name, if it starts with ^URI:, \
+         ^DNS: or ^email:. Default: the common name, or else an alternative name.",
     ),
     fixed(
         "transaction_max_timeout_ms",

@@ -162,15 +162,25 @@ impl Group {
 
     /// The existing topics that a member subscribes to.
     fn topics_of(&self, member: &Member, topics: &dyn Topics, patterns: &Patterns) -> Vec<TopicId> {
-        patterns.matching(&member.record.topics, member.record.pattern.as_ref(), topics)
+        let MemberRecord { topics: names, pattern, user, host, .. } = &member.record;
+        let is_visible =
+            |name: &str| user.as_ref().is_none_or(|it| topics.is_visible(name, it, host));
+        patterns.matching(names, pattern.as_ref(), topics, is_visible)
+    }
+
+    /// Whether topics or ACLs have changed since the target was computed.
+    pub(super) fn is_outdated(&self, topics: &dyn Topics, patterns: &Patterns) -> bool {
+        let has_hidden_topic = |member: &Member| {
+            let visible = BTreeSet::from_iter(self.topics_of(member, topics, patterns));
+            member.target.iter().any(|partition| !visible.contains(&partition.topic))
+        };
+        // If members are different users, the group's topics can stay the same while one loses some.
+        self.read_topics(topics, patterns) != self.record.topics
+            || self.members.values().filter(|one| one.record.user.is_some()).any(has_hidden_topic)
     }
 
     /// The topics that members read, with their numbers of partitions.
-    pub(super) fn read_topics(
-        &self,
-        topics: &dyn Topics,
-        patterns: &Patterns,
-    ) -> BTreeMap<TopicId, u32> {
+    fn read_topics(&self, topics: &dyn Topics, patterns: &Patterns) -> BTreeMap<TopicId, u32> {
         let all = self.members.values();
         let of = |member| self.topics_of(member, topics, patterns);
         all.flat_map(of).map(|id| (id, topics.partitions(id))).collect()
@@ -250,7 +260,7 @@ impl Group {
         if counted.keys().all(|id| all.contains_key(id)) {
             return all;
         }
-        let waited_for = patterns.matching(&wanted.topics, &wanted.patterns, topics);
+        let waited_for = patterns.matching(&wanted.topics, &wanted.patterns, topics, |_| true);
         for (id, count) in counted {
             let known = if waited_for.contains(id) { 0 } else { *count };
             all.entry(*id).or_insert(known);

@@ -49,6 +49,8 @@ pub struct Heartbeat {
     pub client_id: String,
     /// The IP address that it comes from.
     pub host: String,
+    /// The user whose ACLs apply to the member, if any do.
+    pub user: Option<String>,
     /// With a join: how long it may take to give partitions back; 0: the default.
     pub rebalance_timeout_ms: u32,
     /// Replaces the node's session timeout.
@@ -153,6 +155,7 @@ impl Groups {
         if let Some((names, pattern)) = &beat.subscription {
             (record.topics, record.pattern) = (names.clone(), pattern.clone());
         }
+        record.user = beat.user.clone().filter(|_| record.pattern.is_some());
         record.session_timeout_ms = beat.session_timeout_ms;
         record.assignor = beat.assignor.unwrap_or(record.assignor);
         Ok(record)
@@ -356,7 +359,7 @@ impl<'a> Draft<'a> {
             all
         };
         let same = self.changed.is_none() || wants(group) == wants(self.before);
-        if !same || group.read_topics(topics, &groups.patterns) != group.record.topics {
+        if !same || group.is_outdated(topics, &groups.patterns) {
             let records = group.next_epoch(self.id, topics, &groups.patterns, now.wall_ms);
             self.add(records);
         }

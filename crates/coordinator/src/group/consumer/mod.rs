@@ -233,8 +233,7 @@ impl Groups {
     pub fn follow_topics(&self, topics: &dyn Topics, now: Now, limit: usize) -> Vec<Record> {
         let mut records = self.forget_topics(topics, limit);
         let changed = |(_, group): &(&GroupId, &Group)| {
-            !group.members.is_empty()
-                && group.read_topics(topics, &self.patterns) != group.record.topics
+            !group.members.is_empty() && group.is_outdated(topics, &self.patterns)
         };
         for (id, group) in self.groups.iter().filter(changed) {
             if records.len() >= limit {

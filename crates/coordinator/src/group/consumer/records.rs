@@ -58,6 +58,8 @@ pub struct MemberRecord {
     pub topics: BTreeSet<String>,
     /// Also subscribes to topics whose whole name matches this.
     pub pattern: Option<String>,
+    /// The pattern matches only the topics that this user may describe.
+    pub user: Option<String>,
     /// How long it may take to give partitions back.
     pub rebalance_timeout_ms: u32,
     /// Replaces the node's session timeout.
@@ -148,7 +150,9 @@ impl Record {
         let mut older = self.clone();
         match &mut older {
             Self::Group(_, Some(group)) => group.classic_generation = 0,
-            Self::Member(_, _, Some(member)) => member.session_timeout_ms = None,
+            Self::Member(_, _, Some(member)) => {
+                (member.session_timeout_ms, member.user) = (None, None)
+            }
             Self::Current(_, _, Some(current)) => current.gain_epoch = None,
             Self::Pending(_, _, Some(pending)) => pending.coordinator_epoch = LeaderEpoch(0),
             _ => {}
@@ -290,6 +294,7 @@ fn encode_member(record: &MemberRecord) -> Vec<u8> {
         host: record.host.clone(),
         topics: record.topics.iter().cloned().collect(),
         pattern: record.pattern.clone(),
+        user: record.user.clone(),
         rebalance_timeout_ms: record.rebalance_timeout_ms,
         session_timeout_ms: record.session_timeout_ms,
         assignor: record.assignor.name().to_owned(),
@@ -306,6 +311,7 @@ fn decode_member(value: &[u8]) -> Result<MemberRecord, UnreadableRecord> {
         host: value.host,
         topics: value.topics.into_iter().collect(),
         pattern: value.pattern,
+        user: value.user,
         rebalance_timeout_ms: value.rebalance_timeout_ms,
         session_timeout_ms: value.session_timeout_ms,
         assignor: Assignor::from_name(&value.assignor).unwrap_or_default(),

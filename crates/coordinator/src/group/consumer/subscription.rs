@@ -36,23 +36,21 @@ impl Patterns {
         self.0.retain(|pattern, _| is_used(pattern));
     }
 
-    /// Existing topics with one of these names, or that match one of these patterns.
+    /// Existing topics with one of these names, or visible ones that match one of these patterns.
     pub(super) fn matching<'a>(
         &self,
         names: &BTreeSet<String>,
         patterns: impl IntoIterator<Item = &'a String>,
         topics: &dyn Topics,
+        is_visible: impl Fn(&str) -> bool,
     ) -> Vec<TopicId> {
-        let named = names.iter().filter_map(|name| topics.by_name(name));
-        let matching = patterns.into_iter().flat_map(|pattern| self.topics(pattern, topics));
-        named.chain(matching).collect()
-    }
-
-    /// Topics whose whole name matches. A pattern that was never compiled matches nothing.
-    fn topics(&self, pattern: &str, topics: &dyn Topics) -> Vec<TopicId> {
-        let Some(regex) = self.0.get(pattern) else { return Vec::new() };
-        let public = topics.public().into_iter();
-        public.filter(|(name, _)| regex.is_match(name)).map(|(_, id)| id).collect()
+        let mut all: Vec<_> = names.iter().filter_map(|name| topics.by_name(name)).collect();
+        // A pattern that was never compiled matches nothing.
+        for regex in patterns.into_iter().filter_map(|pattern| self.0.get(pattern)) {
+            let matching = topics.public().into_iter().filter(|(name, _)| regex.is_match(name));
+            all.extend(matching.filter(|(name, _)| is_visible(name)).map(|(_, id)| id));
+        }
+        all
     }
 }
 

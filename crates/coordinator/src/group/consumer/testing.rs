@@ -17,6 +17,11 @@ impl Topics for FakeTopics {
         self.0.iter().map(|(name, (id, _))| (name.as_str(), *id)).collect()
     }
 
+    /// A user sees the topics whose names start with its own.
+    fn is_visible(&self, topic: &str, user: &str, _: &str) -> bool {
+        topic.starts_with(user)
+    }
+
     fn partitions(&self, id: TopicId) -> u32 {
         self.0.values().find(|(known, _)| *known == id).map_or(0, |(_, count)| *count)
     }

@@ -1,5 +1,6 @@
 //! What groups need to know of topics.
 
+use ottla_access::{Operation, Resource};
 use ottla_metadata::image::Image;
 use ottla_proto::{PartitionId, TopicId, is_internal_topic};
 
@@ -10,6 +11,9 @@ pub trait Topics {
 
     /// All topics that a pattern may match: those that are not internal.
     fn public(&self) -> Vec<(&str, TopicId)>;
+
+    /// Whether the ACLs let a user on a host describe a topic.
+    fn is_visible(&self, topic: &str, user: &str, host: &str) -> bool;
 
     /// Its number of partitions; 0 if there is no such topic.
     fn partitions(&self, id: TopicId) -> u32;
@@ -26,6 +30,10 @@ impl Topics for Image {
     fn public(&self) -> Vec<(&str, TopicId)> {
         let public = |(name, _): &(&String, &TopicId)| !is_internal_topic(name);
         self.topic_ids.iter().filter(public).map(|(name, id)| (name.as_str(), *id)).collect()
+    }
+
+    fn is_visible(&self, topic: &str, user: &str, host: &str) -> bool {
+        self.access.rights(user, host, Resource::topic(topic)).has(Operation::Describe)
     }
 
     fn partitions(&self, id: TopicId) -> u32 {

@@ -20,6 +20,8 @@ pub struct Member {
     pub client_id: String,
     /// Its IP address.
     pub host: String,
+    /// The user whose ACLs apply to it, if any do.
+    pub user: Option<String>,
     /// What it takes jobs of.
     pub partitions: BTreeSet<PartitionId>,
 }

@@ -114,6 +114,7 @@ impl ShareShard {
                     lease,
                     cause,
                     to: to.clone(),
+                    workers: entry.users.clone(),
                 }),
             };
             let queue_id = queue_id.clone();

@@ -5,15 +5,23 @@ use crate::group::consumer::GroupId;
 use crate::runtime::WriteBatch;
 use crate::share::core::ShareRecord;
 use crate::share::requests::{Alter, Cancel, Delete, Describe, Join, Leave, Subscribe};
+use crate::share::state::Entry;
 use ottla_proto::v1::{DescribeShareGroupResponse, ErrorReason as R};
 use ottla_proto::{ApiError, Offset, PartitionId};
 use std::sync::Arc;
+
+/// The users that a group remembers as its workers.
+const MAX_USERS: usize = 64;
 
 type Result<T> = std::result::Result<T, ApiError>;
 
 impl ShareShard {
     pub(crate) fn join(&mut self, _: &mut WriteBatch, id: &GroupId, join: Join) -> Result<u32> {
-        let group = &mut self.groups.entry(id.clone()).or_default().group;
+        let Entry { group, users, .. } = self.groups.entry(id.clone()).or_default();
+        if users.len() >= MAX_USERS && !users.contains_key(&join.member.user) {
+            users.pop_last();
+        }
+        users.insert(join.member.user.clone(), join.member.host.clone());
         group.join(&join.member_id, join.member, self.clock.now());
         Ok(group.options().queue.lease_ms)
     }

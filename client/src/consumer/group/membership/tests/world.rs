@@ -12,6 +12,7 @@ use std::collections::BTreeMap;
 const GROUP: &str = "g";
 
 /// A message between a member and the coordinator.
+#[expect(clippy::large_enum_variant, reason = "a test has a handful of them")]
 enum Under {
     Way(Heartbeat),
     Back(Result<Told, Refused>),

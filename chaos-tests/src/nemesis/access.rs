@@ -1,0 +1,61 @@
+//! How the clients of a run connect: directly, or with TLS, a password and ACLs.
+
+use crate::certificates;
+use crate::process::{PATIENCE, wait_until};
+use ottla_client::v1::{self, AclOperation as Op, ResourceKind as Kind};
+use ottla_client::{Client, ClientError, ClientOptions, HostPort, Login, UserChange};
+use std::path::PathBuf;
+
+pub(super) const USER: &str = "application";
+pub(super) const PASSWORD: &str = "correct horse";
+
+/// The nemesis itself probes and operates the cluster without a login. It cannot read or write.
+const NEMESIS: &str = "ANONYMOUS";
+
+const GRANTS: [(&str, Kind, &[Op]); 6] = [
+    (USER, Kind::Topic, &[Op::Read, Op::Write, Op::Create]),
+    (USER, Kind::Group, &[Op::Read, Op::Alter]),
+    (USER, Kind::TransactionalId, &[Op::Write]),
+    (NEMESIS, Kind::Cluster, &[Op::All]),
+    (NEMESIS, Kind::Topic, &[Op::Alter, Op::AlterConfigs, Op::Delete]),
+    (NEMESIS, Kind::Group, &[Op::Describe]),
+];
+
+#[derive(Clone)]
+pub(super) struct Connector {
+    pub(super) bootstrap: Vec<HostPort>,
+    /// The certificates of a secured cluster.
+    pub(super) tls_dir: Option<PathBuf>,
+}
+
+impl Connector {
+    pub(super) async fn connect(&self) -> Result<Client, ClientError> {
+        let (bootstrap, options) = (&self.bootstrap, ClientOptions::default());
+        let Some(dir) = &self.tls_dir else { return Client::connect(bootstrap, options).await };
+        let login = Login::new(USER, PASSWORD);
+        Client::connect_as(&login, certificates::of_client(dir), bootstrap, options).await
+    }
+
+    /// Creates the user and the ACLs of a secured cluster.
+    pub(super) async fn grant(&self) -> anyhow::Result<()> {
+        let Some(dir) = &self.tls_dir else { return Ok(()) };
+        let options = ClientOptions { bootstrap_timeout: PATIENCE, ..ClientOptions::default() };
+        let node =
+            Client::connect_tls(certificates::of_node(dir), &self.bootstrap, options).await?;
+        let change = UserChange { password: Some(PASSWORD.to_owned()), ..UserChange::default() };
+        // Users need a feature level that the new cluster may not have reached yet.
+        let create = async || Ok(node.admin().alter_user(USER, change.clone()).await.map(drop)?);
+        wait_until("the user exists", create).await?;
+        let acls = GRANTS.into_iter().flat_map(|(user, kind, operations)| {
+            operations.iter().map(move |operation| v1::Acl {
+                kind: kind.into(),
+                name: if kind == Kind::Cluster { "kafka-cluster" } else { "*" }.to_owned(),
+                user: user.to_owned(),
+                operation: (*operation).into(),
+                permission: v1::AclPermission::Allow.into(),
+                ..v1::Acl::default()
+            })
+        });
+        Ok(node.admin().alter_acls(acls.collect(), Vec::new()).await.map(drop)?)
+    }
+}

@@ -1,0 +1,71 @@
+//! Suggestions for misspelled options and environment variables.
+
+use super::listeners::{self, VARIABLE_PREFIX, split_variable};
+use ottla_metadata::records::{node_option, node_options};
+
+/// The least similarity at which a name counts as a typo.
+const MIN_SIMILARITY: f64 = 0.75;
+
+/// The shortest name that counts as an abbreviation, as `tls_cert` does.
+const MIN_ABBREVIATION: usize = 5;
+
+fn nearest<'a>(name: &str, known: impl IntoIterator<Item = &'a str>) -> Option<&'a str> {
+    let score = |option: &str| {
+        let similarity = strsim::normalized_damerau_levenshtein(name, option);
+        let abbreviates = name.len() >= MIN_ABBREVIATION && option.starts_with(name);
+        if abbreviates { similarity.max(MIN_SIMILARITY) } else { similarity }
+    };
+    let scored = known.into_iter().map(|option| (score(option), option));
+    let best = scored.max_by(|a, b| a.0.total_cmp(&b.0));
+    best.filter(|(score, _)| *score >= MIN_SIMILARITY).map(|(_, option)| option)
+}
+
+pub(super) fn unknown_option<'a>(name: &str, known: impl IntoIterator<Item = &'a str>) -> String {
+    match nearest(name, known) {
+        Some(option) => format!("unknown option `{name}`; did you mean `{option}`?"),
+        None => format!("unknown option `{name}`; `ottla node reference` shows all"),
+    }
+}
+
+pub(super) fn top_level() -> impl Iterator<Item = &'static str> {
+    node_options().map(|option| option.name).chain(["listeners"])
+}
+
+/// A warning for a variable that resembles an option. Others pass: the CLI has variables of its
+/// own, and Kubernetes sets `OTTLA_PORT` and more for a Service named `ottla`.
+pub(super) fn misspelled(variable: &str) -> Option<String> {
+    let name = variable.strip_prefix("OTTLA_")?;
+    let lowercase = name.to_lowercase();
+    let is_option = node_option(&lowercase).is_some() && name == name.to_uppercase();
+    if is_option || split_variable(variable).is_some() {
+        return None;
+    }
+    let suggestion = if name.starts_with("LISTENER") {
+        format!("{VARIABLE_PREFIX}<NAME>_<OPTION>, with one of {}", listeners::OPTIONS.join(", "))
+    } else {
+        format!("OTTLA_{}", nearest(&lowercase, node_options().map(|it| it.name))?.to_uppercase())
+    };
+    Some(format!("unknown variable {variable} is ignored; did you mean {suggestion}?"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_near_misses_are_reported() {
+        for (variable, suggestion) in [
+            ("OTTLA_ACCES_CONTROL", "OTTLA_ACCESS_CONTROL?"),
+            ("OTTLA_TLS_CERT", "OTTLA_TLS_CERTIFICATE?"),
+            ("OTTLA_tls", "OTTLA_TLS?"),
+            ("OTTLA_LISTENERS_OUT_LISTN", "<NAME>_<OPTION>"),
+        ] {
+            assert!(misspelled(variable).is_some_and(|it| it.contains(suggestion)), "{variable}");
+        }
+        let known = "TLS LISTENERS_OUT_KAFKA_LISTEN PORT SERVICE_HOST NODES_PORT_7401_TCP BOOTSTRAP \
+            CLIENT_ID USER PASSWORD PASSWORD_FILE PROFILE PROFILES TOKEN_FILE FORMAT_JOIN";
+        for name in known.split(' ') {
+            assert_eq!(misspelled(&format!("OTTLA_{name}")), None);
+        }
+    }
+}
