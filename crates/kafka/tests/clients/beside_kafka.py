@@ -4,6 +4,9 @@
 A difference fails the run, unless `beside/accepted.py` has it with a reason; so does an entry there
 that no longer occurs, and a case for which the servers share no request version.
 
+Cases named `acl *` run on a second pair of servers, with SASL and ACLs. The run also fails if Ottla
+offers an API that has no such case.
+
 Needs java 17, and mvn with a registry. Builds `ottla` unless OTTLA names a binary.
 """
 
@@ -18,6 +21,7 @@ import sys
 import tempfile
 import time
 import traceback
+from collections.abc import Iterator
 from dataclasses import dataclass
 from typing import Any
 
@@ -54,7 +58,7 @@ class Difference:
 
 def offered(protocol: Protocol, server: servers.Server) -> Ranges:
     """The versions of each request that a server has."""
-    peer = Peer(protocol, server.port, "versions", {})
+    peer = Peer(protocol, server.port, "versions", {}, None)
     keys = {one["ApiKey"]: one for one in peer.quietly("ApiVersions", 0)["ApiKeys"]}
     peer.close()
     return {
@@ -89,7 +93,7 @@ class Trial:
     def answers(self, server: servers.Server, case: Case, version: int) -> dict[str, Any]:
         name = f"{case.name.replace(' ', '-')}-{version}"
         highest = {api: versions.stop - 1 for api, versions in self.versions.items()}
-        peer = Peer(self.protocol, server.port, name, highest)
+        peer = Peer(self.protocol, server.port, name, highest, server.admin)
         try:
             case.steps(peer, version)
         except (LookupError, TypeError, OSError, RuntimeError):
@@ -137,6 +141,19 @@ def check(found: list[Difference], all_cases: bool) -> bool:
     return is_fine
 
 
+@contextlib.contextmanager
+def started(protocol: Protocol, jars: pathlib.Path, binary: str, secured: bool) -> Iterator[Trial]:
+    ottla = servers.SecuredOttla if secured else servers.Ottla
+    with (
+        tempfile.TemporaryDirectory(prefix="beside-") as directory,
+        servers.Kafka(jars, pathlib.Path(directory, "kafka"), secured) as kafka,
+        ottla(binary, pathlib.Path(directory, "ottla")) as ours,
+    ):
+        kafka.wait()
+        ours.wait()
+        yield Trial(protocol, kafka, ours)
+
+
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("cases", nargs="*", default=["*"], help="patterns of their names")
@@ -150,22 +167,29 @@ def main() -> None:
     signal.signal(signal.SIGTERM, lambda *_: sys.exit("terminated"))
     signal.signal(signal.SIGALRM, lambda *_: sys.exit(f"not done after {LIMIT} s"))
     signal.alarm(LIMIT)
-    with contextlib.ExitStack() as stack:
-        # It ends after the servers, whose end ends what it does.
-        pool = stack.enter_context(concurrent.futures.ThreadPoolExecutor(AT_ONCE))
-        directory = pathlib.Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="beside-")))
-        kafka = stack.enter_context(servers.Kafka(jars, directory / "kafka"))
-        ours = stack.enter_context(servers.Ottla(binary, directory / "ottla"))
-        kafka.wait()
-        ours.wait()
-        trial = Trial(protocol, kafka, ours)
-        runs = [(case, version) for case in chosen for version in trial.runs(case)]
-        found = [one for of in pool.map(lambda run: trial.compare(*run), runs) for one in of]
+    found: list[Difference] = []
+    unserved: set[str] = set()
+    uncovered: set[str] = set()
+    count = 0
+    for secured in sorted({case.secured for case in chosen}):
+        selected = [case for case in chosen if case.secured == secured]
+        # The pool shuts down last: stopping the servers interrupts the cases that it runs.
+        with (
+            concurrent.futures.ThreadPoolExecutor(AT_ONCE) as pool,
+            started(protocol, jars, binary, secured) as trial,
+        ):
+            runs = [(case, version) for case in selected for version in trial.runs(case)]
+            for of_run in pool.map(lambda run: trial.compare(*run), runs):
+                found += of_run
+        count += len(runs)
+        unserved |= {case.name for case in selected if not trial.runs(case)}
+        uncovered |= trial.offered[1].keys() - {case.api for case in cases.ALL if case.secured}
     is_fine = check(in_all_versions(found), wanted == ["*"])
-    unserved = sorted({case.name for case in chosen if not trial.runs(case)})
-    print(f"{len(runs)} runs of {len(chosen)} cases, {time.monotonic() - begun:.0f} s")
+    print(f"{count} runs of {len(chosen)} cases, {time.monotonic() - begun:.0f} s")
     if unserved:
-        sys.exit(f"the servers share no request version for: {', '.join(unserved)}")
+        sys.exit(f"the servers share no request version for: {', '.join(sorted(unserved))}")
+    if uncovered:
+        sys.exit(f"no ACL case for: {', '.join(sorted(uncovered))}")
     sys.exit(0 if is_fine else 1)
 
 

@@ -56,6 +56,17 @@ BOTH_KINDS = "who asks for classic groups is shown the others as well"
 SOURCES = "only the value in force is told, and beside a topic's own that of the cluster"
 POLICY = "both policies are written as `compact,delete`"
 COMPACTED = "records of compacted topics may be deleted, too"
+FOLLOWERS = "nodes do not replicate over the Kafka port, so ClusterAction does not apply to reads"
+CLUSTER_DELETE = "deleting a topic requires Delete on the topic, not on the cluster"
+EXISTENCE = "Delete is checked before whether the topic exists"
+SAME_MESSAGE = "the error message does not show whether a hidden topic exists"
+NO_HANDSHAKE = "SaslAuthenticate without a handshake gets ILLEGAL_SASL_STATE; Kafka disconnects"
+GROUP_CONFIGS = "groups have no configs in the Kafka API, so all users get INVALID_REQUEST"
+SHARE_START = "a new share group starts at the earliest offset"
+SHARE_TOPICS = "a member without Read on a topic creates no offsets for it"
+SHARE_RECHECK = "every share heartbeat is authorized for the member's topics, even if it omits them"
+NO_ENTRIES = "a request that is rejected as a whole has no per-item results"
+UNMATCHABLE = "an ACL that can never match is rejected, so that a Deny is not silently ineffective"
 
 # Case, field, reason; Kafka's value and ours.
 ALL = [
@@ -75,7 +86,6 @@ ALL = [
     Accepted("find coordinator", "the same twice.*", ONCE, ours=ABSENT),
     Accepted("describe topic options", "twice.*", ONCE, ours=ABSENT),
     Accepted("change options", "a topic twice.Responses.t again", ONCE, ours=ABSENT),
-    Accepted("delete topics", "the same twice.*.TopicId", ONCE, "(none)"),
     Accepted("sync group", "assigned, without a protocol.*", LENIENT),
     Accepted("members refused", "no time to rebalance.*", LENIENT),
     Accepted("members refused", "partitions at the start.*", LENIENT),
@@ -107,4 +117,32 @@ ALL = [
     Accepted("describe broker options", "*.default.replication.factor.Value", BROKER_OPTIONS, "1"),
     Accepted("create topics", "validate only.*.Configs.*", DETAILS, ours=ABSENT),
     Accepted("delete records", "of a compacted topic.*.ErrorCode", COMPACTED, 44, 0),
+    Accepted("acl Fetch as a follower", "required*.ErrorCode", FOLLOWERS, 29),
+    Accepted("acl Fetch as a follower", "all[.,]*.ErrorCode", FOLLOWERS, 29),
+    Accepted("acl Fetch as a follower", "mixed topics.*.topic-2.*.ErrorCode", FOLLOWERS, 29, 0),
+    Accepted("acl Fetch as a follower", "cluster admin*.ErrorCode", FOLLOWERS, ours=29),
+    Accepted("acl OffsetForLeaderEpoch", "cluster admin*.ErrorCode", FOLLOWERS, ours=29),
+    Accepted("acl *Configs of a group", "*.ErrorCode", GROUP_CONFIGS, ours=42),
+    Accepted("acl DeleteTopics*", "cluster admin*.ErrorCode", CLUSTER_DELETE, 3, 29),
+    Accepted("acl DeleteTopics by cluster ACL", "required*.ErrorCode", CLUSTER_DELETE, 3, 29),
+    Accepted("acl DeleteTopics by cluster ACL", "hidden *.ErrorCode", CLUSTER_DELETE, ours=29),
+    Accepted("acl DeleteTopics by cluster ACL", "mixed *.ErrorCode", CLUSTER_DELETE, ours=29),
+    Accepted("acl DeleteTopics", "*, missing topic.*.ErrorCode", EXISTENCE, 3, 29),
+    Accepted("acl DeleteTopics by *", "*.MessageLeaksExistence", SAME_MESSAGE, True, False),
+    Accepted("acl DescribeGroups of the consumer *", "*.GroupState", BOTH_KINDS, "Dead", "Stable"),
+    Accepted("acl DescribeGroups of the consumer *", "*.Protocol*", BOTH_KINDS, ""),
+    Accepted("acl DescribeGroups of the consumer *", "*.Members", BOTH_KINDS, {}),
+    Accepted("acl before authentication", "SaslAuthenticate.*", NO_HANDSHAKE, ABSENT, 34),
+    Accepted("acl DescribeShareGroupOffsets*", "*.topic.*.StartOffset", SHARE_START, -1, 0),
+    Accepted("acl DescribeShareGroupOffsets*", "*.topic.*.Lag", SHARE_START, -1, 1),
+    Accepted("acl share member without read", "offsets.*.Topics.topic", SHARE_TOPICS, ours=ABSENT),
+    Accepted("acl revoked from a share member", "same subscription.*", SHARE_RECHECK, 0, 29),
+    Accepted("acl ShareFetch", "*missing topic.ErrorCode", CLEARER, -1, 0),
+    Accepted("acl DescribeUserScramCredentials", "*.Results.", NO_ENTRIES, ours=ABSENT),
+    Accepted("acl DescribeUserScramCredentials", "*.Results. again", NO_ENTRIES, ours=ABSENT),
+    Accepted("acl ListPartitionReassignments", "*.Topics.topic*", NO_ENTRIES, ours=ABSENT),
+    Accepted("acl validation", "host name.Changed.ErrorCode", UNMATCHABLE, 0, 42),
+    Accepted("acl validation", "principal type twice.Changed.ErrorCode", UNMATCHABLE, 0, 42),
+    Accepted("acl validation", "other principal type.Changed.ErrorCode", UNMATCHABLE, 0, 42),
+    Accepted("acl validation", "illegal topic *.Changed.ErrorCode", UNMATCHABLE, 0, 42),
 ]

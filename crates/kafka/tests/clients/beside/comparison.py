@@ -24,6 +24,10 @@ IGNORED = {"ThrottleTimeMs", "ClusterId", "FinalizedFeaturesEpoch"}
 KEYS = [
     "Name",
     "Topic",
+    "TopicName",
+    "TopicIdOf",
+    "TransactionalId",
+    "User",
     "GroupId",
     "Key",
     "ResourceName",

@@ -1,5 +1,6 @@
 """A server as one case sees it: asked over plain sockets, with every answer noted."""
 
+import copy
 import socket
 import struct
 import time
@@ -8,6 +9,7 @@ from collections.abc import Callable, Iterator
 from dataclasses import dataclass
 from typing import Any, cast
 
+from . import scram
 from .protocol import Malformed, Message, Protocol
 
 # An answer may take so long, in seconds, and so may all that a case waits for: much longer than
@@ -21,7 +23,7 @@ HIGHEST = -1
 CLOSED: Message = {"connection": "closed"}
 
 # Errors for which clients ask again: no leader is known yet, or no coordinator, and the like.
-NOT_YET = {5, 6, 14, 15, 16}
+NOT_YET = {5, 6, 14, 15, 16, 51}
 
 
 def errors(answer: Any) -> Iterator[int]:
@@ -36,20 +38,44 @@ def errors(answer: Any) -> Iterator[int]:
 
 
 class Connection:
-    def __init__(self, protocol: Protocol, port: int) -> None:
-        self.protocol, self.port = protocol, port
+    """Connects on first use, and authenticates if it has a `user`."""
+
+    def __init__(self, protocol: Protocol, port: int, user: str | None = None) -> None:
+        self.protocol, self.port, self.user = protocol, port, user
         self.socket: socket.socket | None = None
         self.asked = ("", 0)
 
     def send(self, api: str, version: int, message: Message) -> None:
+        if self.socket is None and self.user is not None:
+            self.connect()
+            if any(errors(response := self.authenticate(self.user))) or self.socket is None:
+                raise RuntimeError(f"cannot authenticate as {self.user}: {response}")
         self.asked = (api, version)
         self.send_bytes(self.protocol.request(api, version, message))
 
-    def send_bytes(self, request: bytes) -> None:
+    def call(self, api: str, version: int, **message: Any) -> Message:
+        self.send(api, version, message)
+        return self.receive()
+
+    def authenticate(self, user: str, password: str = scram.PASSWORD, version: int = 2) -> Message:
+        """Runs a SCRAM exchange. Returns the last response, which is the first that fails."""
+        response = self.call("SaslHandshake", 1, Mechanism=scram.MECHANISM)
+        if response.get("ErrorCode") == 0:
+            first = scram.client_first(user)
+            response = self.call("SaslAuthenticate", version, AuthBytes=first)
+            if response.get("ErrorCode") == 0:
+                final = scram.client_final(first, response["AuthBytes"], password)
+                response = self.call("SaslAuthenticate", version, AuthBytes=final)
+        return response
+
+    def connect(self) -> socket.socket:
         if self.socket is None:
             self.socket = socket.create_connection(("127.0.0.1", self.port), PATIENCE)
             self.socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-        self.socket.sendall(struct.pack(">i", len(request)) + request)
+        return self.socket
+
+    def send_bytes(self, request: bytes) -> None:
+        self.connect().sendall(struct.pack(">i", len(request)) + request)
 
     def receive(self) -> Message:
         try:
@@ -98,13 +124,23 @@ class Peer:
     """One server in one case. Names begin with those of the case, so that cases may run at the
     same time."""
 
-    def __init__(self, protocol: Protocol, port: int, case: str, highest: dict[str, int]) -> None:
+    def __init__(
+        self, protocol: Protocol, port: int, case: str, highest: dict[str, int], user: str | None
+    ) -> None:
         self.protocol, self.port, self.highest = protocol, port, highest
         self.prefix = f"{case}-"
-        self.connection = Connection(protocol, port)
+        self.connection = Connection(protocol, port, user)
+        self.connections = [self.connection]
         self.deadline = time.monotonic() + PATIENCE
         self.settled = 0
         self.answers: dict[str, Message] = {}
+
+    def as_user(self, user: str | None) -> "Peer":
+        """The same case on a new connection, which is unauthenticated if `user` is None."""
+        peer = copy.copy(self)
+        peer.connection = Connection(self.protocol, self.port, user)
+        self.connections.append(peer.connection)
+        return peer
 
     def named(self, name: str) -> str:
         return self.prefix + name
@@ -129,7 +165,7 @@ class Peer:
             time.sleep(0.02)
 
     def begin(self, api: str, version: int, **message: Any) -> Waiting:
-        connection = Connection(self.protocol, self.port)
+        connection = Connection(self.protocol, self.port, self.connection.user)
         connection.send(api, self.version(api, version), message)
         return Waiting(self, connection)
 
@@ -176,7 +212,8 @@ class Peer:
         return int(self.quietly("InitProducerId", HIGHEST, **new)["ProducerId"])
 
     def close(self) -> None:
-        self.connection.close()
+        for connection in self.connections:
+            connection.close()
 
 
 Steps = Callable[[Peer, int], None]
@@ -189,6 +226,8 @@ class Case:
     steps: Steps
     # The first version in which it makes sense.
     lowest: int
+    # Whether it runs on the servers with authentication and ACLs.
+    secured: bool = False
 
 
 CASES: list[Case] = []

@@ -1,12 +1,25 @@
 """What both servers are asked. Each module registers its cases."""
 
 from ..peer import CASES
-from . import cluster, configs, fetch, groups, members, offsets, produce, topics
+from . import (
+    acl_scenarios,
+    acls,
+    cluster,
+    configs,
+    fetch,
+    groups,
+    members,
+    offsets,
+    produce,
+    topics,
+)
 
 ALL = CASES
 
 __all__ = [
     "ALL",
+    "acl_scenarios",
+    "acls",
     "cluster",
     "configs",
     "fetch",
