@@ -9,6 +9,7 @@ mod address;
 mod exposure;
 mod file;
 mod given;
+mod listener_options;
 mod listeners;
 mod options;
 mod reference;
@@ -25,7 +26,7 @@ pub use ottla_broker::auth::{AccessMode, AuthMethod};
 pub use ottla_metadata::records::node_options;
 pub use reference::reference;
 
-use listeners::ListenerTables;
+use listener_options::{ListenerTables, split_variable};
 use options::{check_bounds, default, of_file, typed};
 use ottla_metadata::records::{ClientQuotas, node_option};
 use ottla_proto::NodeId;
@@ -360,7 +361,8 @@ impl NodeConfig {
         let config: Self = table.try_into().map_err(|error: toml::de::Error| {
             ConfigError::Parse { origin, message: error.message().to_owned() }
         })?;
-        let misspelled = variables.iter().filter_map(|name| spelling::misspelled(name)).collect();
+        let others = variables.iter().filter(|name| split_variable(name).is_none());
+        let misspelled = others.filter_map(|name| spelling::misspelled(name)).collect();
         let mut config = Self { given, named_listeners: listeners.finish()?, misspelled, ..config };
         if matches!(origins.get("session_timeout_ms"), Some(Origin::Default)) {
             // A longer interval alone must not make a node count as silent.

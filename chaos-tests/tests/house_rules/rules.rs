@@ -77,7 +77,7 @@ pub(crate) const DEPENDENCIES: Table = &[
     ("crates/commitlog", &["proto"]),
     ("metadata", &["access", "commitlog", "host", "input", "proto"]),
     ("replication", &["commitlog", "grpc", "host", "metadata", "proto", "trace"]),
-    ("crates/coordinator", &["commitlog", "host", "metadata", "proto", "replication"]),
+    ("crates/coordinator", &["access", "commitlog", "host", "metadata", "proto", "replication"]),
     (
         "crates/broker",
         &[

@@ -1,7 +1,7 @@
 //! The host of an ACL: one address, or a range of them.
 
+use core::net::IpAddr;
 use ipnet::IpNet;
-use std::net::IpAddr;
 
 /// The hosts that an ACL applies to, unless it applies to all.
 pub(crate) enum Hosts {

@@ -3,9 +3,9 @@
 
 use crate::host::{Hosts, address};
 use crate::{ANYBODY, Acl, Operation, Pattern, Resource, ResourceKind, Rights, User};
+use core::net::IpAddr;
 use foldhash::HashMap;
 use ipnet::IpNet;
-use std::net::IpAddr;
 use std::sync::Arc;
 
 /// Everything that is needed for decisions.

@@ -120,12 +120,12 @@ impl RequestContext {
         self.can_describe(Resource::CLUSTER) || self.can_describe(Resource::group(name))
     }
 
-    /// Removes the name from an error about a hidden topic that the client gave by its id.
-    pub fn hide_topic(&self, name: &str, error: ApiError) -> ApiError {
+    /// Removes the name of a hidden topic, which the client did not send, from an error.
+    pub(crate) fn hide_topic(&self, name: &str, error: ApiError) -> ApiError {
         if self.can_see_topic(name) {
             return error;
         }
-        ApiError { message: error.message.replace(&format!("`{name}`"), "with this id"), ..error }
+        ApiError { message: error.message.replace(&format!("`{name}`"), "(hidden)"), ..error }
     }
 
     /// All ACL operations that the caller has on a resource.

@@ -65,7 +65,9 @@ impl Handler {
         for (name, topic_id) in requested {
             topics.push(self.topic(MetadataTopicName { name, topic_id }, creates).await);
         }
-        for topic in &mut topics {
+        for topic in
+            topics.iter_mut().filter(|it| it.error_code != ErrorCode::TopicAuthorizationFailed)
+        {
             let resource = Resource::topic(topic.name.as_deref().unwrap_or_default());
             topic.authorized_operations =
                 self.authorized_operations(Operations::Topic, of_topics, resource);

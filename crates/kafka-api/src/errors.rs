@@ -11,6 +11,8 @@ use ottla_kafka::{ErrorCode as E, Handling, handling};
 use ottla_proto::ApiError;
 use ottla_proto::v1::ErrorReason as R;
 
+pub(super) const HIDDEN_TOPICS: &str = "the group uses topics that the client may not describe";
+
 pub(super) fn code(error: &ApiError) -> E {
     match error.reason {
         R::AuthenticationFailed => E::SaslAuthenticationFailed,

@@ -1,6 +1,6 @@
 //! Finds coordinators, and lists, describes and deletes groups.
 
-use super::errors::{of_coordinator, of_group};
+use super::errors::{HIDDEN_TOPICS, of_coordinator, of_group};
 use super::shares::share_state;
 use super::{Handler, Operations, epoch_number, int32, java_address, unique};
 use bytes::Bytes;
@@ -22,8 +22,6 @@ pub(super) const CONSUMER: &str = "consumer";
 const CLASSIC: &str = "classic";
 
 const SHARE: &str = "share";
-
-pub(super) const HIDDEN_TOPICS: &str = "the group uses topics that the client may not describe";
 
 impl Handler {
     pub(super) async fn find_coordinator(
@@ -160,17 +158,16 @@ impl Handler {
                 Resource::group(&group_id),
             );
             let found = self.call(DescribeGroup(group_id.clone())).await;
-            let group =
-                DescribedConsumerGroup { group_id, authorized_operations, ..Default::default() };
+            let group = DescribedConsumerGroup { group_id, ..Default::default() };
             groups.push(match found.map(|found| (found.consumer, found.hides_assignments)) {
                 Ok((_, true)) => DescribedConsumerGroup {
                     error_code: ErrorCode::TopicAuthorizationFailed,
                     error_message: Some(HIDDEN_TOPICS.to_owned()),
-                    authorized_operations: NO_OPERATIONS,
                     ..group
                 },
                 Ok((found, _)) if found.epoch > 0 => DescribedConsumerGroup {
                     group_state: consumer_state(found.state()).to_owned(),
+                    authorized_operations,
                     group_epoch: epoch_number(found.epoch),
                     assignment_epoch: epoch_number(found.epoch),
                     assignor_name: found.assignor,

@@ -134,6 +134,7 @@ impl Handler {
         };
         let requested: Vec<_> = request.topics.into_iter().chain(named).collect();
         let names: BTreeSet<_> = requested.iter().filter_map(|topic| topic.name.clone()).collect();
+        let ids: BTreeSet<_> = requested.iter().map(|topic| topic.topic_id).collect();
         let requested = requested.into_iter().map(|topic| self.deletable(topic)).collect();
         let (singles, duplicates) =
             split_duplicates(requested, |(topic, _)| (topic.name.clone(), topic.topic_id));
@@ -158,12 +159,13 @@ impl Handler {
         }
         // A rejected client must not learn what it did not send: a topic's id, or a hidden name.
         for response in responses.iter_mut().filter(|one| one.error_code != ErrorCode::None) {
-            match &response.name {
-                Some(name) if names.contains(name) => response.topic_id = Default::default(),
-                Some(name) if !self.context.can_see_topic(name) => {
-                    (response.name, response.error_message) = (None, None);
-                }
-                _ => {}
+            if !ids.contains(&response.topic_id) {
+                response.topic_id = Default::default();
+            }
+            let is_hidden =
+                |name: &String| !names.contains(name) && !self.context.can_see_topic(name);
+            if response.name.as_ref().is_some_and(is_hidden) {
+                (response.name, response.error_message) = (None, None);
             }
         }
         DeleteTopicsResponse { throttle_time_ms: 0, responses }

@@ -1,6 +1,6 @@
 //! Certificates and keys as people save them: files of PEM.
 
-use crate::{ClientAuth, TlsError};
+use crate::TlsError;
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, CertificateRevocationListDer, PrivateKeyDer};
 use std::collections::BTreeMap;
@@ -22,6 +22,18 @@ pub struct OwnFiles {
     pub certificate: PathBuf,
     /// Its private key.
     pub key: PathBuf,
+}
+
+/// Whether clients show a certificate.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum ClientAuth {
+    /// They are not asked.
+    #[default]
+    None,
+    /// They may; one that does not hold is refused.
+    Requested,
+    /// Without one they are refused.
+    Required,
 }
 
 /// The TLS configuration of a client or of a listener.

@@ -18,8 +18,8 @@ use tokio_rustls::TlsAcceptor;
 /// so it is one that does not go on.
 const MAX_HANDSHAKES: usize = 4096;
 
-/// How long a handshake may take, over the slowest network.
-const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
+/// How long a handshake may take while it competes with thousands of others.
+const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// First byte of every TLS connection: the type of a handshake's record. Neither HTTP nor
 /// Kafka's protocol begins with it.

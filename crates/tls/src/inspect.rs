@@ -1,8 +1,8 @@
 //! Verifies a server's own certificate as its peers will, and finds when it expires.
 
 use crate::errors::{TlsError, explain};
-use crate::files::{Parts, TlsOptions};
-use crate::settings::{ClientAuth, Settings, cryptography};
+use crate::files::{ClientAuth, Parts, TlsOptions};
+use crate::settings::{Settings, cryptography};
 use rustls::RootCertStore;
 use rustls::client::{verify_server_cert_signed_by_trust_anchor, verify_server_name};
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};

@@ -30,14 +30,14 @@ mod tls;
 #[cfg(feature = "server")]
 pub use authority::{Authority, Issued};
 pub use errors::TlsError;
-pub use files::{OwnFiles, TlsFiles, TlsOptions, authorities};
+pub use files::{ClientAuth, OwnFiles, TlsFiles, TlsOptions, authorities};
 #[cfg(feature = "server")]
 pub use http::{ureq_config, ureq_config_of};
 pub use incoming::incoming;
 #[cfg(feature = "server")]
 pub use inspect::{Expiry, is_valid_for};
 pub use outgoing::outgoing;
-pub use settings::{ClientAuth, Protocol, cryptography};
+pub use settings::{Protocol, cryptography};
 #[cfg(feature = "server")]
 pub use subject::Subject;
 pub use tls::{RELOAD_INTERVAL, Tls};

@@ -1,7 +1,7 @@
 //! rustls's settings, made of the certificates that were read.
 
 use crate::errors::{SUPPORTED_KEYS, TlsError, explain};
-use crate::files::{Parts, TlsOptions};
+use crate::files::{ClientAuth, Parts, TlsOptions};
 use rustls::client::WebPkiServerVerifier;
 use rustls::crypto::{CryptoProvider, ring};
 use rustls::pki_types::CertificateDer;
@@ -20,18 +20,6 @@ pub enum Protocol {
     Kafka,
     /// HTTP/1.1 only.
     Http,
-}
-
-/// Whether clients show a certificate.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum ClientAuth {
-    /// They are not asked.
-    #[default]
-    None,
-    /// They may; one that does not hold is refused.
-    Requested,
-    /// Without one they are refused.
-    Required,
 }
 
 /// The settings of both directions.

@@ -5,7 +5,7 @@ use crate::MetadataError;
 use crate::image::Image;
 use crate::quorum::types::Proposal;
 use crate::records::{
-    ConfigChanged, ConfigResource, FeatureLevel, FeatureLevels, NodeOptions, TopicConfig,
+    Addresses, ConfigChanged, ConfigResource, FeatureLevel, FeatureLevels, NodeOptions, TopicConfig,
 };
 use crate::tests::cluster::{Cluster, PATIENCE};
 use ottla_proto::v1::{
@@ -93,6 +93,30 @@ async fn a_rolling_upgrade_ends_with_a_higher_level() {
         }
         Err(error) => assert!(is_incompatible(&error), "{error}"),
     }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn named_listeners_are_registered_when_the_level_allows_them() {
+    let mut cluster = Cluster::new().await;
+    cluster.levels = FeatureLevels { min: FeatureLevel(1), max: FeatureLevel(4) };
+    cluster.start_all().await;
+    cluster.levels = FeatureLevels::SUPPORTED;
+    let addresses = Addresses { grpc: None, kafka: Some(("outside".to_owned(), 9094)) };
+    for id in (1..=3).map(NodeId) {
+        cluster.kill(id).await;
+        let mut options = cluster.options(id);
+        options.listeners.insert("external".to_owned(), addresses.clone());
+        cluster.start_with(options).await.expect("starts");
+        let node = cluster.node(id);
+        node.unfenced_here(&[1, 2, 3]).await;
+        let image =
+            node.image_where("its levels", |it| it.brokers[&id].levels == cluster.levels).await;
+        assert!(image.brokers[&id].listeners.is_empty());
+    }
+    upgrade(&cluster, 0).await.expect("all support it");
+    let are_registered =
+        |image: &Image| image.brokers.values().all(|it| it.addresses("external") == addresses);
+    cluster.node(NodeId(1)).image_where("the listeners", are_registered).await;
 }
 
 /// A later release has set an option of nodes. Nodes of this release continue, keep the option

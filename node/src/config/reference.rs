@@ -2,7 +2,7 @@
 //! and default, and whether it changes at run time. It is generated from the table of options,
 //! so it is never out of date.
 
-use super::listeners;
+use super::listener_options;
 use super::options::default;
 use ottla_metadata::records::{NodeOption, NodeValue, node_options};
 use std::fmt::Write as _;
@@ -92,7 +92,7 @@ pub fn reference() -> String {
         comment(&mut text, option);
         text.push_str(VOTERS);
     }
-    let options = listeners::OPTIONS.join(", ");
+    let options = listener_options::OPTIONS.join(", ");
     wrap(
         &mut text,
         &format!("Named listeners, for clients on other networks. Options: {options}."),

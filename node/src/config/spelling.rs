@@ -1,6 +1,5 @@
 //! Suggestions for misspelled options and environment variables.
 
-use super::listeners::{self, VARIABLE_PREFIX, split_variable};
 use ottla_metadata::records::{node_option, node_options};
 
 /// The least similarity at which a name counts as a typo.
@@ -13,7 +12,7 @@ fn nearest<'a>(name: &str, known: impl IntoIterator<Item = &'a str>) -> Option<&
     let score = |option: &str| {
         let similarity = strsim::normalized_damerau_levenshtein(name, option);
         let abbreviates = name.len() >= MIN_ABBREVIATION && option.starts_with(name);
-        if abbreviates { similarity.max(MIN_SIMILARITY) } else { similarity }
+        similarity + f64::from(abbreviates)
     };
     let scored = known.into_iter().map(|option| (score(option), option));
     let best = scored.max_by(|a, b| a.0.total_cmp(&b.0));
@@ -37,11 +36,11 @@ pub(super) fn misspelled(variable: &str) -> Option<String> {
     let name = variable.strip_prefix("OTTLA_")?;
     let lowercase = name.to_lowercase();
     let is_option = node_option(&lowercase).is_some() && name == name.to_uppercase();
-    if is_option || split_variable(variable).is_some() {
+    if is_option {
         return None;
     }
     let suggestion = if name.starts_with("LISTENER") {
-        format!("{VARIABLE_PREFIX}<NAME>_<OPTION>, with one of {}", listeners::OPTIONS.join(", "))
+        "OTTLA_LISTENERS_<NAME>_<OPTION>".to_owned()
     } else {
         format!("OTTLA_{}", nearest(&lowercase, node_options().map(|it| it.name))?.to_uppercase())
     };
@@ -62,7 +61,7 @@ mod tests {
         ] {
             assert!(misspelled(variable).is_some_and(|it| it.contains(suggestion)), "{variable}");
         }
-        let known = "TLS LISTENERS_OUT_KAFKA_LISTEN PORT SERVICE_HOST NODES_PORT_7401_TCP BOOTSTRAP \
+        let known = "TLS PORT SERVICE_HOST NODES_PORT_7401_TCP BOOTSTRAP \
             CLIENT_ID USER PASSWORD PASSWORD_FILE PROFILE PROFILES TOKEN_FILE FORMAT_JOIN";
         for name in known.split(' ') {
             assert_eq!(misspelled(&format!("OTTLA_{name}")), None);

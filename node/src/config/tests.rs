@@ -189,7 +189,7 @@ fn a_named_listener_inherits_tls_but_never_the_nodes_ca() {
         (TlsMode::Require, &None, &vec!["new".into()])
     );
     assert_eq!(out.tls.client_auth, ottla_tls::ClientAuth::None);
-    let variable = listeners::split_variable("OTTLA_LISTENERS_MY_NET_KAFKA_LISTEN");
+    let variable = split_variable("OTTLA_LISTENERS_MY_NET_KAFKA_LISTEN");
     assert_eq!(variable, Some(("my_net".to_owned(), "kafka_listen")));
 }
 

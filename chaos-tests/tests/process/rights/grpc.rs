@@ -379,6 +379,9 @@ async fn a_queue_is_no_way_around_the_rights_of_a_topic() -> anyhow::Result<()> 
     let refused = alice.alter_share_group(NAME, into.clone(), false).await;
     assert!(refused.is_err_and(|error| error.is(R::AccessDenied)));
     guarded.allow("alice", O::Write, K::Topic, "dead").await?;
+    let refused = alice.alter_share_group(NAME, into.clone(), false).await;
+    assert!(refused.is_err_and(|error| error.is(R::AccessDenied)), "it does not exist");
+    guarded.allow("alice", O::Create, K::Topic, "dead").await?;
     alice.alter_share_group(NAME, into, false).await?;
     let refused = alice.subscribe_share_group(NAME, [NAME]).await;
     assert!(refused.is_err_and(|error| error.is(R::AccessDenied)));

@@ -136,9 +136,9 @@ async fn every_kafka_request_needs_its_right() -> anyhow::Result<()> {
     let find = FindCoordinatorRequest { coordinator_keys, ..Default::default() };
     callers.ask(find, group(O::Describe)).await?;
     // Of a topic that alice may always read.
-    callers.guarded.allow("alice", O::Read, K::Topic, "read by alice").await?;
+    callers.guarded.allow("alice", O::Read, K::Topic, "read-by-alice").await?;
     let partitions = vec![OffsetCommitPartition::default()];
-    let topics = vec![OffsetCommitTopic { name: "read by alice".to_owned(), partitions }];
+    let topics = vec![OffsetCommitTopic { name: "read-by-alice".to_owned(), partitions }];
     let commit = OffsetCommitRequest { group_id: name(), topics, ..Default::default() };
     callers.ask(commit, group(O::Read)).await?;
     let groups = vec![OffsetFetchGroup { group_id: name(), ..Default::default() }];
@@ -193,13 +193,13 @@ async fn every_kafka_request_needs_its_right() -> anyhow::Result<()> {
     callers.ask(DescribeShareGroupOffsetsRequest { groups }, group(O::Describe)).await?;
 
     let transactional_id = |operation| Right(operation, K::TransactionalId);
-    callers.guarded.allow("alice", O::Write, K::Topic, "read by alice").await?;
-    let topics = vec![TxnTopic { name: "read by alice".to_owned(), partitions: vec![0] }];
+    callers.guarded.allow("alice", O::Write, K::Topic, "read-by-alice").await?;
+    let topics = vec![TxnTopic { name: "read-by-alice".to_owned(), partitions: vec![0] }];
     let add = AddPartitionsToTxnRequest { transactional_id: name(), topics, ..Default::default() };
     callers.ask(add, transactional_id(O::Write)).await?;
     // Of a group that alice may always read.
-    callers.guarded.allow("alice", O::Read, K::Group, "read by alice").await?;
-    let group_id = || "read by alice".to_owned();
+    callers.guarded.allow("alice", O::Read, K::Group, "read-by-alice").await?;
+    let group_id = || "read-by-alice".to_owned();
     let id = name();
     let add =
         AddOffsetsToTxnRequest { transactional_id: id, group_id: group_id(), ..Default::default() };
@@ -210,7 +210,7 @@ async fn every_kafka_request_needs_its_right() -> anyhow::Result<()> {
     let commit = TxnOffsetCommitRequest {
         transactional_id: name(),
         group_id: group_id(),
-        topics: vec![TxnOffsetCommitTopic { name: "read by alice".to_owned(), partitions }],
+        topics: vec![TxnOffsetCommitTopic { name: "read-by-alice".to_owned(), partitions }],
         ..Default::default()
     };
     callers.ask(commit, transactional_id(O::Write)).await?;
@@ -269,7 +269,7 @@ async fn a_wrong_login_is_told_once_and_hung_up_on() -> anyhow::Result<()> {
         connection.ask(0, &ApiVersionsRequest::default()).await.expect_err("it is closed");
     }
     let log = guarded.cluster.nodes()[0].log()?;
-    assert_eq!(log.matches("refused: a login").count(), 1, "once a minute");
+    assert_eq!(log.matches("refused: a login").count(), 2, "once a minute for each user");
     let (mut alice, _) = log_in(&*guarded.plain, &address, "alice", PASSWORD).await?;
     alice.ask(0, &ApiVersionsRequest::default()).await?;
     guarded.admin.delete_user("alice").await?;

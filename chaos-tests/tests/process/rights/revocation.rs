@@ -59,7 +59,10 @@ static KEY: LazyLock<KeyPair> =
 fn token() -> String {
     let expires =
         SystemTime::now().duration_since(UNIX_EPOCH).expect("after 1970") + TOKEN_LIFETIME;
-    let claims = json!({"sub": "alice", "aud": "ottla", "exp": expires.as_secs() + 1});
+    // As large as the token of a user in hundreds of groups.
+    let groups = vec!["0f8fad5b-d9cb-469f-a165-70867728950e"; 400];
+    let claims =
+        json!({"sub": "alice", "aud": "ottla", "exp": expires.as_secs() + 1, "groups": groups});
     let signed =
         [json!({"alg": "EdDSA"}), claims].map(|part| BASE64.encode(part.to_string())).join(".");
     format!("{signed}.{}", BASE64.encode(KEY.sign(signed.as_bytes()).expect("signed")))

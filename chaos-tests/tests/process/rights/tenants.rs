@@ -1,12 +1,12 @@
 //! Work that a node does for a user stays within that user's permissions, and hides other names.
 
-use super::{Guarded, NAME, acl};
+use super::{Guarded, NAME};
 use crate::queue_edges::{PATIENCE, next};
 use anyhow::Context as _;
 use ottla_access::{Operation as O, ResourceKind as K};
 use ottla_chaos::process::wait_until;
 use ottla_client::v1::ErrorReason as R;
-use ottla_client::{Consumer, OffsetReset, ProducerRecord, v1};
+use ottla_client::{Consumer, OffsetReset, ProducerRecord};
 use tokio::time::timeout;
 
 const HIDDEN: &str = "theirs";
@@ -87,12 +87,18 @@ async fn a_dead_letter_waits_for_its_workers_permission() -> anyhow::Result<()> 
         anyhow::ensure!(group.dead_letters == 1, "{group:?}");
         Ok(())
     })
-    .await?;
+    .await
+}
 
-    guarded.admin.alter_acls(vec![acl("alice", O::Write, K::Topic, "new")], vec![]).await?;
-    let options =
-        v1::ShareGroupOptions { dead_letter_topic: Some("new".into()), ..Default::default() };
-    let error = alice.admin().alter_share_group(NAME, options, false).await.expect_err("no Create");
-    assert!(error.is(R::AccessDenied), "{error}");
+#[tokio::test]
+async fn dead_letters_cannot_be_diverted_to_a_readable_topic() -> anyhow::Result<()> {
+    let guarded = Guarded::with_hidden_topic().await?;
+    guarded.admin.subscribe_share_group("q", [HIDDEN]).await?;
+    guarded.allow("alice", O::Write, K::Topic, NAME).await?;
+    let dead_letter_topic = Some(NAME.to_owned());
+    let options = ottla_client::v1::ShareGroupOptions { dead_letter_topic, ..Default::default() };
+    let altered = guarded.admin_as("alice").await?.alter_share_group("q", options, false).await;
+    let error = altered.expect_err("she may not read its jobs");
+    assert!(error.is(R::AccessDenied) && !error.to_string().contains(HIDDEN), "{error}");
     Ok(())
 }

@@ -191,8 +191,8 @@ impl Authorizer {
     fn reject_password(&self, session: &Session, name: &str) -> ApiError {
         // People type passwords into the name field, so only an existing user is recorded.
         let user = self.image().access.user(name).map(|_| name);
-        let error = self.reject(session, user, invalid_credentials());
-        self.check_joined().err().unwrap_or(error)
+        let error = self.check_joined().err().unwrap_or_else(invalid_credentials);
+        self.reject(session, user, error)
     }
 
     /// Records a failed login.

@@ -6,6 +6,7 @@ use crate::group::check_group;
 use crate::operation::{Call, Operation};
 use crate::{Broker, RequestContext};
 use futures::future::{join_all, try_join_all};
+use ottla_access::Operation::Read;
 use ottla_coordinator::share::{Alter, Cancel, Delete, Describe, ShareCoordinator, Subscribe};
 use ottla_coordinator::{Coordinator as _, Request};
 use ottla_metadata::controller::check_topic_name;
@@ -92,26 +93,16 @@ impl Operation for v1::AlterShareGroupRequest {
     type Response = v1::AlterShareGroupResponse;
 
     async fn execute(self, call: Call<'_>) -> Result<Self::Response, ApiError> {
-        let dead_letters =
-            self.options.as_ref().and_then(|options| options.dead_letter_topic.as_deref());
-        if let Some(topic) = dead_letters.filter(|topic| !topic.is_empty()) {
-            check_topic_name(topic)?;
-            // The first dead letter would create it.
-            if call
-                .broker
-                .metadata
-                .current_image(call.deadline)
-                .await?
-                .topic_by_name(topic)
-                .is_none()
-            {
-                call.context.authorize(&Permission::create_topic(topic))?;
-            }
-        }
+        let dead_letters = self.options.as_ref().and_then(|it| it.dead_letter_topic.as_deref());
+        let dead_letters = dead_letters.filter(|topic| !topic.is_empty());
+        dead_letters.map_or(Ok(()), check_topic_name)?;
         let before = match send(call, &self.group, Describe).await {
             Err(error) if error.reason == R::UnknownGroup => Default::default(),
             found => found?,
         };
+        if let Some(topic) = dead_letters {
+            authorize_dead_letters(call, &before, topic).await?;
+        }
         check_no_cycle(&before, &self)?;
         let Self { group, options, replace, topics, fencing_token } = self;
         let mut partitions = Vec::new();
@@ -220,6 +211,22 @@ async fn measure(broker: &Broker, described: &mut v1::DescribeShareGroupResponse
         queue.unread = unread;
         group.unread += unread;
         group.oldest_ms = [group.oldest_ms, oldest_ms].into_iter().flatten().min();
+    }
+}
+
+/// Dead letters copy the group's jobs to a topic, and the first one creates it.
+async fn authorize_dead_letters(
+    Call { broker, context, deadline }: Call<'_>,
+    group: &v1::DescribeShareGroupResponse,
+    to: &str,
+) -> Result<(), ApiError> {
+    for from in BTreeSet::from_iter(group.partitions.iter().map(|queue| &queue.topic)) {
+        let authorized = context.authorize(&Permission::topic(Read, from));
+        authorized.map_err(|error| context.hide_topic(from, error))?;
+    }
+    match broker.metadata.current_image(deadline).await?.topic_by_name(to) {
+        Some(_) => Ok(()),
+        None => context.authorize(&Permission::create_topic(to)),
     }
 }
 

@@ -1,8 +1,7 @@
 //! Describes share groups and their offsets.
 
 use super::id_of;
-use crate::errors::of_coordinator;
-use crate::groups::HIDDEN_TOPICS;
+use crate::errors::{HIDDEN_TOPICS, of_coordinator};
 use crate::{Handler, Operations, int32, java_address, offset_number, unique};
 use ottla_access::Resource;
 use ottla_broker::Catalog;
@@ -26,17 +25,16 @@ impl Handler {
                 Resource::group(&group_id),
             );
             let catalog = self.broker.catalog();
-            let group =
-                DescribedShareGroup { group_id, authorized_operations, ..Default::default() };
+            let group = DescribedShareGroup { group_id, ..Default::default() };
             groups.push(match described {
                 Ok((_, true)) => DescribedShareGroup {
                     error_code: ErrorCode::TopicAuthorizationFailed,
                     error_message: Some(HIDDEN_TOPICS.to_owned()),
-                    authorized_operations: NO_OPERATIONS,
                     ..group
                 },
                 Ok((found, _)) => DescribedShareGroup {
                     group_state: share_state(found.workers.len()).to_owned(),
+                    authorized_operations,
                     group_epoch: 1,
                     assignment_epoch: 1,
                     assignor_name: "simple".to_owned(),
