@@ -34,27 +34,38 @@ x-cluster: &cluster
   OTTLA_VOTERS: 1=node-1:7401,2=node-2:7402,3=node-3:7403
   OTTLA_BOOTSTRAP: node-1:7401,node-2:7402,node-3:7403
   OTTLA_LOG_FORMAT: json
+  # Read-only unless access control is on.
+  OTTLA_CONSOLE: "true"
+  OTTLA_LISTENERS_HOST_LISTEN: 0.0.0.0:7411
+  OTTLA_LISTENERS_HOST_KAFKA_LISTEN: 0.0.0.0:9192
 
-# Each node listens at the port at which the host shows it, so that the address it tells
-# is right inside and outside: docs/operations.md#compose.
+# Containers use the default listener, which advertises node-N. The published ports lead to the
+# listener `host`, which advertises 127.0.0.1: `localhost` may resolve to ::1, where nothing is
+# published.
 x-node-1: &node-1
   <<: *cluster
   OTTLA_NODE_ID: "1"
   OTTLA_LISTEN: 0.0.0.0:7401
   OTTLA_ADVERTISE: node-1:7401
   OTTLA_KAFKA_LISTEN: 0.0.0.0:9092
+  OTTLA_LISTENERS_HOST_ADVERTISE: 127.0.0.1:7401
+  OTTLA_LISTENERS_HOST_KAFKA_ADVERTISE: 127.0.0.1:9092
 x-node-2: &node-2
   <<: *cluster
   OTTLA_NODE_ID: "2"
   OTTLA_LISTEN: 0.0.0.0:7402
   OTTLA_ADVERTISE: node-2:7402
   OTTLA_KAFKA_LISTEN: 0.0.0.0:9093
+  OTTLA_LISTENERS_HOST_ADVERTISE: 127.0.0.1:7402
+  OTTLA_LISTENERS_HOST_KAFKA_ADVERTISE: 127.0.0.1:9093
 x-node-3: &node-3
   <<: *cluster
   OTTLA_NODE_ID: "3"
   OTTLA_LISTEN: 0.0.0.0:7403
   OTTLA_ADVERTISE: node-3:7403
   OTTLA_KAFKA_LISTEN: 0.0.0.0:9094
+  OTTLA_LISTENERS_HOST_ADVERTISE: 127.0.0.1:7403
+  OTTLA_LISTENERS_HOST_KAFKA_ADVERTISE: 127.0.0.1:9094
 
 services:
   format-1:
@@ -75,27 +86,27 @@ services:
     environment: *node-1
     volumes: ["node-1:/var/lib/ottla"]
     ports:
-      - "127.0.0.1:7401:7401"
-      - "127.0.0.1:7501:7501"
-      - "127.0.0.1:9092:9092" # Kafka's clients
+      - "127.0.0.1:7401:7411" # gRPC
+      - "127.0.0.1:7501:7501" # console, metrics
+      - "127.0.0.1:9092:9192" # Kafka
     depends_on: {format-1: {condition: service_completed_successfully}}
   node-2:
     <<: *node
     environment: *node-2
     volumes: ["node-2:/var/lib/ottla"]
     ports:
-      - "127.0.0.1:7402:7402"
-      - "127.0.0.1:7502:7501"
-      - "127.0.0.1:9093:9093" # Kafka's clients
+      - "127.0.0.1:7402:7411" # gRPC
+      - "127.0.0.1:7502:7501" # console, metrics
+      - "127.0.0.1:9093:9192" # Kafka
     depends_on: {format-2: {condition: service_completed_successfully}}
   node-3:
     <<: *node
     environment: *node-3
     volumes: ["node-3:/var/lib/ottla"]
     ports:
-      - "127.0.0.1:7403:7403"
-      - "127.0.0.1:7503:7501"
-      - "127.0.0.1:9094:9094" # Kafka's clients
+      - "127.0.0.1:7403:7411" # gRPC
+      - "127.0.0.1:7503:7501" # console, metrics
+      - "127.0.0.1:9094:9192" # Kafka
     depends_on: {format-3: {condition: service_completed_successfully}}
 
   prometheus:

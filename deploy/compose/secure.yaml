@@ -7,21 +7,46 @@ x-secure: &secure
   OTTLA_TLS_CERTIFICATE: /etc/ottla/certs/node.pem
   OTTLA_TLS_KEY: /etc/ottla/certs/node.key
   OTTLA_ACCESS_CONTROL: "on"
+  OTTLA_METRICS_USERS: prometheus
 
 x-certs: &certs
   certs: {condition: service_completed_successfully}
 
+x-job: &job
+  network_mode: none
+  read_only: true
+  cap_drop: [ALL]
+  security_opt: ["no-new-privileges:true"]
+
 services:
-  # A new certificate for all nodes at each start, by the same authority.
+  # Each start issues a new certificate for all nodes, from the same CA. `ottla certs` adds
+  # localhost and 127.0.0.1, which covers the listener `host`.
   certs:
+    <<: *job
     image: ${OTTLA_IMAGE:-ottla}
     command: [certs, node, node, --create-ca, --host, "node-1,node-2,node-3", --dir, /var/lib/ottla/certs]
-    network_mode: none
-    read_only: true
-    cap_drop: [ALL]
-    security_opt: ["no-new-privileges:true"]
     # Where the image has a directory that its user may write to.
     volumes: ["certs:/var/lib/ottla"]
+
+  issue-prometheus-cert:
+    <<: *job
+    image: ${OTTLA_IMAGE:-ottla}
+    command: [certs, client, prometheus, --dir, /var/lib/ottla/certs]
+    volumes: ["certs:/var/lib/ottla"]
+    depends_on: *certs
+
+  # Prometheus runs as another user (65534) and must not see the CA's or the nodes' key, so it
+  # gets copies of its files in a separate volume. Its image has BusyBox.
+  copy-prometheus-cert:
+    <<: *job
+    image: ${OTTLA_PROMETHEUS_IMAGE:-prom/prometheus:v3.5.0}
+    user: "0:0"
+    cap_add: [CHOWN, DAC_OVERRIDE]
+    entrypoint: [sh, -ec]
+    command:
+      - cp /from/certs/ca.pem /from/certs/prometheus.* /to; chown 65534:65534 /to/*
+    volumes: ["certs:/from:ro", "prometheus-certs:/to"]
+    depends_on: {issue-prometheus-cert: {condition: service_completed_successfully}}
 
   # Shows the password of `admin` once, in its log.
   format-1:
@@ -48,5 +73,12 @@ services:
     environment: *secure
     volumes: ["certs:/etc/ottla:ro"]
 
+  prometheus:
+    volumes:
+      - ./prometheus-secure.yml:/etc/prometheus/prometheus.yml:ro
+      - prometheus-certs:/etc/prometheus/certs:ro
+    depends_on: {copy-prometheus-cert: {condition: service_completed_successfully}}
+
 volumes:
   certs:
+  prometheus-certs:
