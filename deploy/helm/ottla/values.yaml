@@ -10,7 +10,7 @@ image:
 # The name of the cluster: 1 to 64 of [A-Za-z0-9_-]. Never changed: data directories bear it.
 clusterId: ottla
 
-# True only while a new cluster begins: blank disks are formatted whoever answers. Else they
+# True only while a new cluster begins: blank disks are formatted without a quorum. Else they
 # are formatted only while a majority of the voters answers, so that a majority of lost
 # disks never founds a second cluster beside what is left of the first. Changing it restarts
 # nothing.
@@ -26,10 +26,59 @@ voters: 3
 
 # Options of every node, by name (deploy/ottla.toml): those that need a restart, such as
 # max_connections. What changes while nodes run is better set with `ottla cluster config`.
+# A value is a string, integer, boolean or list. Quote "on", "off" and integers from 2^53.
 options: {}
 
-# A port for Kafka's clients on every node: 9092.
+# Opens port 9092 for Kafka clients inside Kubernetes.
 kafka: false
+
+# Access from outside Kubernetes: one Service per pod, leading to the listener `external`.
+# In `host` and in annotations, {id} is replaced by the node id.
+external:
+  # NodePort or LoadBalancer. "": no external access.
+  type: ""
+  protocols: [grpc, kafka]
+
+  # The host that each pod advertises: a pattern such as "ottla-{id}.example.com", or a list of
+  # names or IP addresses, starting with node 1. LoadBalancer needs a different host per pod.
+  # With NodePort, pods may share a host; if neither value is set, each pod advertises the IP
+  # address of its Kubernetes node (status.hostIP).
+  host: ""
+  hosts: []
+
+  # NodePort: node N gets port base + N. To advertise the Kubernetes node's IP address, the bases
+  # must end in 0 and `replicas` must be at most 9, because the kubelet can append a digit but
+  # cannot add.
+  grpcNodePortBase: 30010
+  kafkaNodePortBase: 30050
+
+  # LoadBalancer: the ports of each load balancer, its class, and the CIDRs that may connect.
+  grpcPort: 7401
+  kafkaPort: 9092
+  loadBalancerClass: ""
+  loadBalancerSourceRanges: []
+
+  # Local keeps the client's IP address, but a node port then works only on the pod's own machine.
+  externalTrafficPolicy: Cluster
+  # For every Service. {host} is replaced by the pod's host, as in
+  #   external-dns.alpha.kubernetes.io/hostname: "{host}"
+  annotations: {}
+  # For single Services, starting with node 1: a static IP address, for example.
+  perPodAnnotations: []
+
+  # A Secret with `tls.crt` and `tls.key`. Default: security.certificates. Either way, the
+  # certificate must be valid for the advertised hosts.
+  certificates: ""
+  # "off", allow or require. Default: require with `certificates` above, otherwise security.tls.
+  tls: ""
+  # A Secret whose `ca.crt` signs client certificates. Default: the CA of security.certificates.
+  clientCA: ""
+  # Whether clients present a certificate: none, requested or required. Default: the option
+  # tls_client_auth, or else requested with `clientCA`.
+  clientAuth: ""
+  # The accepted methods, out of scram, plain, oauth, certificate and anonymous. Needs access
+  # control. []: all of them, plain and oauth only over TLS.
+  authentication: []
 
 security:
   # TLS and access control: the name of a Secret with `ca.crt`, `tls.crt` and `tls.key`, as
@@ -88,3 +137,14 @@ monitoring:
   scrapeInterval: 15s
   # Put on all three, for operators that choose by labels.
   labels: {}
+  # With access control, the PodMonitor logs in over HTTPS with one of these Secrets:
+  # `tls.crt` and `tls.key`, as from `ottla certs client prometheus`,
+  clientCertificate: ""
+  # or `username` and `password`, of a user that you create with `ottla user create`.
+  basicAuth: ""
+  # The user in that Secret. It is added to the option metrics_users, so it needs no ACL.
+  user: prometheus
+  # To verify the nodes: a Secret with `ca.crt` (default: security.certificates), and a name in
+  # their certificate (default: that of the bootstrap Service).
+  serverCA: ""
+  serverName: ""

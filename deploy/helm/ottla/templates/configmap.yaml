@@ -23,6 +23,6 @@ data:
   OTTLA_TLS_KEY: /etc/ottla/certs/tls.key
   {{- end }}
   {{- end }}
-  {{- range $name, $value := .Values.options }}
-  OTTLA_{{ upper $name }}: {{ $value | toString | quote }}
+  {{- range $name, $value := include "ottla.options" . | fromJson }}
+  OTTLA_{{ upper $name }}: {{ quote $value }}
   {{- end }}

@@ -15,7 +15,29 @@ spec:
     matchLabels:
       {{- include "ottla.selector" . | nindent 6 }}
   podMetricsEndpoints:
-    - {port: http, path: /metrics, interval: {{ .Values.monitoring.scrapeInterval }}}
+    {{- with .Values.monitoring }}
+    - port: http
+      path: /metrics
+      interval: {{ .scrapeInterval }}
+      {{- $ca := .serverCA | default $.Values.security.certificates }}
+      {{- $httpTls := get (include "ottla.options" $ | fromJson) "http_tls" }}
+      {{- if and $ca (or .clientCertificate .basicAuth .serverCA .serverName (eq $httpTls "require")) }}
+      scheme: https
+      tlsConfig:
+        # Prometheus connects to the pod's IP address, which is not in the certificate.
+        serverName: {{ .serverName | default (include "ottla.service" $) | quote }}
+        ca: {secret: {name: {{ quote $ca }}, key: ca.crt}}
+        {{- with .clientCertificate }}
+        cert: {secret: {name: {{ quote . }}, key: tls.crt}}
+        keySecret: {name: {{ quote . }}, key: tls.key}
+        {{- end }}
+      {{- end }}
+      {{- with .basicAuth }}
+      basicAuth:
+        username: {name: {{ quote . }}, key: username}
+        password: {name: {{ quote . }}, key: password}
+      {{- end }}
+    {{- end }}
 {{- end }}
 {{- if .Values.monitoring.rules }}
 ---

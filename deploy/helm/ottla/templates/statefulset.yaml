@@ -1,6 +1,11 @@
 {{- if lt (int .Values.replicas) (int .Values.voters) }}
 {{- fail (printf "replicas (%v) must not be fewer than voters (%v)" .Values.replicas .Values.voters) }}
 {{- end }}
+{{- $external := include "ottla.external" . | fromJson }}
+{{- $config := "" }}
+{{- if and $external (not $external.useHostIP) }}
+{{- $config = "--config=/etc/ottla/external-addresses/$(OTTLA_NODE_ID).toml" }}
+{{- end }}
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
@@ -9,7 +14,7 @@ metadata:
     {{- include "ottla.labels" . | nindent 4 }}
 spec:
   serviceName: {{ include "ottla.name" . }}-nodes
-  replicas: {{ .Values.replicas }}
+  replicas: {{ int .Values.replicas }}
   # Node ids begin with 1.
   ordinals: {start: 1}
   # A cluster begins when a majority of its voters is there: none of them may wait for
@@ -26,9 +31,12 @@ spec:
         {{- include "ottla.selector" . | nindent 8 }}
       annotations:
         # What needs a restart; foundCluster does not.
-        {{- $options := dict "options" .Values.options "host" .Values.listenHost }}
+        {{- $options := dict "options" (include "ottla.options" . | fromJson) "host" .Values.listenHost }}
         {{- if .Values.security.certificates }}
         {{- $_ := set $options "security" .Values.security }}
+        {{- end }}
+        {{- if $external }}
+        {{- $_ := set $options "external" (pick $external "type" "host" "hosts" "ports") }}
         {{- end }}
         ottla/options: {{ $options | toJson | sha256sum }}
         {{- with .Values.podAnnotations }}
@@ -88,13 +96,19 @@ spec:
       {{- with .Values.priorityClassName }}
       priorityClassName: {{ . }}
       {{- end }}
-      {{- if .Values.security.certificates }}
+      {{- if or .Values.security.certificates $external.volumes }}
       volumes:
+        {{- if .Values.security.certificates }}
         - name: certificates
           secret: {secretName: {{ .Values.security.certificates }}, defaultMode: 0440}
         {{- with .Values.security.passwordSecret }}
         - name: password
           secret: {secretName: {{ . }}, defaultMode: 0440}
+        {{- end }}
+        {{- end }}
+        {{- range $name, $source := $external.volumes }}
+        - name: {{ $name }}
+          {{- toYaml $source | nindent 10 }}
         {{- end }}
       {{- end }}
       initContainers:
@@ -105,23 +119,29 @@ spec:
           args:
             - node
             - format
+            {{- with $config }}
+            - {{ . }}
+            {{- end }}
             - --superuser={{ .Values.security.superuser }}
             - --new-password-file=/etc/ottla/superuser/password
           {{- include "ottla.container" . | nindent 10 }}
             - {name: password, mountPath: /etc/ottla/superuser, readOnly: true}
           {{- else }}
-          args: [node, format]
+          args: [node, format{{ with $config }}, {{ quote . }}{{ end }}]
           {{- include "ottla.container" . | nindent 10 }}
           {{- end }}
       containers:
         - name: ottla
-          args: [node]
+          args: [node{{ with $config }}, {{ quote . }}{{ end }}]
           {{- include "ottla.container" . | nindent 10 }}
           ports:
             - {name: grpc, containerPort: 7401}
             - {name: http, containerPort: 7501}
             {{- if .Values.kafka }}
             - {name: kafka, containerPort: 9092}
+            {{- end }}
+            {{- range $external.ports }}
+            - {name: {{ .name }}-external, containerPort: {{ int .containerPort }}}
             {{- end }}
           # Logs are opened before a node is ready; many of them after a crash take their time.
           startupProbe:
@@ -151,7 +171,7 @@ spec:
                   - --bootstrap=127.0.0.1:7401
                   - --wait
                   - --timeout
-                  - {{ .Values.preStopSeconds }}s
+                  - {{ int .Values.preStopSeconds }}s
           resources:
             {{- toYaml .Values.resources | nindent 12 }}
   volumeClaimTemplates:
