@@ -16,10 +16,15 @@ from rendering import documents
 ORDINAL = "metadata.labels['apps.kubernetes.io/pod-index']"
 
 
-def variables(objects, container, ordinal):
+def expand(text: str, known: dict[str, str]) -> str:
+    """Replaces $(NAME) as the kubelet does: an unknown name stays."""
+    return re.sub(r"\$\(([A-Z_]+)\)", lambda match: known.get(match[1], match[0]), text)
+
+
+def variables(objects, container, ordinal, host_ip=None):
     """As a kubelet makes them: $(NAME) is what was said of NAME before."""
     namespace = objects["StatefulSet", "ottla"]["metadata"]["namespace"]
-    fields = {"metadata.namespace": namespace, ORDINAL: str(ordinal)}
+    fields = {"metadata.namespace": namespace, ORDINAL: str(ordinal), "status.hostIP": host_ip}
     found = dict(PATIENT)
     for source in container["envFrom"]:
         found.update(objects["ConfigMap", source["configMapRef"]["name"]]["data"])
@@ -27,8 +32,7 @@ def variables(objects, container, ordinal):
         if "valueFrom" in variable:
             value = fields[variable["valueFrom"]["fieldRef"]["fieldPath"]]
         else:
-            known = lambda match: found.get(match[1], match[0])
-            value = re.sub(r"\$\(([A-Z_]+)\)", known, variable["value"])
+            value = expand(variable["value"], found)
         found[variable["name"]] = value
     return found
 

@@ -65,8 +65,8 @@ def helm(tools, *arguments, values=None, **options):
     return run(tools.helm, *arguments, *extra, input=values, **options)
 
 
-def template(tools, values=None, **options):
-    return helm(tools, "template", "ottla", CHART, values=values, **options)
+def template(tools, values=None, chart=CHART, **options):
+    return helm(tools, "template", "--namespace=ottla", "ottla", chart, values=values, **options)
 
 
 def documents(text):
@@ -194,7 +194,12 @@ def check_prometheus(tools):
     run(tools.promtool, "check", "rules", rules)
     run(tools.promtool, "test", "rules", DEPLOY / "alerts/ottla.test.yml")
     # Its rules are mounted elsewhere: the syntax is that of the file, the path is not.
-    run(tools.promtool, "check", "config", "--syntax-only", DEPLOY / "compose/prometheus.yml")
+    configs = [DEPLOY / "compose" / name for name in ("prometheus.yml", "prometheus-secure.yml")]
+    run(tools.promtool, "check", "config", "--syntax-only", *configs)
+    plain, secure = (yaml.safe_load(config.read_text()) for config in configs)
+    del secure["scrape_configs"][0]["scheme"], secure["scrape_configs"][0]["tls_config"]
+    if secure != plain:
+        raise Failed("prometheus-secure.yml differs from prometheus.yml in more than TLS")
     pages = (DEPLOY.parent / "docs/runbooks.md").read_text().splitlines()
     for group in yaml.safe_load(rules.read_text())["groups"]:
         for alert in (rule["alert"] for rule in group["rules"]):

@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
-"""Shows that what is in deploy/ works: everything is parsed and rendered; where there is a
-Docker engine the image is built, the compose file's nodes and the pods of the Kubernetes
-manifests are started, hurt and read back.
+"""Shows that what is in deploy/ works: everything is parsed and rendered, and as root it runs
+as plain processes in network namespaces. Where there is a Docker engine the image is built, the
+compose file's nodes and the pods of the Kubernetes manifests are started, hurt and read back.
 
     deploy/test/run_in_ci.py            everything that can be tried here
     deploy/test/run_in_ci.py --write    renders deploy/kubernetes/base anew
@@ -65,6 +65,7 @@ def try_containers(tools):
 
 
 def main():
+    import chart_values
     import rendering
     import secured_story
     from engine import Failed
@@ -80,6 +81,7 @@ def main():
             rendering.PLAIN.write_text(rendering.plain_text(tools))
             return
         rendering.check(tools)
+        chart_values.check(tools)
         secured_story.story(binary(), tools)
         try_containers(tools)
     except Failed as failed:

@@ -1,268 +1,244 @@
-"""The secured forms of compose file, Kubernetes manifests and systemd unit, as plain processes:
-each starts with the variables, commands and certificates that its files have, under the names
-of its nodes. The administrator logs in, and nobody else may do anything.
+"""The Compose files, the Helm chart and the systemd unit, each running in a sandbox with its own
+variables, commands, ports and certificates. deploy/kubernetes equals the chart (rendering.py).
 
-Needs root: the nodes have hosts and a network of their own, which end with them.
+Clients inside and outside produce and consume through every node. With access control, the
+administrator and Prometheus log in, and other clients are rejected.
 """
 
-import json
+import contextlib
+import dataclasses
 import os
-import pathlib
-import re
 import shlex
 import shutil
-import subprocess
 import sys
-import tempfile
+from collections.abc import Callable
+from multiprocessing.pool import ThreadPool
+from pathlib import Path
 
-from engine import DEPLOY, PATIENT, Failed, get, run, wait_until
+from clients import (
+    TOPIC,
+    Client,
+    check_from_outside,
+    check_metrics,
+    check_rejected,
+    check_round_trip,
+    create_topic,
+)
+from deployments import Compose, Deployment, Kubernetes, machine_address
+from engine import DEPLOY, Failed, get, run
+from rendering import documents, template
+from sandbox import Container, Sandbox
+from tools import Tools
 
-LINES = 100
+SERVICE = "ottla.ottla.svc.cluster.local"
+CLUSTER_HOSTS = f"{SERVICE},*.ottla-nodes.ottla.svc.cluster.local"
+ADMIN = ("admin", "from a secret")
 
+# The nodes' CA inside; outside, another server CA and a third CA for client certificates.
+LOAD_BALANCER = """
+foundCluster: true
+kafka: true
+options: {hot_tail_bytes: 134217728, offsets_retention_ms: 1209600000}
+security: {certificates: ottla-certs, passwordSecret: ottla-superuser}
+external:
+  type: LoadBalancer
+  host: ottla-{id}.example.com
+  annotations: {external-dns.alpha.kubernetes.io/hostname: "{host}"}
+  certificates: public-certs
+  clientCA: client-ca
+  authentication: [certificate]
+monitoring: {podMonitor: true, scrapeInterval: 1s, clientCertificate: prometheus}
+"""
 
-def of_compose():
-    """What compose merges: variables by name, other lists one after the other."""
-    import yaml
-
-    texts = [(DEPLOY / f"compose/{name}.yaml").read_text() for name in ("compose", "secure")]
-    # Variables have their defaults.
-    parts = [yaml.safe_load(re.sub(r"\$\{\w+:-([^}]*)\}", r"\1", text)) for text in texts]
-    services = {}
-    for part in parts:
-        for name, service in part["services"].items():
-            known = services.setdefault(name, {"environment": {}, "volumes": []})
-            known["environment"] |= service.get("environment", {})
-            known["volumes"] += service.get("volumes", [])
-            known["command"] = service.get("command", known.get("command", ["node"]))
-
-    def step(name, node=1):
-        service = services[name]
-        # A container has an address of its own.
-        service["environment"]["OTTLA_HTTP_LISTEN"] = f"127.0.0.{node}:7501"
-        mounts = {
-            path: volume for volume, path in (one.split(":")[:2] for one in service["volumes"])
-        }
-        return {
-            "command": service["command"],
-            "variables": service["environment"],
-            "mounts": mounts,
-        }
-
-    nodes = [1, 2, 3]
-    return {
-        "name": "compose",
-        "before": [step("certs"), *(step(f"format-{node}") for node in nodes)],
-        "nodes": [step(f"node-{node}", node) for node in nodes],
-        "hosts": {f"node-{node}": "127.0.0.1" for node in nodes},
-        "bootstrap": "node-1:7401,node-2:7402,node-3:7403",
-    }
-
-
-def of_kubernetes(tools):
-    from pods_story import rendered, variables
-
-    objects = rendered(tools, "secure-found")
-    pod = objects["StatefulSet", "ottla"]["spec"]["template"]["spec"]
-    secrets = {one["name"]: one["secret"]["secretName"] for one in pod["volumes"]}
-
-    def step(container, node):
-        mounts = {
-            mount["mountPath"]: secrets.get(mount["name"], f"{mount['name']}-{node}")
-            for mount in container["volumeMounts"]
-        }
-        # They share a machine here, and a pod has an address of its own.
-        own = {"OTTLA_LISTEN": f"127.0.0.{node}:7401", "OTTLA_HTTP_LISTEN": f"127.0.0.{node}:7501"}
-        # As the image has it.
-        own["OTTLA_DATA_DIR"] = "/var/lib/ottla/data"
-        known = variables(objects, container, node) | own
-        return {"command": container["args"], "variables": known, "mounts": mounts}
-
-    nodes = [1, 2, 3]
-    host = "ottla-{}.ottla-nodes.ottla.svc.cluster.local"
-    service = "ottla.ottla.svc.cluster.local"
-    certs = ["certs", "node", "node", "--create-ca", "--dir", "/certs"]
-    names = ["--host", f"{service},*.ottla-nodes.ottla.svc.cluster.local"]
-    return {
-        "name": "kubernetes",
-        "secrets": {"ottla-certs": ["ca.crt=ca.pem", "tls.crt=node.pem", "tls.key=node.key"]},
-        "password": "ottla-superuser",
-        "before": [
-            {"command": certs + names, "variables": {}, "mounts": {"/certs": "certs"}},
-            *(step(pod["initContainers"][0], node) for node in nodes),
-        ],
-        "nodes": [step(pod["containers"][0], node) for node in nodes],
-        "hosts": {host.format(node): f"127.0.0.{node}" for node in nodes} | {service: "127.0.0.1"},
-        "bootstrap": f"{service}:7401",
-    }
+# TLS inside, SASL_PLAINTEXT outside.
+NODE_PORT = """
+foundCluster: true
+security: {certificates: ottla-certs, passwordSecret: ottla-superuser}
+external: {type: NodePort, tls: "off", authentication: [scram, plain]}
+monitoring: {podMonitor: true, scrapeInterval: 1s, basicAuth: prometheus, user: scraper}
+"""
 
 
-def of_systemd():
-    """One node, with the example's variables beside a configuration of its own."""
+def check_strangers(admin: Client) -> None:
+    check_rejected(dataclasses.replace(admin, login=None))
+    check_rejected(dataclasses.replace(admin, login=("admin", "wrong")))
+
+
+def password_in(output: str) -> str:
+    """The password that `ottla node format --superuser` printed."""
+    return next(line.split()[1] for line in output.splitlines() if line.startswith("password "))
+
+
+def compose_clients(sandbox: Sandbox) -> tuple[Client, Client]:
+    """A client in another container, and one on the host."""
+    ottla = sandbox.programs["ottla"]
+    return (
+        Client(ottla, sandbox.inside, "node-2:7402", "node-3:9094"),
+        Client(ottla, sandbox.outside, "localhost:7401", "localhost:9092"),
+    )
+
+
+def compose(sandbox: Sandbox, _: Tools) -> str:
+    deployment = Compose(sandbox)
+    deployment.up("compose.yaml", without=("prometheus",))
+    container, host = compose_clients(sandbox)
+    create_topic(container, 3)
+    check_round_trip(container, 3, "inside")
+    check_from_outside(deployment, host)
+    with sandbox.outside.entered():
+        statuses = [get(f"127.0.0.1:750{node}", "/console/")[0] for node in (1, 2, 3)]
+    if statuses != [200] * 3:
+        raise Failed(f"the consoles respond with {statuses}")
+    deployment.stop_nodes()
+    return "gRPC and Kafka clients work in containers and on the host; the console is on"
+
+
+def secured_compose(sandbox: Sandbox, _: Tools) -> str:
+    deployment = Compose(sandbox)
+    deployment.up("compose.yaml", "secure.yaml")
+    container, host = compose_clients(sandbox)
+    for client in (container, host):
+        client.ca = sandbox.volume("certs") / "certs/ca.pem"
+        client.login = ("admin", password_in(deployment.output["format-1"]))
+    create_topic(container, 3)
+    check_round_trip(container, 3, "inside")
+    check_from_outside(deployment, host)
+    check_strangers(host)
+    check_metrics(deployment)
+    deployment.stop_nodes()
+    return "the administrator logs in from containers and the host; Prometheus scrapes"
+
+
+def issue(sandbox: Sandbox, ca: str, *arguments: str) -> Path:
+    """Runs `ottla certs` in the directory of the CA named `ca`, and returns that directory."""
+    directory = sandbox.volume(f"ca-{ca}")
+    run(sandbox.programs["ottla"], "certs", *arguments, "--dir", directory)
+    return directory
+
+
+def key_pair(directory: Path, name: str) -> dict[str, Path]:
+    return {"tls.crt": directory / f"{name}.pem", "tls.key": directory / f"{name}.key"}
+
+
+def secured_kubernetes(sandbox: Sandbox) -> tuple[Kubernetes, Client]:
+    """Creates the two Secrets of docs/operations.md. Returns the administrator in a pod too."""
+    deployment = Kubernetes(sandbox)
+    certs = issue(sandbox, "nodes", "node", "node", "--create-ca", "--host", CLUSTER_HOSTS)
+    deployment.create_secret("ottla-certs", key_pair(certs, "node") | {"ca.crt": certs / "ca.pem"})
+    deployment.create_secret("ottla-superuser", {"password": f"{ADMIN[1]}\n"})
+    admin = Client(sandbox.programs["ottla"], sandbox.inside, f"{SERVICE}:7401")
+    admin.ca, admin.login = certs / "ca.pem", ADMIN
+    return deployment, admin
+
+
+def load_balancer(sandbox: Sandbox, tools: Tools) -> str:
+    deployment, admin = secured_kubernetes(sandbox)
+    public = issue(sandbox, "public", "node", "public", "--create-ca", "--host", "*.example.com")
+    issue(sandbox, "clients", "ca")
+    clients = issue(sandbox, "clients", "client", "alice")
+    nodes = issue(sandbox, "nodes", "client", "prometheus")
+    deployment.create_secret("public-certs", key_pair(public, "public"))
+    deployment.create_secret("client-ca", {"ca.crt": clients / "ca.pem"})
+    deployment.create_secret("prometheus", key_pair(nodes, "prometheus"))
+    deployment.apply(documents(template(tools, LOAD_BALANCER).stdout))
+    create_topic(admin, 3)
+    admin.ottla("acl", "add", "alice", "all", "--topic", TOPIC)
+    admin.ottla("acl", "add", "alice", "read", "--group-prefix", "outside-")
+    check_metrics(deployment)
+    alice = Client(admin.program, sandbox.outside, "ottla-1.example.com:7401")
+    alice.kafka = "ottla-2.example.com:9092"
+    alice.ca, alice.certificate = public / "ca.pem", clients / "alice.pem"
+    check_from_outside(deployment, alice)
+    # The listener accepts only certificates.
+    check_rejected(dataclasses.replace(alice, certificate=None, login=ADMIN))
+    deployment.stop_nodes()
+    return "outside clients and the PodMonitor log in with certificates"
+
+
+def node_port(sandbox: Sandbox, tools: Tools) -> str:
+    deployment, admin = secured_kubernetes(sandbox)
+    deployment.create_secret("prometheus", {"username": "scraper", "password": "for scraping"})
+    deployment.apply(documents(template(tools, NODE_PORT).stdout))
+    create_topic(admin, 3)
+    admin.ottla("user", "create", "scraper", "--new-password-file", "-", input="for scraping\n")
+    outside = Client(admin.program, sandbox.outside, f"{machine_address(1)}:30011", login=ADMIN)
+    outside.kafka = f"{machine_address(2)}:30052"
+    check_from_outside(deployment, outside)
+    check_strangers(outside)
+    check_metrics(deployment)
+    deployment.stop_nodes()
+    return "outside clients and the PodMonitor log in with passwords"
+
+
+def systemd(sandbox: Sandbox, _: Tools) -> str:
+    """One node, with the drop-in's variables."""
     lines = (DEPLOY / "systemd/secure.conf").read_text().splitlines()
-    said = [line.partition("=")[2] for line in lines if line.startswith("Environment=")]
-    variables = dict(one.split("=", 1) for line in said for one in shlex.split(line))
+    settings = [line.partition("=")[2] for line in lines if line.startswith("Environment=")]
+    variables = dict(one.split("=", 1) for line in settings for one in shlex.split(line))
     variables |= {
         "OTTLA_NODE_ID": "1",
         "OTTLA_CLUSTER_ID": "systemd",
         "OTTLA_VOTERS": "1=ottla-1:7401",
         "OTTLA_ADVERTISE": "ottla-1:7401",
-        "OTTLA_LISTEN": "0.0.0.0:7401",
-        "OTTLA_DATA_DIR": "/var/lib/ottla",
     }
-    mounts = {"/etc/ottla": "etc", "/var/lib/ottla": "data"}
-    certs = [
-        "certs",
-        "node",
-        "node",
-        "--create-ca",
-        "--host",
-        "ottla-1",
-        "--dir",
-        "/etc/ottla/certs",
+    mounts = {"/etc/ottla": sandbox.volume("etc"), "/var/lib/ottla": sandbox.volume("data")}
+
+    def container(arguments: str) -> Container:
+        return Container(["ottla", *arguments.split()], variables, mounts)
+
+    certs = "certs node node --create-ca --host ottla-1 --dir /etc/ottla/certs"
+    sandbox.complete("certs", container(certs))
+    output = sandbox.complete("format", container("node format --superuser admin"))
+    deployment = Deployment(sandbox)
+    deployment.start_node("node", container("node"), sandbox.add_host("ottla-1"))
+    admin = Client(sandbox.programs["ottla"], sandbox.inside, "ottla-1:7401")
+    admin.ca, admin.login = mounts["/etc/ottla"] / "certs/ca.pem", ("admin", password_in(output))
+    create_topic(admin, 1)
+    check_round_trip(admin, 1, "inside")
+    check_strangers(admin)
+    deployment.stop_nodes()
+    return "the administrator logs in, and other clients are rejected"
+
+
+# The slowest come first.
+STORIES: dict[str, Callable[[Sandbox, Tools], str]] = {
+    "compose, secured": secured_compose,
+    "helm, LoadBalancer": load_balancer,
+    "helm, NodePort": node_port,
+    "compose": compose,
+    "systemd, secured": systemd,
+}
+
+# The stories mostly wait, for elections and scrapes.
+AT_ONCE = 3
+
+
+def story(ottla: str, tools: Tools) -> None:
+    missing = [
+        one for one in ("unshare", "nsenter", "setpriv", "ip", "kcat") if not shutil.which(one)
     ]
-    step = lambda command: {"command": command, "variables": variables, "mounts": mounts}
-    return {
-        "name": "systemd",
-        "before": [step(certs), step(["node", "format", "--superuser", "admin"])],
-        "nodes": [step(["node"])],
-        "hosts": {"ottla-1": "127.0.0.1"},
-        "bootstrap": "ottla-1:7401",
-    }
-
-
-def story(ottla, tools):
-    if os.geteuid() != 0 or shutil.which("unshare") is None:
+    if os.geteuid() != 0:
+        missing.append("root")
+    if missing:
         if "OTTLA_ALL_TESTS" in os.environ:
-            sys.exit("secured forms: they need root and `unshare`, and OTTLA_ALL_TESTS is set")
-        print("secured forms: NOT TRIED, they need root and `unshare`")
+            sys.exit(f"sandboxes need {', '.join(missing)}, and OTTLA_ALL_TESTS is set")
+        print(f"sandboxes: NOT TRIED, they need {', '.join(missing)}")
         return
-    forms = json.dumps([of_compose(), of_kubernetes(tools), of_systemd()])
-    own = ["unshare", "--mount", "--net", sys.executable, __file__, ottla]
-    print(run(*own, input=forms, timeout=None).stdout, end="")
+    programs = {"ottla": Path(ottla).resolve(), "prometheus": Path(tools.prometheus).resolve()}
 
-
-class Form:
-    """One of them, below a directory in which each volume is another."""
-
-    def __init__(self, ottla, form, directory):
-        self.ottla, self.form, self.directory = ottla, form, pathlib.Path(directory)
-
-    def placed(self, text, mounts):
-        """A path in a container, or a text that has none, as it is here."""
-        for path, volume in mounts.items():
-            text = text.replace(path, str(self.directory / volume))
-        return text
-
-    def start(self, step, **options):
-        for volume in step["mounts"].values():
-            (self.directory / volume).mkdir(exist_ok=True)
-        command = [self.placed(word, step["mounts"]) for word in step["command"]]
-        variables = {
-            name: self.placed(value, step["mounts"]) for name, value in step["variables"].items()
-        }
-        variables.setdefault("OTTLA_DATA_DIR", self.placed("/var/lib/ottla/data", step["mounts"]))
-        return subprocess.Popen(
-            [self.ottla, *command], env=os.environ | variables | PATIENT, text=True, **options
-        )
-
-    def prepare(self):
-        """Returns the administrator's password."""
-        if "password" in self.form:
-            (self.directory / self.form["password"]).mkdir()
-            (self.directory / self.form["password"] / "password").write_text("from a secret\n")
-        told = ""
-        for step in self.form["before"]:
-            process = self.start(step, stdout=subprocess.PIPE, stderr=subprocess.STDOUT)
-            said, _ = process.communicate()
-            if process.returncode != 0:
-                raise Failed(f"{self.form['name']}: {step['command']}: {said}")
-            told += said
-            for secret, files in self.form.get("secrets", {}).items():
-                (self.directory / secret).mkdir(exist_ok=True)
-                for name, source in (file.split("=") for file in files):
-                    shutil.copy(self.directory / "certs" / source, self.directory / secret / name)
-        given = [line.split()[1] for line in told.splitlines() if line.startswith("password ")]
-        return given[0] if given else "from a secret"
-
-    def ca(self):
-        return next(
-            path for path in self.directory.rglob("ca.*") if path.suffix in (".pem", ".crt")
-        )
-
-    def asked(self, *arguments, user=None, password="", **options):
-        login = {"OTTLA_USER": user, "OTTLA_PASSWORD": password} if user else {}
-        where = {"OTTLA_BOOTSTRAP": self.form["bootstrap"], "OTTLA_TLS_CA": str(self.ca())}
-        return run(self.ottla, *arguments, env=os.environ | where | login, check=False, **options)
-
-    def check(self, password):
-        admin = {"user": "admin", "password": password}
-        told = []
-
-        def healthy():
-            asked = self.asked("cluster", "health", **admin)
-            told[:] = [asked.stdout + asked.stderr]
-            return asked.returncode == 0
-
-        wait_until(f"{self.form['name']}: the cluster is healthy", healthy, told)
-        lines = "".join(f"{number}\n" for number in range(LINES))
-        written = [
-            self.asked("topic", "create", "orders", **admin),
-            self.asked("produce", "orders", input=lines, **admin),
-        ]
-        read = self.asked("consume", "orders", "--from", "start", "--until", "end", **admin)
-        if read.stdout != lines:
-            raise Failed(f"{self.form['name']}: {written} {read}")
-        for stranger in ({}, {"user": "admin", "password": f"{password}x"}):
-            refused = self.asked("topic", "delete", "orders", "--timeout", "5s", **stranger)
-            if (
-                refused.returncode == 0
-                or "orders" not in self.asked("topic", "list", **admin).stdout
-            ):
-                raise Failed(f"{self.form['name']}: {stranger} may delete topics: {refused}")
-
-        # As the manual says for Prometheus.
-        before = get("127.0.0.1:7501", "/metrics")[0]
-        self.asked("acl", "add", "ANONYMOUS", "describe", "--cluster", **admin)
-        wait_until("metrics are for everybody", lambda: get("127.0.0.1:7501", "/metrics")[0] == 200)
-        if before != 401:
-            raise Failed(f"{self.form['name']}: strangers read the metrics: {before}")
-
-    def run(self):
-        password, nodes = self.prepare(), []
+    def run_story(name: str) -> str:
+        sandbox = sandboxes[name]
         try:
-            for number, step in enumerate(self.form["nodes"], 1):
-                log = (self.directory / f"log-{number}").open("w")
-                nodes.append(self.start(step, stdout=log, stderr=log))
-            self.check(password)
+            sandbox.create_networks()
+            return f"{name}: {STORIES[name](sandbox, tools)}"
         except Failed as failed:
-            logs = "".join(log.read_text()[-2_000:] for log in self.directory.glob("log-*"))
-            raise Failed(f"{failed}\n{logs}") from failed
-        finally:
-            for node in nodes:
-                node.terminate()
-            codes = [node.wait() for node in nodes]
-        if any(codes):
-            raise Failed(f"{self.form['name']}: the nodes ended with {codes}")
-        print(
-            f"{self.form['name']}: secured, {len(nodes)} nodes let the administrator in and nobody else"
-        )
+            raise Failed(f"{name}: {failed}{sandbox.logs()}") from failed
 
-
-def main(ottla):
-    """In namespaces of its own."""
-    run("ip", "link", "set", "lo", "up")
-    for form in json.load(sys.stdin):
-        with tempfile.TemporaryDirectory(prefix="ottla-secured-") as directory:
-            hosts = pathlib.Path(directory) / "hosts"
-            names = {"localhost": "127.0.0.1"} | form["hosts"]
-            hosts.write_text("".join(f"{address} {name}\n" for name, address in names.items()))
-            run("mount", "--bind", hosts, "/etc/hosts")
-            Form(ottla, form, directory).run()
-            run("umount", "/etc/hosts")
-
-
-if __name__ == "__main__":
-    try:
-        main(sys.argv[1])
-    except Failed as failed:
-        sys.exit(f"deploy: {failed}")
+    # This thread owns the sandboxes and the pool's threads are daemons, so that a failure or a
+    # signal ends all stories at once.
+    with contextlib.ExitStack() as stack:
+        sandboxes = {
+            name: stack.enter_context(contextlib.closing(Sandbox(programs))) for name in STORIES
+        }
+        for result in stack.enter_context(ThreadPool(AT_ONCE)).imap_unordered(run_story, STORIES):
+            print(result, flush=True)
