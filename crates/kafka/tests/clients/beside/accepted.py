@@ -64,6 +64,8 @@ NO_HANDSHAKE = "SaslAuthenticate without a handshake gets ILLEGAL_SASL_STATE; Ka
 GROUP_CONFIGS = "groups have no configs in the Kafka API, so all users get INVALID_REQUEST"
 SHARE_START = "a new share group starts at the earliest offset"
 SHARE_TOPICS = "a member without Read on a topic creates no offsets for it"
+SHARE_MISSING = "offsets of a missing share group are an error, and topics without any are omitted"
+CONFIG_ERROR = "CreateTopics withholds configs without setting the tagged TopicConfigErrorCode"
 SHARE_RECHECK = "every share heartbeat is authorized for the member's topics, even if it omits them"
 NO_ENTRIES = "a request that is rejected as a whole has no per-item results"
 UNMATCHABLE = "an ACL that can never match is rejected, so that a Deny is not silently ineffective"
@@ -135,6 +137,10 @@ ALL = [
     Accepted("acl before authentication", "SaslAuthenticate.*", NO_HANDSHAKE, ABSENT, 34),
     Accepted("acl DescribeShareGroupOffsets*", "*.topic.*.StartOffset", SHARE_START, -1, 0),
     Accepted("acl DescribeShareGroupOffsets*", "*.topic.*.Lag", SHARE_START, -1, 1),
+    Accepted("acl DescribeShareGroupOffsets*", "*.group-missing.ErrorCode", SHARE_MISSING, 0, 69),
+    Accepted("acl DescribeShareGroupOffsets", "*.Topics.topic-2", SHARE_MISSING, ours=ABSENT),
+    Accepted("acl DescribeShareGroupOffsets", "*.Topics.topic-missing", SHARE_MISSING, ours=ABSENT),
+    Accepted("acl CreateTopics*", "*.TopicConfigErrorCode", CONFIG_ERROR, 29, ABSENT),
     Accepted("acl share member without read", "offsets.*.Topics.topic", SHARE_TOPICS, ours=ABSENT),
     Accepted("acl revoked from a share member", "same subscription.*", SHARE_RECHECK, 0, 29),
     Accepted("acl ShareFetch", "*missing topic.ErrorCode", CLEARER, -1, 0),
