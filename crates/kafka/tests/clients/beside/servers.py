@@ -1,5 +1,6 @@
 """The two servers: Kafka's broker from Maven's jars, and a node of ours. Both end with the run."""
 
+import atexit
 import json
 import os
 import signal
@@ -82,12 +83,15 @@ authentication = ["plain", "scram"]
 ADMIN = "admin"
 
 
-def free_ports(count: int) -> list[int]:
-    sockets = [socket.create_server(("127.0.0.1", 0)) for _ in range(count)]
-    ports = [one.getsockname()[1] for one in sockets]
+def reserve_ports(count: int) -> list[int]:
+    """Binds ports without listening, so that the kernel gives them to no other process while a
+    server starts. The server can still bind them, because it also sets SO_REUSEADDR."""
+    sockets = [socket.socket() for _ in range(count)]
     for one in sockets:
-        one.close()
-    return ports
+        one.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+        one.bind(("127.0.0.1", 0))
+        atexit.register(one.close)
+    return [one.getsockname()[1] for one in sockets]
 
 
 class Server:
@@ -134,7 +138,7 @@ class Kafka(Server):
 
     def __init__(self, jars: Path, directory: Path, secured: bool) -> None:
         directory.mkdir()
-        self.port, controller, internal = free_ports(3)
+        self.port, controller, internal = reserve_ports(3)
         self.admin = ADMIN if secured else None
         config = directory / "server.properties"
         config.write_text(
@@ -193,7 +197,7 @@ class SecuredOttla(Server):
     def __init__(self, binary: str, directory: Path) -> None:
         directory.mkdir()
         self.binary = binary
-        self.port, self.internal, http = free_ports(3)
+        self.port, self.internal, http = reserve_ports(3)
         config = directory / "ottla.toml"
         config.write_text(
             OTTLA_SECURED.format(
