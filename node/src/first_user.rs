@@ -18,7 +18,7 @@ const FILE: &str = "first-user";
 
 /// How long one try may take, and the pause after it: the cluster may wait for its other nodes.
 const WITHIN: Duration = Duration::from_secs(10);
-const PAUSE: Duration = Duration::from_secs(1);
+const PAUSE: Duration = Duration::from_millis(100);
 
 fn path(config: &NodeConfig) -> PathBuf {
     config.data_dir.join(FILE)

@@ -102,7 +102,8 @@ async fn who_stood_still_does_not_answer_from_before() -> anyhow::Result<()> {
     let elsewhere = [R::NotCoordinator, R::CoordinatorNotAvailable];
     match commit.await? {
         Ok(_) => {}
-        Err(status) => moved(status, &elsewhere),
+        // The node may append the commit before it learns of its successor.
+        Err(status) => moved(status, &[&elsewhere[..], &[R::LeadershipLost]].concat()),
     }
     match fetch.await? {
         Ok(found) => assert!(found.into_inner().offsets[0].offset >= 2, "from before"),

@@ -49,6 +49,7 @@ fn configure(cluster: &Cluster, options: &[(&str, String)]) -> anyhow::Result<()
         for (name, value) in options {
             table.insert((*name).to_owned(), value.as_str().into());
         }
+        table.insert("console".to_owned(), true.into());
         fs::write(node.config_file(), table.to_string())?;
     }
     Ok(())
@@ -164,6 +165,13 @@ async fn a_running_cluster_is_secured() -> anyhow::Result<()> {
     cluster.nodes()[0].get("/readyz").await?;
     let refused = cluster.nodes()[0].get("/metrics").await.expect_err("nobody has logged in");
     assert!(refused.to_string().contains("401"), "{refused}");
+    // A password must not replace the certificate at the console.
+    let http = cluster.nodes()[0].http_address();
+    let call = ureq::post(format!("http://{http}/ottla.v1.TopicService/ListTopics"));
+    let call = call.header("content-type", "application/grpc-web+proto").config().proxy(None);
+    let response = call.build().send(&[0; 5][..])?;
+    let message = response.headers().get("grpc-message").context("a rejection")?.to_str()?;
+    assert!(message.contains("tls_client_auth"), "{message}");
     each_node_writes_the_audit_log(&cluster, alice).await
 }
 

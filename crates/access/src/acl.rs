@@ -122,6 +122,25 @@ words! {
     }
 }
 
+impl ResourceKind {
+    /// Whether any request needs the operation on a resource of this kind.
+    #[must_use]
+    pub fn has_operation(self, operation: Operation) -> bool {
+        use Operation as O;
+        match operation {
+            O::All | O::Describe => true,
+            O::Read | O::Delete => matches!(self, Self::Topic | Self::Group),
+            O::Write => matches!(self, Self::Topic | Self::TransactionalId),
+            O::Alter => self != Self::TransactionalId,
+            O::Create | O::DescribeConfigs | O::AlterConfigs => {
+                matches!(self, Self::Topic | Self::Cluster)
+            }
+            O::IdempotentWrite => self == Self::Cluster,
+            O::ClusterAction => false,
+        }
+    }
+}
+
 /// A resource of the cluster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Resource<'a> {

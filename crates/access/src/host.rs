@@ -10,12 +10,12 @@ pub(crate) enum Hosts {
 }
 
 impl Hosts {
-    /// Returns `None` for anything else, such as a host name, which never matches.
+    /// Returns `None` for anything else, such as a host name or `0.0.0.0`, which never matches.
     pub(crate) fn parse(text: &str) -> Option<Self> {
         // Callers' addresses are canonical, so a range of IPv4-mapped addresses contains none.
         let is_canonical = |range: &IpNet| range.addr() == range.addr().to_canonical();
         let range = || text.parse().ok().filter(is_canonical).map(Self::Range);
-        address(text).map(Self::One).or_else(range)
+        address(text).filter(|one| !one.is_unspecified()).map(Self::One).or_else(range)
     }
 
     pub(crate) fn contains(&self, host: IpAddr) -> bool {

@@ -290,6 +290,7 @@ fn an_acl_that_can_never_match_is_invalid() {
     assert_eq!(denial().validate(), Ok(()));
     for (acl, reason) in [
         (Acl { host: "10.0.0.0/33".to_owned(), ..denial() }, "IP address"),
+        (Acl { host: "0.0.0.0".to_owned(), ..denial() }, "IP address"),
         (Acl { host: "localhost".to_owned(), ..denial() }, "IP address"),
         (Acl { user: "User:a".to_owned(), ..denial() }, "without `User:`"),
         (Acl { name: "orders.*".to_owned(), ..denial() }, "prefixed pattern"),

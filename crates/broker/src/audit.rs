@@ -29,6 +29,8 @@ pub(crate) enum EventKind {
 #[derive(Serialize)]
 struct Event<'a> {
     id: &'a str,
+    /// Milliseconds since 1970, as in the record's timestamp.
+    time_ms: i64,
     /// The node that received the request.
     node: u64,
     user: &'a str,
@@ -70,13 +72,14 @@ impl AuditLog {
     ) {
         let Some(events) = &self.events else { return };
         let (id, parts) = (&format!("{:032x}", rand::random::<u128>()), split(action));
+        let time_ms = now_ms();
         for (index, action) in parts.iter().enumerate() {
             let part = (parts.len() > 1).then(|| format!("{}/{}", index + 1, parts.len()));
-            let event = Event { id, node: self.node, user, host, action, part, outcome };
+            let event = Event { id, time_ms, node: self.node, user, host, action, part, outcome };
             let record = v1::Record {
                 key: Some(user.to_owned().into()),
                 value: serde_json::to_vec(&event).ok().map(Into::into),
-                timestamp_ms: Some(now_ms()),
+                timestamp_ms: Some(time_ms),
                 ..Default::default()
             };
             let memory = Arc::clone(&self.memory[kind as usize]);

@@ -93,8 +93,8 @@ policies! { op =>
     ListAcls: P::cluster(Describe), not_audited;
     v1::CheckAccessRequest: P::cluster(Describe), not_audited;
     v1::AlterUserRequest: P::cluster(Alter), audited(
-        "AlterUserRequest {{ name: {:?}, superuser: {:?}, passwords: {} new, {} forgotten }}",
-        op.name, op.superuser, op.passwords.len(), op.forget.len()
+        "AlterUserRequest {{ name: {:?}, expected: {:?}, superuser: {:?}, passwords: {} new, {} forgotten }}",
+        op.name, op.expected(), op.superuser, op.passwords.len(), op.forget.len()
     );
     v1::DeleteUserRequest: P::cluster(Alter), audited;
     v1::AlterAclsRequest: P::cluster(Alter), audited("{}", describe_change(op));

@@ -2,11 +2,13 @@
 
 use crate::connection::Connection;
 use clap::Subcommand;
+use clap::builder::NonEmptyStringValueParser;
 use ottla_access::{ANYBODY, Acl, CLUSTER_NAME, Operation, Pattern, Permission, ResourceKind};
 use ottla_cli::failure::warn;
 use ottla_cli::output::{self, Format, table};
 use ottla_client::v1;
 use serde_json::{Value, json};
+use std::collections::BTreeSet;
 use std::process::ExitCode;
 
 /// ACLs: what users may do with topics, groups and the cluster.
@@ -59,7 +61,7 @@ pub(crate) struct Change {
     resources: Resources,
 
     /// The IP address that the user connects from, or a range such as 10.0.0.0/8.
-    #[arg(long, value_name = "ADDRESS", default_value = ANYBODY)]
+    #[arg(long, value_name = "ADDRESS", default_value = ANYBODY, value_parser = NonEmptyStringValueParser::new())]
     host: String,
 
     /// Deny it.
@@ -157,6 +159,7 @@ struct Resource {
 pub(crate) async fn run(command: Command) -> anyhow::Result<ExitCode> {
     match command {
         Command::Add(change) => {
+            change.doubts().iter().for_each(|doubt| warn(doubt, change.connection.format));
             let (added, _) =
                 change.connection.client().await?.admin().alter_acls(change.acls(), vec![]).await?;
             told(change.connection.format, "added", added)?;
@@ -178,6 +181,21 @@ fn told(format: Format, what: &str, count: u32) -> anyhow::Result<()> {
 }
 
 impl Change {
+    /// Warnings about ACLs that are valid, but probably not what was meant.
+    fn doubts(&self) -> Vec<String> {
+        let acls: Vec<_> = self.acls().iter().filter_map(parse).collect();
+        let is_used = |it: &&Operation| acls.iter().any(|acl| acl.kind.has_operation(**it));
+        let unused = self.operations.iter().filter(|operation| !is_used(operation));
+        let unused =
+            unused.map(|operation| format!("no request needs {operation} on these resources"));
+        let globs = acls.iter().filter(|acl| acl.name != ANYBODY && acl.name.contains('*'));
+        let globs =
+            BTreeSet::from_iter(globs.filter(|acl| acl.validate().is_ok()).map(|acl| &acl.name));
+        unused
+            .chain(globs.iter().map(|name| format!("`*` in {name:?} is not a wildcard")))
+            .collect()
+    }
+
     /// One for each operation on each resource.
     fn acls(&self) -> Vec<v1::Acl> {
         let permission = if self.deny { Permission::Deny } else { Permission::Allow };

@@ -82,7 +82,7 @@ fn advice(error: &ClientError) -> Option<&'static str> {
     Some(match error.reason() {
         None if matches!(error.reason_name(), "CONNECT_FAILED" | "DISCONNECTED" | "NO_ANSWER") => {
             "is the cluster running, and --bootstrap (or OTTLA_BOOTSTRAP) one of its addresses? \
-             One with TLS wants --tls-ca"
+             With TLS, pass --tls-ca; if a node rejects a client certificate, its log says why"
         }
         None => return None,
         Some(R::UnknownTopic) if error.api().is_some_and(|api| api.metadata.contains_key(NOW)) => {

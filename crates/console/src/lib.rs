@@ -47,8 +47,6 @@ impl Console {
             self;
         let authorizer = Arc::clone(broker.authorizer());
         let guard = Guard::new(authorizer.is_enforced(), allows_writes, advertised_host);
-        // Without access control, the certificate is all that protects the records.
-        let requires_certificate = requires_certificate && !authorizer.is_enforced();
         // Settings that the page needs before its first call.
         let settings = serde_json::json!({
             "cluster_id": broker.cluster_id(),

@@ -110,6 +110,8 @@ impl Handler {
         MetadataTopicName { topic_id, name }: MetadataTopicName,
         create: bool,
     ) -> MetadataTopic {
+        // Java's consumer sends an empty name with an id.
+        let name = name.filter(|name| !name.is_empty() || topic_id == [0; 16]);
         let by_id = || TopicId::from_wire(&topic_id).map(TopicRef::Id);
         let found = match name.clone().map(TopicRef::Name).or_else(by_id) {
             Some(topic) => self.call(FindTopic { topic, create }).await,

@@ -25,9 +25,9 @@ pub(crate) const SUPPORTED_KEYS: &str = "RSA (2048 to 4096 bits), P-256, P-384 a
 pub(crate) fn explain(error: &rustls::Error) -> String {
     let advice = match format!("{error:?}") {
         text if text.contains("UnsupportedCertVersion") => {
-            "X.509 version 1 is not supported; issue the certificate with extensions, such as \
-             `openssl x509 -req -extfile`"
-                .to_owned()
+            return "X.509 version 1 is not supported; issue the certificate with extensions, as \
+                    `openssl x509 -req -extfile` does"
+                .to_owned();
         }
         text if text.contains("UnsupportedSignatureAlgorithm") => {
             format!("supported keys are {SUPPORTED_KEYS}, with SHA-256 or stronger")

@@ -51,6 +51,8 @@ pub struct TlsOptions {
     pub crl: Option<PathBuf>,
     /// The hosts at which this end is reached. Empty for a client.
     pub hosts: Vec<String>,
+    /// Whether peers recognize this end by its subject, which a reload must then keep.
+    pub fixed_subject: bool,
 }
 
 impl From<TlsFiles> for TlsOptions {
@@ -60,10 +62,17 @@ impl From<TlsFiles> for TlsOptions {
 }
 
 /// The content of the files. No `Debug`: one of them is a secret.
-#[derive(PartialEq, Eq)]
+#[derive(Clone, PartialEq, Eq)]
 pub(crate) struct Texts(BTreeMap<PathBuf, String>);
 
 impl Texts {
+    /// A copy with one file read again. Blocks.
+    pub(crate) fn with_current(&self, path: &Path) -> Result<Self, TlsError> {
+        let mut texts = self.clone();
+        texts.0.insert(path.to_owned(), read(path)?);
+        Ok(texts)
+    }
+
     pub(crate) fn of(&self, path: &Path) -> &str {
         self.0.get(path).map_or("", String::as_str)
     }

@@ -10,7 +10,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
-use tokio::io::{AsyncBufReadExt as _, BufReader};
+use tokio::io::{AsyncBufReadExt as _, AsyncReadExt as _, AsyncWriteExt as _, BufReader};
 use tokio::task::{AbortHandle, JoinSet};
 use tokio_rustls::TlsAcceptor;
 
@@ -20,6 +20,10 @@ const MAX_HANDSHAKES: usize = 4096;
 
 /// How long a handshake may take while it competes with thousands of others.
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(30);
+
+/// How long, and how much, a rejected client may still send.
+const LINGER: Duration = Duration::from_millis(250);
+const MAX_DRAINED_BYTES: u64 = 64 * 1024;
 
 /// First byte of every TLS connection: the type of a handshake's record. Neither HTTP nor
 /// Kafka's protocol begins with it.
@@ -91,6 +95,12 @@ impl Accept for Incoming {
     }
 }
 
+/// Closing a socket with unread data resets it, and the client would not receive the alert.
+async fn drain(mut stream: BufReader<Stream>) -> io::Result<u64> {
+    stream.shutdown().await?;
+    tokio::io::copy(&mut stream.take(MAX_DRAINED_BYTES), &mut tokio::io::sink()).await
+}
+
 async fn shake_hands(
     tls: &Tls,
     stream: Stream,
@@ -108,7 +118,13 @@ async fn shake_hands(
     }
     let settings = tls.settings().await;
     let server = settings.server(protocol).ok_or(io::ErrorKind::Unsupported)?;
-    let stream = TlsAcceptor::from(Arc::clone(server)).accept(stream).await?;
+    let stream = match TlsAcceptor::from(Arc::clone(server)).accept(stream).into_fallible().await {
+        Ok(stream) => stream,
+        Err((error, stream)) => {
+            tokio::spawn(tokio::time::timeout(LINGER, drain(stream)));
+            return Err(error);
+        }
+    };
     let certificates = stream.get_ref().1.peer_certificates().unwrap_or_default();
     let chain = certificates.iter().map(|certificate| certificate[..].into()).collect();
     Ok(Stream::with_peer(stream, Peer::Secure { chain }))

@@ -1,12 +1,13 @@
 //! Verifies a server's own certificate as its peers will, and finds when it expires.
 
+use crate::Subject;
 use crate::errors::{TlsError, explain};
 use crate::files::{ClientAuth, Parts, TlsOptions};
 use crate::settings::{Settings, cryptography};
-use rustls::RootCertStore;
 use rustls::client::{verify_server_cert_signed_by_trust_anchor, verify_server_name};
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use rustls::server::ParsedCertificate;
+use rustls::{CertificateError, RootCertStore};
 use std::time::Duration;
 use x509_parser::certificate::X509Certificate;
 use x509_parser::parse_x509_certificate;
@@ -34,20 +35,65 @@ fn unix_time(seconds: i64) -> UnixTime {
     UnixTime::since_unix_epoch(Duration::from_secs(seconds.try_into().unwrap_or(0)))
 }
 
+/// A time at which a chain can be verified, even if it has expired since.
+fn valid_from(chain: &[CertificateDer<'_>]) -> UnixTime {
+    unix_time(parsed(chain).map(|one| one.validity().not_before.timestamp()).max().unwrap_or(0))
+}
+
+pub(crate) fn is_revoked(chain: &[CertificateDer<'_>], settings: &Settings) -> bool {
+    verify_client(chain, settings, valid_from(chain)) == Err(CertificateError::Revoked.into())
+}
+
 pub(crate) fn expiry(parts: &Parts) -> Expiry {
     let chain = parts.own.as_ref().map_or(&[][..], |(chain, _)| chain);
-    // A time at which the chain is valid, so that its CA is found after it has expired too.
-    let valid_at = parsed(chain).map(|one| one.validity().not_before.timestamp()).max();
     let issuers = parts.ca.chunks(1).filter(|ca| {
         let mut roots = RootCertStore::empty();
         roots.add_parsable_certificates(ca.iter().cloned());
-        valid_at.is_some_and(|at| verify_server(chain, &roots, unix_time(at)).is_ok())
+        verify_server(chain, &roots, valid_from(chain)).is_ok()
     });
     Expiry {
         own: earliest_expiry(chain),
         ca: issuers.filter_map(earliest_expiry).max(),
         client_ca: earliest_expiry(&parts.client_ca),
     }
+}
+
+pub(crate) fn subject(parts: &Parts) -> Subject {
+    let own = parts.own.as_ref().and_then(|(chain, _)| chain.first());
+    own.map(|certificate| Subject::of(certificate)).unwrap_or_default()
+}
+
+/// Rejects a new subject that other nodes would not recognize when they next connect.
+pub(crate) fn check_subject(
+    options: &TlsOptions,
+    old: &Parts,
+    new: &Parts,
+) -> Result<(), TlsError> {
+    let Some(own) = options.own.as_ref().filter(|_| options.fixed_subject) else { return Ok(()) };
+    let (old, new) = (subject(old), subject(new));
+    if old.text == new.text || old.common_name.or(new.common_name).is_none() {
+        return Ok(());
+    }
+    let (old, new) = (old.text, new.text);
+    let message = format!(
+        "the subject changed from {old:?} to {new:?}, so other nodes would not recognize this \
+         node; first set `tls_node_names` on every node"
+    );
+    Err(TlsError::new(&own.certificate, message))
+}
+
+/// Removes the intermediates that are CAs for clients, which may be below the nodes' CA. Keys are
+/// compared, because a CA can have several certificates.
+pub(crate) fn without_client_cas<'a>(
+    chain: &[CertificateDer<'a>],
+    parts: &Parts,
+) -> Vec<CertificateDer<'a>> {
+    let keys: Vec<_> =
+        parsed(&parts.client_ca).map(|ca| ca.tbs_certificate.subject_pki.raw).collect();
+    let is_kept = |der: &&CertificateDer<'_>| {
+        parse_x509_certificate(der).is_ok_and(|(_, ca)| !keys.contains(&ca.public_key().raw))
+    };
+    chain.iter().take(1).chain(chain.iter().skip(1).filter(is_kept)).cloned().collect()
 }
 
 /// Verifies that one of `roots` issued a chain for a server, whatever its host.
@@ -121,7 +167,12 @@ pub(crate) fn defects(
             Ok(()) if expiry(parts).ca.is_some_and(|end| now > end) => {
                 defects.push(format!("the certificate's CA in {ca} has expired"));
             }
-            Ok(()) => {}
+            Ok(()) => {
+                let chain = without_client_cas(chain, parts);
+                if verify_server(&chain, &settings.roots, unix_time(now)).is_err() {
+                    defects.push("a CA in `tls_client_ca` issued the certificate".to_owned());
+                }
+            }
         }
     }
     let uncovered = options.hosts.iter().filter(|host| !is_valid_for(&chain[0], host));

@@ -145,8 +145,9 @@ impl Builder<'_> {
     }
 
     fn verifier_error(&self, error: &VerifierBuilderError) -> TlsError {
-        let path = self.options.crl.as_deref().unwrap_or(Path::new("tls_client_ca"));
-        TlsError::new(path, error)
+        let path = self.options.crl.as_deref().unwrap_or(Path::new("TLS"));
+        let advice = "only version 2 lists are supported; set `crlnumber` for `openssl ca -gencrl`";
+        TlsError::new(path, format!("{error} ({advice})"))
     }
 
     fn own_error(&self, error: &rustls::Error) -> TlsError {

@@ -108,23 +108,36 @@ impl Tls {
     pub async fn reload(&self) {
         // First, so that connections that start in the meantime do not read too.
         self.state.lock().checked_at = Instant::now();
+        // On its own, so that no other file can keep a revocation from taking effect.
+        if let Some(path) = self.options.crl.clone() {
+            let old = self.loaded();
+            let current = ottla_host::blocking(move || old.texts.with_current(&path)).await;
+            // An error recurs below.
+            if let Ok(Ok(texts)) = current {
+                drop(self.replace(texts, false));
+            }
+        }
         let texts = read(&self.options).await;
-        let rejected = texts.and_then(|texts| self.replace(texts)).err();
+        let rejected = texts.and_then(|texts| self.replace(texts, true)).err();
         let rejected = rejected.map(|why| format!("the previous certificates stay in use: {why}"));
         let defects = self.loaded().defects(&self.options);
         self.report(defects.iter().map(TlsError::to_string).chain(rejected).collect());
     }
 
-    fn replace(&self, texts: Texts) -> Result<(), TlsError> {
+    fn replace(&self, texts: Texts, rejects_defects: bool) -> Result<(), TlsError> {
         let old = self.loaded();
         if texts == old.texts {
             return Ok(());
         }
         let new = Loaded::new(&self.options, texts, old.generation + 1)?;
         let known = old.defects(&self.options);
-        if let Some(defect) = new.defects(&self.options).iter().find(|one| !known.contains(one)) {
+        if let Some(defect) =
+            new.defects(&self.options).iter().find(|one| rejects_defects && !known.contains(one))
+        {
             return Err(defect.clone());
         }
+        #[cfg(feature = "server")]
+        inspect::check_subject(&self.options, &old.parts, &new.parts)?;
         tracing::info!("certificates were reloaded");
         self.state.lock().loaded = Arc::new(new);
         Ok(())
@@ -151,21 +164,27 @@ impl Tls {
     /// The subject of this end's certificate.
     #[must_use]
     pub fn subject(&self) -> Subject {
-        let loaded = self.loaded();
-        let own = loaded.parts.own.as_ref().and_then(|(chain, _)| chain.first());
-        own.map(|certificate| Subject::of(certificate)).unwrap_or_default()
+        inspect::subject(&self.loaded().parts)
     }
 
-    /// Whether a CA for servers issued a peer's chain for a server.
+    /// Whether the nodes' CA issued a peer's chain for a server, and not through a CA for clients.
     #[must_use]
     pub fn trusts_as_server(&self, chain: &[Box<[u8]>]) -> bool {
-        inspect::verify_server(&der(chain), &self.loaded().settings.roots, UnixTime::now()).is_ok()
+        let loaded = self.loaded();
+        let chain = inspect::without_client_cas(&der(chain), &loaded.parts);
+        inspect::verify_server(&chain, &loaded.settings.roots, UnixTime::now()).is_ok()
     }
 
     /// Whether a handshake with a client's chain would succeed now.
     #[must_use]
     pub fn trusts_as_client(&self, chain: &[Box<[u8]>]) -> bool {
         inspect::verify_client(&der(chain), &self.loaded().settings, UnixTime::now()).is_ok()
+    }
+
+    /// Whether a peer's chain is revoked, even if it has also expired.
+    #[must_use]
+    pub fn is_revoked(&self, chain: &[Box<[u8]>]) -> bool {
+        inspect::is_revoked(&der(chain), &self.loaded().settings)
     }
 }
 

@@ -46,7 +46,7 @@ impl NodeConfig {
     #[must_use]
     pub fn warnings(&self) -> Vec<String> {
         let any_issuer = (self.oauth_jwks.is_some() && self.oauth_issuer.is_none()).then_some(
-            "`oauth_issuer` is not set: tokens of every issuer that shares these keys are accepted",
+            "`oauth_issuer` is not set: a key is valid for the issuer that it states, or else for any. Entra needs the option",
         );
         self.misspelled.iter().cloned().chain(any_issuer.map(str::to_owned)).collect()
     }

@@ -105,6 +105,7 @@ impl NodeConfig {
             client_ca,
             crl: inherit(&set.tls_crl, &self.tls_crl),
             hosts,
+            fixed_subject: is_default && identifies && self.tls_node_names.is_empty(),
         };
         let (mode, authentication) = (set.tls.unwrap_or(self.tls), set.authentication.clone());
         ListenerConfig { name: name.to_owned(), grpc, kafka, authentication, mode, tls }
@@ -213,9 +214,19 @@ impl ListenerConfig {
             (methods.is_some() && !has_access_control, "authentication", "needs `access_control`"),
             (methods == Some(0), "authentication", "expected at least one method"),
             (
-                self.lists(Node) && (!is_default || methods != Some(1) || self.kafka.is_some()),
+                self.lists(Node) && !is_default,
                 "authentication",
-                "`node` stands alone at the top level, and excludes `kafka_listen` there",
+                "nodes use only the default listener",
+            ),
+            (
+                self.lists(Node) && methods != Some(1),
+                "authentication",
+                "`node` excludes other methods",
+            ),
+            (
+                self.lists(Node) && self.kafka.is_some(),
+                "kafka_listen",
+                "this listener is reserved for nodes; move the Kafka port to a named listener",
             ),
             (
                 self.lists(Certificate) && !(has_tls && has_ca),

@@ -1,7 +1,7 @@
 //! Parses the value of each option: from text, as in a variable or a flag, and from the file's
 //! TOML.
 
-use super::{ConfigError, HostPort};
+use super::{AuthMethod, ConfigError, HostPort};
 use crate::log_filter;
 use ottla_metadata::records::{
     ConfigError as NotAValue, NodeDefault, NodeOption, NodeOptions, NodeValue, node_options,
@@ -37,7 +37,7 @@ pub(super) fn typed(option: &NodeOption, text: &str) -> Result<toml::Value, Conf
         },
         NodeValue::List => {
             let parts = text.split(',').map(str::trim).filter(|part| !part.is_empty());
-            toml::Value::Array(parts.map(|part| part.to_owned().into()).collect())
+            list(option, parts.map(|part| part.to_owned().into()).collect())?
         }
         NodeValue::Voters => {
             let mut table = toml::Table::new();
@@ -63,7 +63,7 @@ pub(super) fn of_file(option: &NodeOption, value: toml::Value) -> Result<toml::V
         (NodeValue::Number(..) | NodeValue::Limit(..), value @ toml::Value::Integer(_))
         | (NodeValue::Flag, value @ toml::Value::Boolean(_)) => Ok(value),
         (NodeValue::List, toml::Value::Array(parts)) if parts.iter().all(is_text) => {
-            Ok(toml::Value::Array(parts))
+            list(option, parts)
         }
         (NodeValue::Voters, toml::Value::Table(voters)) if voters.values().all(is_text) => {
             let voter = |(id, text): (String, toml::Value)| {
@@ -74,6 +74,14 @@ pub(super) fn of_file(option: &NodeOption, value: toml::Value) -> Result<toml::V
         }
         (_, value) => Err(not(option, &value.to_string(), &option.info().takes)),
     }
+}
+
+fn list(option: &NodeOption, parts: Vec<toml::Value>) -> Result<toml::Value, ConfigError> {
+    for part in parts.iter().filter(|_| option.name == "authentication") {
+        let method = part.clone().try_into::<AuthMethod>();
+        method.map_err(|error| ConfigError::invalid(option.name, error.message().to_owned()))?;
+    }
+    Ok(parts.into())
 }
 
 fn address(option: &NodeOption, text: &str) -> Result<HostPort, ConfigError> {

@@ -39,11 +39,19 @@ pub(super) fn misspelled(variable: &str) -> Option<String> {
     if is_option {
         return None;
     }
-    let suggestion = if name.starts_with("LISTENER") {
-        "OTTLA_LISTENERS_<NAME>_<OPTION>".to_owned()
-    } else {
-        format!("OTTLA_{}", nearest(&lowercase, node_options().map(|it| it.name))?.to_uppercase())
-    };
+    let options = || node_options().map(|option| option.name);
+    let suggestion =
+        match lowercase.strip_prefix("listeners_").or(lowercase.strip_prefix("listener_")) {
+            Some(path) => {
+                let splits = path.match_indices('_').map(|(at, _)| (&path[..at], &path[at + 1..]));
+                let mut found =
+                    splits.filter_map(|(name, key)| Some((name, nearest(key, options())?)));
+                let (name, option) = found.next().unwrap_or(("<name>", "<option>"));
+                format!("listeners_{name}_{option}")
+            }
+            None => nearest(&lowercase, options())?.to_owned(),
+        };
+    let suggestion = format!("OTTLA_{}", suggestion.to_uppercase());
     Some(format!("unknown variable {variable} is ignored; did you mean {suggestion}?"))
 }
 
@@ -57,7 +65,7 @@ mod tests {
             ("OTTLA_ACCES_CONTROL", "OTTLA_ACCESS_CONTROL?"),
             ("OTTLA_TLS_CERT", "OTTLA_TLS_CERTIFICATE?"),
             ("OTTLA_tls", "OTTLA_TLS?"),
-            ("OTTLA_LISTENERS_OUT_LISTN", "<NAME>_<OPTION>"),
+            ("OTTLA_LISTENERS_OUT_KAFKA_LISTN", "OTTLA_LISTENERS_OUT_KAFKA_LISTEN?"),
         ] {
             assert!(misspelled(variable).is_some_and(|it| it.contains(suggestion)), "{variable}");
         }

@@ -205,10 +205,13 @@ fn a_listener_that_cannot_work_is_rejected() {
         (&[("listeners.default.listen", "127.0.0.1:1")], "cannot name a listener"),
         (&[port, ("listeners.out.tls", "require")], "`tls_certificate`: needed"),
         (&[port, ("listeners.out.authentication", "plain")], "needs `access_control`"),
-        (&[port, on, nodes, ("listeners.out.authentication", "node")], "stands alone"),
-        (&[port, on, nodes, ("listeners.out.authentication", "ldap")], "expected one of"),
+        (&[port, on, nodes, ("listeners.out.authentication", "node")], "only the default listener"),
+        (
+            &[port, on, nodes, ("listeners.out.authentication", "ldap")],
+            "`authentication`: unknown variant `ldap`",
+        ),
         (&[port, on, nodes, ("listeners.out.authentication", "certificate")], "needs `tls`"),
-        (&[on, nodes, ("kafka_listen", "127.0.0.1:1")], "excludes `kafka_listen`"),
+        (&[on, nodes, ("kafka_listen", "127.0.0.1:1")], "reserved for nodes"),
         (&[("http_listener", "out")], "no listener is named"),
     ] {
         let error = load(GOOD, flags).expect_err(expected);

@@ -110,6 +110,8 @@ async fn certificates_identify_their_owners_until_they_are_revoked() -> anyhow::
         let network = network(guarded.issue(&clients, &carol)?).await?;
         connections.push(Connection::open_over(&*network, &address).await?);
     }
+    // A broken renewal must not hold the revocation back.
+    fs::write(guarded.ca.with_file_name("node.pem"), "")?;
     revoke(&clients, &crl, &[7])?;
     let request = ApiVersionsRequest::default();
     wait_until("the revoked certificate's connection is closed", async || {

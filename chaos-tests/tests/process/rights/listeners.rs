@@ -161,6 +161,11 @@ async fn clients_stay_on_the_listener_that_they_came_through() -> anyhow::Result
     assert_eq!(connection.log_in("alice", PASSWORD).await?, ErrorCode::None);
     let brokers = connection.ask(12, &all_topics).await?.brokers;
     assert_eq!(Vec::from_iter(brokers.iter().map(|it| format!("{}:{}", it.host, it.port))), kafka);
+    // As Java's consumer looks up the topics that a pattern has matched.
+    let topic_id = connection.ask(12, &all_topics).await?.topics[0].topic_id;
+    let topics = Some(vec![MetadataTopicName { topic_id, name: Some(String::new()) }]);
+    let found = connection.ask(12, &MetadataRequest { topics, ..Default::default() }).await?;
+    assert_eq!((found.topics[0].error_code, found.topics[0].topic_id), (ErrorCode::None, topic_id));
     let find = FindCoordinatorRequest { key: "readers".to_owned(), ..Default::default() };
     assert_eq!(connection.ask(3, &find).await?.host, OUTSIDE);
 

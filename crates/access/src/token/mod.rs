@@ -201,7 +201,7 @@ fn wrong(error: jsonwebtoken::errors::Error) -> Refused {
     Refused::Wrong(match error.kind() {
         ErrorKind::InvalidSignature => "its signature is wrong".to_owned(),
         ErrorKind::InvalidAudience => "it was made for somebody else (`aud`)".to_owned(),
-        ErrorKind::InvalidIssuer => "its issuer (`iss`) is not `oauth_issuer`".to_owned(),
+        ErrorKind::InvalidIssuer => "its issuer (`iss`) is not `oauth_issuer` or, without that option, the issuer of its key".to_owned(),
         ErrorKind::Json(error) if error.to_string().contains("unknown variant") => {
             return unsupported_algorithm();
         }

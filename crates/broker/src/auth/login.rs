@@ -191,7 +191,13 @@ impl Authorizer {
     fn reject_password(&self, session: &Session, name: &str) -> ApiError {
         // People type passwords into the name field, so only an existing user is recorded.
         let user = self.image().access.user(name).map(|_| name);
-        let error = self.check_joined().err().unwrap_or_else(invalid_credentials);
+        let error = self.check_joined().err().unwrap_or_else(|| {
+            let mut error = invalid_credentials();
+            if self.image().access.decoy_key().is_none() {
+                error.message.push_str(": the cluster has no users yet");
+            }
+            error
+        });
         self.reject(session, user, error)
     }
 

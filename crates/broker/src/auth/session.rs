@@ -100,18 +100,19 @@ impl Session {
         Principal::new(name.as_deref().unwrap_or(ANONYMOUS), self.host, Proof::Connection)
     }
 
-    /// Whether a client's certificate has expired, was revoked or is no longer trusted. Nodes are
-    /// exempt: their connections outlive a renewal, and closing them would cause failovers.
+    /// Whether the peer's certificate has expired, was revoked or is no longer trusted. For a node
+    /// only revocation counts: its connections outlive a renewal, and closing them causes a failover.
     pub(crate) fn has_lost_trust(&self, authorizer: &Authorizer) -> bool {
         let Some((subject, tls)) = self.subject.as_ref().zip(self.listener.tls.as_ref()) else {
             return false;
         };
         let generation = tls.generation();
-        let may_have_changed = self.verified_with.swap(generation, Relaxed) != generation
-            || subject.expires_at < crate::now_ms() / 1000;
-        may_have_changed
-            && !self.principal(authorizer).is_node()
-            && !tls.trusts_as_client(chain(&self.peer))
+        let has_changed = self.verified_with.swap(generation, Relaxed) != generation;
+        if self.principal(authorizer).is_node() {
+            return has_changed && tls.is_revoked(chain(&self.peer));
+        }
+        let has_expired = subject.expires_at < crate::now_ms() / 1000;
+        (has_changed || has_expired) && !tls.trusts_as_client(chain(&self.peer))
     }
 
     /// The subject of the peer's certificate, for messages.

@@ -94,7 +94,7 @@ impl Connections {
         self.refused.load(Relaxed)
     }
 
-    /// Closes the connections of clients whose certificates are no longer valid. Blocks.
+    /// Closes the connections whose certificates are no longer valid. Blocks.
     pub fn close_untrusted(&self, authorizer: &Authorizer) {
         let all: Vec<_> = self.open.lock().by_id.values().cloned().collect();
         for connection in all.iter().filter(|one| one.session.has_lost_trust(authorizer)) {

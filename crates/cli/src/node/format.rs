@@ -28,7 +28,8 @@ use anyhow::{Context as _, bail};
 use ottla_cli::failure::diagnose;
 use ottla_cli::flags::duration;
 use ottla_cli::output::{self, Format};
-use ottla_client::{Client, ClientOptions, HostPort, UserChange};
+use ottla_client::v1::ErrorReason;
+use ottla_client::{Client, ClientError, ClientOptions, HostPort, UserChange};
 use ottla_host::Tcp;
 use ottla_node::config::NodeConfig;
 use serde_json::json;
@@ -84,13 +85,21 @@ pub(super) async fn run(args: &Args) -> anyhow::Result<ExitCode> {
     let config = args.options.load()?;
     // Only this first data directory holds the metadata log, and with it the node's votes.
     if args.join && is_blank(&config.data_dir)? {
-        see_cluster(&config, args.timeout).await.with_context(|| {
-            format!(
-                "{} is blank and was not formatted: --join expects a majority of the voters of \
-                 cluster {} to answer; to found a new cluster, format without it",
-                config.data_dir.display(),
-                config.cluster_id
-            )
+        see_cluster(&config, args.timeout).await.map_err(|error| {
+            let advice = match error.downcast_ref().and_then(ClientError::reason) {
+                Some(ErrorReason::AccessDenied) => {
+                    "the voters do not accept this node's certificate as a node's; add one of \
+                         its names to their `tls_node_names`"
+                        .to_owned()
+                }
+                _ => format!(
+                    "--join expects a majority of the voters of cluster {} to answer; to found a \
+                     new cluster, format without it",
+                    config.cluster_id
+                ),
+            };
+            let dir = config.data_dir.display();
+            error.context(format!("{dir} is blank and was not formatted: {advice}"))
         })?;
     }
     let formatted = ottla_node::format(&config)?;

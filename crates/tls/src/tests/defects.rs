@@ -3,7 +3,9 @@
 use super::{DAY, Office};
 use crate::{Authority, ClientAuth, Subject, Tls, TlsOptions};
 use rcgen::ExtendedKeyUsagePurpose::{ClientAuth as Client, ServerAuth as Server};
-use rcgen::{CertificateParams, DistinguishedName, DnType, DnValue, Issuer, KeyPair};
+use rcgen::{
+    BasicConstraints, CertificateParams, DistinguishedName, DnType, DnValue, IsCa, Issuer, KeyPair,
+};
 use std::fs;
 use time::OffsetDateTime;
 
@@ -71,6 +73,39 @@ async fn a_known_defect_does_not_block_a_renewal() {
     reissue(&office, &office, |_| {});
     tls.reload().await;
     assert_eq!((tls.generation(), tls.problems().len()), (1, 1));
+}
+
+#[tokio::test]
+async fn a_reload_keeps_the_subject_by_which_nodes_recognize_each_other() {
+    let office = Office::open();
+    let options = TlsOptions { fixed_subject: true, ..options(&office) };
+    let tls = Tls::open(options).await.expect("good files");
+    reissue(&office, &office, |it| it.distinguished_name.push(DnType::CommonName, "other"));
+    tls.reload().await;
+    assert!(tls.generation() == 0 && tls.problems()[0].contains("tls_node_names"));
+    office.issue("node-1", &["node-1"], 2 * DAY);
+    tls.reload().await;
+    assert_eq!((tls.generation(), tls.problems()), (1, vec![]));
+}
+
+#[tokio::test]
+async fn a_client_ca_below_the_nodes_ca_issues_no_nodes() {
+    let root = Office::open();
+    let (key, mut params) = (KeyPair::generate().expect("a key"), CertificateParams::default());
+    params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
+    params.distinguished_name.push(DnType::CommonName, "clients");
+    let root_key = KeyPair::from_pem(&root.ca.key).expect("a key");
+    let signer = Issuer::from_ca_cert_pem(&root.ca.certificate, root_key).expect("a CA");
+    let intermediate = params.signed_by(&key, &signer).expect("signed");
+    fs::write(root.path("clients.pem"), intermediate.pem()).expect("written");
+    let leaf = CertificateParams::new(["node-1".to_owned()]).expect("a host");
+    let leaf = leaf.signed_by(&KeyPair::generate().expect("a key"), &Issuer::new(params, key));
+    let chain = [leaf.expect("signed").der()[..].into(), intermediate.der()[..].into()];
+
+    for (client_ca, is_node) in [(None, true), (Some(root.path("clients.pem")), false)] {
+        let tls = Tls::open(TlsOptions { client_ca, ..options(&root) }).await.expect("good files");
+        assert_eq!((tls.trusts_as_client(&chain), tls.trusts_as_server(&chain)), (true, is_node));
+    }
 }
 
 #[tokio::test]

@@ -71,6 +71,8 @@ def metadata(peer: Peer, version: int) -> None:
     if version >= 12:
         known = {"TopicId": peer.topic_id(topic), "Name": None}
         peer.ask("by id", "Metadata", version, Topics=[known], **creation)
+        as_java = {**known, "Name": ""}
+        peer.ask("by id with an empty name", "Metadata", version, Topics=[as_java], **creation)
         unknown = {"TopicId": uuid.UUID(int=12345), "Name": None}
         peer.ask("unknown id", "Metadata", version, Topics=[unknown], **creation)
         both = {"TopicId": peer.topic_id(topic), "Name": topic}
