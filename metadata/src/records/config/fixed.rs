@@ -33,8 +33,8 @@ pub(super) const FIXED: &[NodeOption] = &[
         "advertise",
         NodeValue::Address,
         NodeDefault::None,
-        "Address, HOST:PORT, that clients and other nodes are told. Where there is none, \
-         `listen`, which then must not be a wildcard.",
+        "The address, HOST:PORT, that clients and other nodes connect to. Default: `listen`, \
+         which then must not be a wildcard.",
     ),
     fixed(
         "authentication",
@@ -48,82 +48,80 @@ pub(super) const FIXED: &[NodeOption] = &[
         "auto_create_topics",
         NodeValue::Flag,
         NodeDefault::Flag(false),
-        "Whether a Kafka client that asks for a topic which does not exist has it created, \
-         with `num_partitions` partitions.",
+        "Whether a Kafka client's request for a missing topic creates it, with `num_partitions` \
+         partitions.",
     ),
     fixed(
         "cluster_id",
         NodeValue::Text,
         NodeDefault::None,
-        "Name of the cluster: 1 to 64 of [A-Za-z0-9_-], the same on every node.",
+        "The cluster's name: 1 to 64 characters of [A-Za-z0-9_-]. Must be the same on every node.",
     ),
     fixed(
         "console",
         NodeValue::Flag,
         NodeDefault::None,
-        "Whether the HTTP port has a page for people, at /console/. Where nothing is said, only \
-         with `dev`.",
+        "Whether the HTTP port serves the web console at /console/. Default: only with `dev`.",
     ),
     fixed(
         "console_writes",
         NodeValue::Flag,
         NodeDefault::None,
-        "Whether the console may change something although `access_control` is not on. Where \
-         nothing is said, only with `dev`.",
+        "Whether the console may make changes while `access_control` is not on. Default: only \
+         with `dev`.",
     ),
     fixed(
         "data_dir",
         NodeValue::Text,
         NodeDefault::None,
-        "Where the node keeps everything: the metadata, and partitions. Formatted once, by \
-         `ottla node format`.",
+        "The directory for metadata and partitions. Format it once with `ottla node format`.",
     ),
     fixed(
         "dev",
         NodeValue::Flag,
         NodeDefault::Flag(false),
-        "Formats a blank data directory by itself, and lets a voter that lost its disk come \
-         back blank. Never for data that matters.",
+        "Development mode: formats a blank data directory automatically, and lets a voter that \
+         lost its disk rejoin with a blank one. Do not use it in production.",
     ),
     fixed(
         "election_timeout_max_ms",
         MS,
         NodeDefault::Number(300),
-        "Longest time without a Raft leader before a voter stands for election: each election \
-         draws one between this and the shortest.",
+        "The maximum time without a Raft leader before a voter starts an election. Each timeout \
+         is chosen at random between the minimum and this value.",
     ),
     fixed(
         "election_timeout_min_ms",
         MS,
         NodeDefault::Number(150),
-        "Shortest time without a Raft leader before a voter stands for election.",
+        "The minimum time without a Raft leader before a voter starts an election.",
     ),
     fixed(
         "extra_data_dirs",
         NodeValue::List,
         NodeDefault::None,
-        "Further directories for partitions, each on a disk of its own. One that is missing \
-         or fails takes only what lies there offline.",
+        "Additional directories for partitions, each on its own disk. If one is missing or fails, \
+         only its replicas go offline.",
     ),
     fixed(
         "group_session_timeout_ms",
         GROUP_SESSION,
         NodeDefault::Number(10_000),
-        "Silence after which a member of a consumer group is put out and others read its \
-         partitions; the members are told. The same on every node: each may coordinate.",
+        "The time without a heartbeat after which a gRPC consumer is removed from its group and \
+         its partitions are reassigned. Must be the same on every node.",
     ),
     fixed(
         "heartbeat_interval_ms",
         MS,
         NodeDefault::Number(100),
-        "How often the node tells the controller that it lives.",
+        "The interval between heartbeats to the controller.",
     ),
     fixed(
         "http_listen",
         NodeValue::Listen,
         NodeDefault::Text("127.0.0.1:7501"),
-        "Address, IP:PORT, that probes and metrics are asked for at: /livez, /readyz, \
-         /startupz, /metrics, /public_metrics.",
+        "The bind address, IP:PORT, for probes and metrics: /livez, /readyz, /startupz, /metrics \
+         and /public_metrics.",
     ),
     fixed(
         "http_listener",
@@ -136,95 +134,94 @@ pub(super) const FIXED: &[NodeOption] = &[
         "http_tls",
         NodeValue::Word(&["allow", "require"]),
         NodeDefault::Text("allow"),
-        "Where `tls` is on: whether probes and metrics are also answered without it.",
+        "Whether the HTTP port also accepts plaintext connections when `tls` is on.",
     ),
     fixed(
         "journal_bytes",
         NodeValue::Number(0, 1024 * 1024 * 1024),
         NodeDefault::Number(64 * 1024 * 1024),
-        "Size of the journal in each data directory, through which small writes to many \
-         partitions share one sync. A start after a crash reads it into memory. 0: every \
-         partition syncs its own files.",
+        "The size of the journal in each data directory, which lets small writes to many \
+         partitions share one sync. Crash recovery reads it into memory. With 0, every partition \
+         syncs its own files.",
     ),
     fixed(
         "kafka_advertise",
         NodeValue::Address,
         NodeDefault::None,
-        "Address, HOST:PORT, that Kafka's clients are told. Where there is none, the host that \
-         `advertise` names and the port of `kafka_listen`.",
+        "The address, HOST:PORT, that Kafka clients connect to. Default: the host of `advertise` \
+         and the port of `kafka_listen`.",
     ),
     fixed(
         "kafka_listen",
         NodeValue::Listen,
         NodeDefault::None,
-        "Address, IP:PORT, at which the node speaks Kafka's protocol. Where there is none, it \
-         does not.",
+        "The bind address, IP:PORT, for the Kafka protocol. Default: disabled.",
     ),
     fixed(
         "listen",
         NodeValue::Listen,
         NodeDefault::Text("127.0.0.1:7401"),
-        "Address, IP:PORT, that the gRPC port binds to.",
+        "The bind address, IP:PORT, for gRPC.",
     ),
     fixed(
         "log_format",
         NodeValue::Word(&["text", "json"]),
         NodeDefault::Text("text"),
-        "How log lines are written, on standard error.",
+        "The format of the log, which is written to standard error.",
     ),
     fixed(
         "max_connection_bytes",
         NodeValue::Number(MAX_GRPC_MESSAGE_BYTES as u64, MAX_NODE_MEMORY_BYTES),
         NodeDefault::Number(32 * 1024 * 1024),
-        "Bytes of requests that the node holds for one connection, and as many of answers. \
-         What is more waits until the caller has sent the rest, or read.",
+        "The maximum bytes of requests, and separately of responses, that the node buffers for \
+         one connection. At the limit, the connection waits for the client.",
     ),
     fixed(
         "max_connections",
         NodeValue::Number(16, 1_000_000),
         NodeDefault::Number(4096),
-        "Connections of clients and other nodes, to the gRPC port and to Kafka's. For one more \
-         the one that has been silent longest is closed. Each takes an open file.",
+        "The maximum number of gRPC and Kafka connections from clients and nodes. At the limit, a \
+         new connection closes the one that has been idle longest. Each uses a file descriptor.",
     ),
     fixed(
         "max_lag_partitions",
         NodeValue::Number(0, 1_000_000),
         NodeDefault::Number(1_000),
-        "Partitions of consumer groups whose lag `/metrics` shows, two series each, for the \
-         groups that the node coordinates. Groups that come last by name are only counted.",
+        "The maximum number of partitions for which `/metrics` reports the lag of this node's \
+         consumer groups, with two series each. Beyond it, the last groups by name are only \
+         counted.",
     ),
     fixed(
         "max_requests_per_connection",
         NodeValue::Number(16, 1_000_000),
         NodeDefault::Number(8192),
-        "Requests and streams that one connection has open; a consumer has one for each \
-         partition. Further ones are refused (OVERLOADED).",
+        "The maximum number of requests and streams in flight on one connection. A consumer uses \
+         one per partition. Further requests fail with OVERLOADED.",
     ),
     fixed(
         "metrics_users",
         NodeValue::List,
         NodeDefault::None,
-        "Users that may read the metrics without an ACL. ANONYMOUS allows everybody.",
+        "Users that may read the metrics without an ACL. ANONYMOUS allows everyone.",
     ),
     fixed(
         "node_id",
         NodeValue::Number(1, MAX_LONG),
         NodeDefault::None,
-        "The node's number, unique in the cluster.",
+        "The node's id. Must be unique in the cluster.",
     ),
     fixed(
         "offsets_retention_ms",
         MS,
         NodeDefault::Number(7 * 24 * 3_600_000),
-        "How long committed offsets are kept once their group has no members, or none that \
-         reads their topic. The same on every node: each may coordinate.",
+        "How long committed offsets are kept after their group becomes empty or unsubscribes from \
+         their topic. Must be the same on every node.",
     ),
     fixed(
         "oauth_audience",
         NodeValue::Text,
         NodeDefault::None,
-        "For whom tokens must be made (`aud`), with `oauth_jwks`: one for another service is \
-         refused.",
+        "The required audience of tokens (`aud`). Needed with `oauth_jwks`.",
     ),
     fixed(
         "oauth_issuer",
@@ -237,47 +234,46 @@ pub(super) const FIXED: &[NodeOption] = &[
         "oauth_jwks",
         NodeValue::Text,
         NodeDefault::None,
-        "Public keys of the identity provider whose tokens are taken as logins (OAUTHBEARER), as \
-         a JWK set: a file, or the https address where it publishes them. They are read again \
-         every five minutes, and when a token has a new one.",
+        "The identity provider's public keys for token logins (OAUTHBEARER), as a JWK set: a file \
+         or an https URL. They are reloaded every five minutes, and for an unknown key id.",
     ),
     fixed(
         "oauth_user_claim",
         NodeValue::Text,
         NodeDefault::Text("sub"),
-        "What of a token is the user's name.",
+        "The token claim that contains the user name.",
     ),
     fixed(
         "otlp_endpoint",
         NodeValue::Text,
         NodeDefault::None,
-        "Where spans of writes are sent whose senders trace them: an OTLP collector (gRPC), \
-         such as http://localhost:4317. Where there is none, no spans are made.",
+        "The OTLP collector (gRPC) that receives the spans of traced writes, such as \
+         http://localhost:4317. Default: tracing is disabled.",
     ),
     fixed(
         "rack",
         NodeValue::Text,
         NodeDefault::None,
-        "Failure domain of the node; replicas are spread over racks.",
+        "The node's failure domain. Replicas are spread across racks.",
     ),
     fixed(
         "raft_heartbeat_ms",
         MS,
         NodeDefault::Number(50),
-        "Interval of the Raft leader's heartbeats.",
+        "The interval between the Raft leader's heartbeats.",
     ),
     fixed(
         "session_timeout_ms",
         MS,
         NodeDefault::Number(500),
-        "Silence after which the controller fences a node.",
+        "The time without a heartbeat after which the controller fences a node.",
     ),
     fixed(
         "tls",
         NodeValue::Word(&["off", "allow", "require"]),
         NodeDefault::Text("off"),
-        "Whether connections of clients and between nodes have TLS. `allow` takes both, for the \
-         time in which a running cluster changes from one to the other.",
+        "Whether client and node connections use TLS. `allow` also accepts plaintext, for \
+         migrating a running cluster.",
     ),
     fixed(
         "tls_ca",
@@ -290,22 +286,22 @@ pub(super) const FIXED: &[NodeOption] = &[
         "tls_certificate",
         NodeValue::Text,
         NodeDefault::None,
-        "File with the node's certificate, in PEM, for the hosts that it advertises; nodes show \
-         it to each other too.",
+        "PEM file with the node's certificate, which must cover its advertised hosts. The node \
+         also presents it to other nodes.",
     ),
     fixed(
         "tls_client_auth",
         NodeValue::Word(&["none", "requested", "required"]),
         NodeDefault::Text("none"),
-        "Whether clients must show a certificate, at the gRPC port and at Kafka's. One that is \
-         shown where it is requested must hold, too.",
+        "Whether gRPC, Kafka and console clients must present a certificate. With `requested` it \
+         is optional, but must be valid if presented.",
     ),
     fixed(
         "tls_client_ca",
         NodeValue::Text,
         NodeDefault::None,
-        "PEM file with further CAs for client certificates. Their certificates are never those \
-         of nodes.",
+        "PEM file with additional CAs for client certificates. Their certificates never identify \
+         nodes.",
     ),
     fixed(
         "tls_crl",
@@ -318,14 +314,14 @@ pub(super) const FIXED: &[NodeOption] = &[
         "tls_key",
         NodeValue::Text,
         NodeDefault::None,
-        "File with the key of the node's certificate, in PEM and without a password.",
+        "PEM file with the unencrypted private key of the node's certificate.",
     ),
     fixed(
         "tls_node_names",
         NodeValue::List,
         NodeDefault::None,
         "Common names, subjects or alternative names of other nodes' certificates, if their \
-         subjects differ from this node's. Nodes may do everything.",
+         subjects differ from this node's. Nodes have full access.",
     ),
     fixed(
         "tls_user_pattern",
@@ -339,15 +335,14 @@ pub(super) const FIXED: &[NodeOption] = &[
         "transaction_max_timeout_ms",
         NodeValue::Number(1_000, i32::MAX as u64),
         NodeDefault::Number(15 * 60 * 1_000),
-        "Longest time that a producer may give its transactions. Readers of committed records \
-         wait for so long behind one whose producer is gone. The same on every node: each may \
-         coordinate.",
+        "The maximum transaction timeout that a producer may request. An abandoned transaction \
+         can block read-committed consumers for this long. Must be the same on every node.",
     ),
     fixed(
         "voters",
         NodeValue::Voters,
         NodeDefault::None,
-        "The voters that a new cluster begins with, the same on each of them. A node that is \
-         not among them joins the cluster that they are.",
+        "The initial voters of a new cluster. Must be the same on all of them. A node that is not \
+         listed joins the cluster through them.",
     ),
 ];

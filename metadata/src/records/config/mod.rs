@@ -153,15 +153,15 @@ macro_rules! options {
 }
 
 options! {
-    /// What happens to old records: they are deleted, or compacted to the last of each key, or both.
+    /// Whether old records are deleted, compacted to the latest record of each key, or both.
     cleanup_policy: CleanupPolicy = "cleanup.policy",
         CleanupPolicy::Delete, CleanupPolicy::Delete, CleanupPolicy::CompactDelete;
-    /// How batches are compressed. The leader compresses those anew that come in another way.
+    /// The compression of stored batches. The leader recompresses batches that use another codec.
     compression_type: CompressionType = "compression.type",
         CompressionType::Producer, CompressionType::Producer, CompressionType::Zstd;
     /// How long compaction keeps a tombstone after it was first cleaned.
     delete_retention_ms: u64 = "delete.retention.ms", DAY_MS, 0, MAX_LONG;
-    /// What an acknowledgement means: the record is on disks, or in the memory of several nodes.
+    /// Whether an acknowledged record is synced to disk, or only in the memory of its replicas.
     durability: Durability = "durability", Durability::Disk, Durability::Disk, Durability::Memory;
     /// How many records may stay unsynced if no producer waits for a sync. The largest value means
     /// no limit.
@@ -169,43 +169,44 @@ options! {
     /// How long a record may stay unsynced if no producer waits for a sync. The largest value leaves
     /// it to the operating system.
     flush_ms: u64 = "flush.ms", MAX_LONG, 0, MAX_LONG;
-    /// Bytes of log for one index entry.
+    /// The bytes of log per index entry.
     index_interval_bytes: u32 = "index.interval.bytes", 4096, 0, i32::MAX.unsigned_abs();
-    /// Age at which records are compacted whatever the dirty ratio. The largest value: only the
-    /// ratio decides.
+    /// The age at which records are compacted regardless of the dirty ratio. The largest value
+    /// means no limit.
     max_compaction_lag_ms: u64 = "max.compaction.lag.ms", MAX_LONG, 1, MAX_LONG;
-    /// Largest record batch.
+    /// The maximum size of a record batch.
     max_message_bytes: u32 = "max.message.bytes",
         1024 * 1024, MIN_MAX_MESSAGE_BYTES, MAX_MAX_MESSAGE_BYTES;
-    /// How far a record's timestamp may be ahead of the leader's clock. A record from the year 58938
-    /// would keep its log for ever. The largest value means no limit.
+    /// How far a record's timestamp may be ahead of the leader's clock. A timestamp in the far
+    /// future would block retention. The largest value means no limit.
     message_timestamp_after_max_ms: u64 = "message.timestamp.after.max.ms", HOUR_MS, 0, MAX_LONG;
     /// How far a record's timestamp may be behind the leader's clock. The largest value means no
     /// limit.
     message_timestamp_before_max_ms: u64 = "message.timestamp.before.max.ms",
         MAX_LONG, 0, MAX_LONG;
-    /// The clock that sets the timestamps: the producer's, or the leader's.
+    /// Whether the producer or the leader sets timestamps.
     message_timestamp_type: TimestampType = "message.timestamp.type",
         TimestampType::CreateTime, TimestampType::CreateTime, TimestampType::LogAppendTime;
-    /// Share of the log that must be uncompacted before compaction is worth it.
+    /// The fraction of the log that must be uncompacted before compaction starts.
     min_cleanable_dirty_ratio: Ratio = "min.cleanable.dirty.ratio",
         Ratio::from_permille(500), Ratio::from_permille(0), Ratio::WHOLE;
-    /// Younger records are not compacted.
+    /// The minimum age of a record before it can be compacted.
     min_compaction_lag_ms: u64 = "min.compaction.lag.ms", 0, 0, MAX_LONG;
-    /// How many in-sync replicas a write with acks=all needs, at most the number of replicas. With
-    /// the default of 2 one of three replicas may be down, and no acknowledged record is on a single
-    /// disk only.
+    /// The number of in-sync replicas that a write with acks=all needs, capped at the number of
+    /// replicas. The default of 2 tolerates one failure among three replicas, and keeps every
+    /// acknowledged record on at least two disks.
     min_insync_replicas: u32 = "min.insync.replicas", 2, 1, u32::MAX;
-    /// The oldest segments are deleted as long as the others have this size; -1 keeps them.
+    /// The oldest segments are deleted while the rest of the partition has at least this size. -1
+    /// means no limit.
     retention_bytes: i64 = "retention.bytes", UNLIMITED, UNLIMITED, i64::MAX;
-    /// Age at which segments are deleted; -1 keeps them.
+    /// The age at which segments are deleted. -1 means no limit.
     retention_ms: i64 = "retention.ms", 7 * DAY_MS.cast_signed(), UNLIMITED, i64::MAX;
-    /// Size at which a segment is closed.
+    /// The size at which a new segment is started.
     segment_bytes: u64 = "segment.bytes", 1024 * 1024 * 1024, MIN_SEGMENT_BYTES, MAX_SEGMENT_BYTES;
-    /// Age at which a segment is closed.
+    /// The age at which a new segment is started.
     segment_ms: u64 = "segment.ms", 7 * DAY_MS, 1, MAX_LONG;
-    /// If no replica with all acknowledged records is alive, another one may lead. The records that
-    /// it lacks are lost.
+    /// Whether an out-of-sync replica may become leader when no replica with all acknowledged
+    /// records is available. The records that it lacks are lost.
     unclean_leader_election_enable: bool = "unclean.leader.election.enable", false, false, true;
 }
 

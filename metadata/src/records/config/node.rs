@@ -128,50 +128,48 @@ macro_rules! dynamic_options {
 }
 
 dynamic_options! {
-    /// Bytes a second that the node sends at most to followers that are behind and
-    /// not in sync, all together. 0: no limit; those in sync go first anyway.
+    /// The maximum total rate at which the node replicates to out-of-sync followers. 0 means no
+    /// limit. In-sync followers always have priority.
     catch_up_bytes_per_second: u64 = COPY_SPEED, NodeDefault::Number(0);
-    /// What each client id may write, read and ask for on the node, a second, such as
-    /// `*:producer_byte_rate=10485760,batch:request_rate=50`. Who asks for more is told to
-    /// wait, then refused (OVERLOADED).
+    /// Write, read and request rates per client id on this node, such as
+    /// `*:producer_byte_rate=10485760,batch:request_rate=50`. A client above its quota is
+    /// throttled, and a gRPC client that ignores this gets OVERLOADED.
     client_quotas: ClientQuotas = NodeValue::ClientQuotas, NodeDefault::Text("");
-    /// Free bytes of a data directory's disk below which it needs attention: the node's
-    /// log, `ottla cluster disk` and `/metrics` say so. At most 15 % of the disk count. 0:
-    /// never.
+    /// The free space below which the log, `ottla cluster disk` and `/metrics` report a data
+    /// directory. Capped at 15 % of the disk. 0 disables the alert.
     disk_alert_free_bytes: u64 = DISK_ROOM, NodeDefault::Number(20 * GIB);
-    /// Free bytes below which clients' writes to this disk are refused (DISK_FULL) until
-    /// there is a quarter more; below half of it, copies of other leaders' records too. At
-    /// most 5 % of the disk count. 0: until it is full.
+    /// The free space below which client writes to a disk fail with DISK_FULL, until it has 25 %
+    /// more than this. Below half of it, replication to the disk stops too. Capped at 5 % of the
+    /// disk. With 0, writes continue until the disk is full.
     disk_refuse_free_bytes: u64 = DISK_ROOM, NodeDefault::Number(GIB);
-    /// Memory for what was appended last: reads of it need no disk. 0: none.
+    /// The size of the cache for the newest records. 0 disables it.
     hot_tail_bytes: u64 = NodeValue::Number(0, MAX_NODE_MEMORY_BYTES),
         NodeDefault::Number(DEFAULT_HOT_TAIL_BYTES as u64);
-    /// How often the logs are looked at for records to compact.
+    /// The interval between checks for logs to compact.
     log_cleaner_backoff_ms: u64 = MS, NodeDefault::Number(15_000);
-    /// Bytes a second that compaction reads and writes at most.
+    /// The maximum rate at which compaction reads and writes.
     log_cleaner_bytes_per_second: u64 =
         NodeValue::Number(1, MAX_LONG), NodeDefault::Number(64 * MIB);
-    /// Memory for the keys of the compaction that runs.
+    /// The memory for the keys of a running compaction.
     log_cleaner_key_map_bytes: u64 = MEMORY, NodeDefault::Number(DEFAULT_KEY_MAP_BYTES as u64);
-    /// How often the logs are looked at for `flush.ms` and `flush.messages`.
+    /// The interval between checks of `flush.ms` and `flush.messages`.
     log_flush_check_ms: u64 = MS, NodeDefault::Number(1_000);
-    /// Which log lines are written.
+    /// The log level, or a filter by target.
     log_level: LogFilter = NodeValue::LogFilter, NodeDefault::Text("info");
-    /// How often the logs are looked at for records that are too old or too many.
+    /// The interval between checks of `retention.ms` and `retention.bytes`.
     log_retention_check_ms: u64 = MS, NodeDefault::Number(300_000);
-    /// Bytes of produce requests that the node holds at once; more are throttled.
+    /// The maximum bytes of produce requests in flight on the node. Further requests are throttled.
     max_in_flight_produce_bytes: u64 = IN_FLIGHT, NodeDefault::Number(64 * MIB);
-    /// Partitions of a topic whose creator names no number.
+    /// The default number of partitions of a new topic.
     num_partitions: u64 = NodeValue::Number(1, MAX_PARTITIONS_PER_TOPIC as u64),
         NodeDefault::Number(DEFAULT_PARTITIONS as u64);
-    /// Bytes a second that the node sends at most to followers that a reassignment
-    /// adds. 0: no limit.
+    /// The maximum rate at which the node replicates to replicas that a reassignment adds. 0 means
+    /// no limit.
     reassignment_bytes_per_second: u64 = COPY_SPEED, NodeDefault::Number(0);
-    /// A follower that has not caught up for so long leaves the ISR.
+    /// A follower that has not caught up for this long leaves the ISR.
     replica_lag_max_ms: u64 = MS, NodeDefault::Number(10_000);
-    /// How long the node, when it stops, tries to hand its leaderships over. Below
-    /// the ten seconds that container engines grant; a hand-over takes
-    /// milliseconds.
+    /// How long a stopping node tries to transfer its leaderships, which usually takes
+    /// milliseconds. The default is below the ten-second grace period of container engines.
     shutdown_timeout_ms: u64 = NodeValue::Number(0, MAX_NODE_MS), NodeDefault::Number(8_000);
 }
 
