@@ -121,6 +121,9 @@ pub struct NodeConfig {
     pub http_tls: HttpTls,
     /// Whether the HTTP port has the console.
     pub console: Option<bool>,
+    /// Host names of reverse proxies for the console.
+    #[serde(default)]
+    pub console_hosts: Vec<String>,
     /// Whether the console may change something without access control.
     pub console_writes: Option<bool>,
     /// Whether requests are refused that no ACL allows.

@@ -132,6 +132,7 @@ impl Node {
             routes: routes.clone(),
             allows_writes: self.config.console_writes.unwrap_or(self.config.dev),
             advertised_host: self.config.advertised().host,
+            proxy_hosts: self.config.console_hosts.clone(),
             requires_certificate: self.config.console_requires_certificate(),
         });
         let console = console.map(Console::router).unwrap_or_default();

@@ -14,11 +14,19 @@ pub(super) struct Guard {
     is_read_only: bool,
     /// The advertised host name. Set only without access control.
     name: Option<String>,
+    /// The `HOST[:PORT]` of each reverse proxy.
+    proxies: Vec<String>,
 }
 
 impl Guard {
-    pub(super) fn new(has_logins: bool, allows_writes: bool, host: String) -> Self {
-        Self { is_read_only: !has_logins && !allows_writes, name: (!has_logins).then_some(host) }
+    pub(super) fn new(
+        has_logins: bool,
+        allows_writes: bool,
+        host: String,
+        proxies: Vec<String>,
+    ) -> Self {
+        let (is_read_only, name) = (!has_logins && !allows_writes, (!has_logins).then_some(host));
+        Self { is_read_only, name, proxies }
     }
 
     pub(super) fn is_read_only(&self) -> bool {
@@ -29,11 +37,11 @@ impl Guard {
         self.check_origin(headers)?;
         let public = path.strip_prefix("/ottla.v1.").and_then(|call| call.split_once('/'));
         let Some((_, method)) = public else {
-            let message = "the console makes only calls of ottla.v1";
+            let message = "the console serves only the ottla.v1 API";
             return Err(ApiError::new(ErrorReason::AccessDenied, message));
         };
         if self.is_read_only && !READ_ONLY_PREFIXES.iter().any(|verb| method.starts_with(verb)) {
-            let message = "the console changes nothing here: access control is off, and \
+            let message = "the console is read-only: access control is off, and \
                            `console_writes` is not set";
             return Err(ApiError::new(ErrorReason::AccessDenied, message));
         }
@@ -46,19 +54,21 @@ impl Guard {
         let reject = |message: String| Err(ApiError::new(ErrorReason::AccessDenied, message));
         let text = |name| headers.get(name).and_then(|value| value.to_str().ok());
         let host = text(header::HOST).unwrap_or_default();
+        let is_proxy = |host: &str| self.proxies.iter().any(|it| it.eq_ignore_ascii_case(host));
+        // Many proxies replace the `Host` header with the node's address.
         if let Some(origin) = text(header::ORIGIN)
-            && origin.split_once("://").map(|(_, authority)| authority) != Some(host)
+            && !origin.split_once("://").is_some_and(|(_, from)| from == host || is_proxy(from))
         {
-            return reject(format!("a page from {origin} may not call this node"));
+            return reject(format!("the origin {origin} is not in `console_hosts`"));
         }
-        let Some(name) = &self.name else { return Ok(()) };
+        let Some(name) = self.name.as_ref().filter(|_| !is_proxy(host)) else { return Ok(()) };
         let host = host.parse::<Authority>();
         let host = host.as_ref().map_or("", Authority::host);
         let is_address = host.trim_matches(['[', ']']).parse::<IpAddr>().is_ok();
         if is_address || host.eq_ignore_ascii_case("localhost") || host.eq_ignore_ascii_case(name) {
             return Ok(());
         }
-        reject(format!("without access control the console answers as `{name}`, not as `{host}`"))
+        reject(format!("the host `{host}` is neither `{name}` nor in `console_hosts`"))
     }
 }
 
@@ -70,7 +80,11 @@ mod tests {
     use prost::Message as _;
 
     fn guard(is_read_only: bool, name: Option<&str>) -> Guard {
-        Guard { is_read_only, name: name.map(str::to_owned) }
+        Guard {
+            is_read_only,
+            name: name.map(str::to_owned),
+            proxies: vec!["tools.example.org".to_owned()],
+        }
     }
 
     fn headers(pairs: &[(HeaderName, &'static str)]) -> HeaderMap {
@@ -120,6 +134,10 @@ mod tests {
             assert!(is_allowed(guard, "Ottla-1.example.org", Some("https://Ottla-1.example.org")));
             assert!(!is_allowed(guard, "localhost:7501", Some("http://localhost:8000")));
             assert!(!is_allowed(guard, "localhost:7501", Some("null")));
+            let proxy = Some("https://tools.example.org");
+            assert!(is_allowed(guard, "tools.example.org", proxy));
+            assert!(is_allowed(guard, "10.0.0.1:7501", proxy));
+            assert!(!is_allowed(guard, "10.0.0.1:7501", Some("https://tools.example.org:8443")));
         }
         let rebound = ("evil.example.com:7501", Some("http://evil.example.com:7501"));
         assert!(!is_allowed(&open, rebound.0, rebound.1));

@@ -36,6 +36,8 @@ pub struct Console {
     /// Whether the page may make changes without access control.
     pub allows_writes: bool,
     pub advertised_host: String,
+    /// The `HOST[:PORT]` of each reverse proxy.
+    pub proxy_hosts: Vec<String>,
     /// Whether the gRPC port admits only clients with a certificate.
     pub requires_certificate: bool,
 }
@@ -43,10 +45,18 @@ pub struct Console {
 impl Console {
     /// The server must add the `Arc<Session>` of its connection to each request.
     pub fn router(self) -> Router {
-        let Self { broker, peers, routes, allows_writes, advertised_host, requires_certificate } =
-            self;
+        let Self {
+            broker,
+            peers,
+            routes,
+            allows_writes,
+            advertised_host,
+            proxy_hosts,
+            requires_certificate,
+        } = self;
         let authorizer = Arc::clone(broker.authorizer());
-        let guard = Guard::new(authorizer.is_enforced(), allows_writes, advertised_host);
+        let guard =
+            Guard::new(authorizer.is_enforced(), allows_writes, advertised_host, proxy_hosts);
         // Settings that the page needs before its first call.
         let settings = serde_json::json!({
             "cluster_id": broker.cluster_id(),

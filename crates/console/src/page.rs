@@ -50,7 +50,8 @@ const INDEX: &str = include_str!("../web/index.html");
 const RUNBOOKS: &str = include_str!("../../../docs/runbooks.md");
 
 pub(super) fn router() -> Router {
-    let home = || std::future::ready(Redirect::to("/console/"));
+    // Relative, so that a reverse proxy can add a path prefix.
+    let home = || std::future::ready(Redirect::to("console/"));
     let pages = [("/console/", HTML, INDEX), ("/console/runbooks.md", TEXT, RUNBOOKS)];
     let files = FILES.iter().copied().chain(pages);
     let router = Router::new().route("/", get(home)).route("/console", get(home));

@@ -38,10 +38,11 @@ const LISTENER: &str = "\
 ";
 
 /// Examples for optional options without a default.
-const EXAMPLES: [(&str, &str); 21] = [
+const EXAMPLES: [(&str, &str); 22] = [
     ("advertise", "\"ottla-1.example.net:7401\""),
     ("authentication", "[\"scram\", \"certificate\"]"),
     ("console", "true"),
+    ("console_hosts", "[\"tools.example.net\"]"),
     ("console_writes", "true"),
     ("extra_data_dirs", "[\"/disk2/ottla\", \"/disk3/ottla\"]"),
     ("http_listener", "\"external\""),

@@ -145,20 +145,37 @@ struct Needle {
 
 impl Needle {
     fn new(text: &[u8], ignore_case: bool) -> Self {
-        let text = if ignore_case { text.to_ascii_lowercase() } else { text.to_vec() };
+        let text = if ignore_case { fold_case(text) } else { text.to_vec() };
         Self { text, ignore_case }
     }
 
     fn is_in(&self, record: &ConsumedRecord) -> bool {
         let v1::ConsumedRecord { key, value, headers, .. } = record;
         let has = |bytes: &[u8]| match self.ignore_case {
-            true => memchr::memmem::find(&bytes.to_ascii_lowercase(), &self.text).is_some(),
+            true => memchr::memmem::find(&fold_case(bytes), &self.text).is_some(),
             false => memchr::memmem::find(bytes, &self.text).is_some(),
         };
         self.text.is_empty()
             || key.iter().chain(value).any(|bytes| has(bytes))
             || headers.iter().any(|one| has(&one.name) || one.value.as_deref().is_some_and(has))
     }
+}
+
+/// Converts the UTF-8 text in `bytes` to lower case, and keeps other bytes.
+fn fold_case(bytes: &[u8]) -> Vec<u8> {
+    if bytes.is_ascii() {
+        return bytes.to_ascii_lowercase();
+    }
+    let mut folded = Vec::with_capacity(bytes.len());
+    for chunk in bytes.utf8_chunks() {
+        // Through upper case, which unifies forms such as the two Greek sigmas.
+        let letters = chunk.valid().chars().flat_map(char::to_uppercase);
+        for letter in letters.flat_map(char::to_lowercase) {
+            folded.extend_from_slice(letter.encode_utf8(&mut [0; 4]).as_bytes());
+        }
+        folded.extend_from_slice(chunk.invalid());
+    }
+    folded
 }
 
 #[cfg(test)]
@@ -180,6 +197,8 @@ mod tests {
             assert!(finds(text, false), "{text}");
         }
         assert!(finds("order-7", true) && !finds("order-7", false) && !finds("nowhere", true));
+        assert!(finds("łÓDŹ", true) && !finds("łÓDŹ", false));
+        assert_eq!(fold_case(b"\xff\xc3\x96Z"), b"\xff\xc3\xb6z");
     }
 
     #[test]

@@ -64,6 +64,12 @@ pub(super) const FIXED: &[NodeOption] = &[
         "Whether the HTTP port serves the web console at /console/. Default: only with `dev`.",
     ),
     fixed(
+        "console_hosts",
+        NodeValue::List,
+        NodeDefault::None,
+        "The HOST or HOST:PORT of each reverse proxy through which browsers open the console.",
+    ),
+    fixed(
         "console_writes",
         NodeValue::Flag,
         NodeDefault::None,
