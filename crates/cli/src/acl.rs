@@ -11,14 +11,14 @@ use serde_json::{Value, json};
 use std::collections::BTreeSet;
 use std::process::ExitCode;
 
-/// ACLs: what users may do with topics, groups and the cluster.
+/// Manage access control lists (ACLs) for topics, groups and the cluster.
 ///
-/// With `access_control` on, what no ACL allows is refused, and an ACL that denies overrides all
-/// that allow. Operations and their meaning are those of Kafka: whoever may write, read, delete
-/// or alter something may also describe it.
+/// When `access_control` is enabled, requests are denied unless an ACL allows them, and a deny ACL
+/// overrides any allow ACL. Operations have the same meaning as in Kafka: Write, Read, Delete and
+/// Alter each imply Describe.
 #[derive(Subcommand)]
 pub(crate) enum Command {
-    /// Allow or deny operations to a user.
+    /// Add ACLs that allow or deny operations for a user.
     #[command(after_help = "\
 Examples:
   ottla acl add alice write --topic orders
@@ -28,18 +28,18 @@ Examples:
   ottla acl add '*' read --topic public
   ottla acl add bob all --topic secrets --deny")]
     Add(Change),
-    /// Remove an ACL. Takes the same arguments as `add`.
+    /// Remove ACLs. Takes the same arguments as `add`.
     #[command(after_help = "\
 Examples:
   ottla acl remove alice write --topic orders")]
     Remove(Change),
-    /// List all ACLs, or those of a user.
+    /// List ACLs, optionally for a single user.
     #[command(after_help = "\
 Examples:
   ottla acl list
   ottla acl list --of alice --format json")]
     List(List),
-    /// Say whether a user may do something, and why. Exit code 1: it may not.
+    /// Check whether a user is allowed an operation, and explain why. Exits with 1 if denied.
     #[command(after_help = "\
 Examples:
   ottla acl check alice write --topic orders
@@ -49,7 +49,7 @@ Examples:
 
 #[derive(clap::Args)]
 pub(crate) struct Change {
-    /// The user; `*` for everybody.
+    /// User name, or `*` for all users.
     #[arg(value_name = "USER")]
     of_user: String,
 
@@ -60,11 +60,11 @@ pub(crate) struct Change {
     #[command(flatten)]
     resources: Resources,
 
-    /// The IP address that the user connects from, or a range such as 10.0.0.0/8.
+    /// Client IP address, or a CIDR range such as 10.0.0.0/8.
     #[arg(long, value_name = "ADDRESS", default_value = ANYBODY, value_parser = NonEmptyStringValueParser::new())]
     host: String,
 
-    /// Deny it.
+    /// Deny the operations instead of allowing them.
     #[arg(long)]
     deny: bool,
 
@@ -76,38 +76,38 @@ pub(crate) struct Change {
 #[derive(clap::Args)]
 #[group(required = true, multiple = true)]
 struct Resources {
-    /// A topic; `*` for all. May be repeated, like the flags below.
+    /// Topic name, or `*` for all topics. This and the other name and prefix flags may be repeated.
     #[arg(long, value_name = "NAME")]
     topic: Vec<String>,
 
-    /// All topics whose names begin so.
+    /// All topics with this name prefix.
     #[arg(long, value_name = "PREFIX")]
     topic_prefix: Vec<String>,
 
-    /// A group of consumers; `*` for all.
+    /// Consumer group name, or `*` for all groups.
     #[arg(long, value_name = "NAME")]
     group: Vec<String>,
 
-    /// All groups whose names begin so.
+    /// All groups with this name prefix.
     #[arg(long, value_name = "PREFIX")]
     group_prefix: Vec<String>,
 
-    /// A transactional id; `*` for all.
+    /// Transactional ID, or `*` for all IDs.
     #[arg(long, value_name = "ID")]
     transactional_id: Vec<String>,
 
-    /// All transactional ids with this prefix.
+    /// All transactional IDs with this prefix.
     #[arg(long, value_name = "PREFIX")]
     transactional_id_prefix: Vec<String>,
 
-    /// The cluster itself: nodes, options, users, and topics yet to be created.
+    /// The cluster resource, which covers nodes, configuration, users and topic creation.
     #[arg(long)]
     cluster: bool,
 }
 
 #[derive(clap::Args)]
 pub(crate) struct List {
-    /// Only of this user.
+    /// List only the ACLs of this user.
     #[arg(long, value_name = "USER")]
     of: Option<String>,
 
@@ -117,18 +117,18 @@ pub(crate) struct List {
 
 #[derive(clap::Args)]
 pub(crate) struct Check {
-    /// The user.
+    /// User name.
     #[arg(value_name = "USER")]
     of_user: String,
 
-    /// The operation, such as write.
+    /// Operation to check, such as write.
     #[arg(value_name = "OPERATION")]
     operation: Operation,
 
     #[command(flatten)]
     of: Resource,
 
-    /// The address that the user comes from.
+    /// Client IP address.
     #[arg(long, value_name = "ADDRESS", default_value = "")]
     host: String,
 
@@ -139,19 +139,19 @@ pub(crate) struct Check {
 #[derive(clap::Args)]
 #[group(required = true, multiple = false)]
 struct Resource {
-    /// A topic.
+    /// Topic name.
     #[arg(long, value_name = "NAME")]
     topic: Option<String>,
 
-    /// A group of consumers.
+    /// Consumer group name.
     #[arg(long, value_name = "NAME")]
     group: Option<String>,
 
-    /// A transactional id.
+    /// Transactional ID.
     #[arg(long, value_name = "ID")]
     transactional_id: Option<String>,
 
-    /// The cluster.
+    /// The cluster resource.
     #[arg(long)]
     cluster: bool,
 }

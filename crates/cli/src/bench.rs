@@ -8,7 +8,7 @@ use std::process::{Command, ExitCode};
 
 const PROGRAM: &str = "ottla-bench";
 
-/// Measure what a cluster can do: rates, latencies, failover, catching up.
+/// Benchmark a cluster: throughput, latency, failover and replica catch-up.
 #[derive(clap::Args)]
 #[command(
     disable_help_flag = true,
@@ -18,7 +18,7 @@ Examples:
   ottla bench produce --duration 20s"
 )]
 pub(crate) struct Args {
-    /// What to measure, and how; `--help` shows what there is.
+    /// Benchmark name and options; `--help` lists the benchmarks.
     #[arg(trailing_var_arg = true, allow_hyphen_values = true, value_name = "ARGS")]
     args: Vec<OsString>,
 }

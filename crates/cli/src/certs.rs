@@ -23,10 +23,10 @@ const NODE_DAYS: u32 = 365;
 /// Names of a node that commands on its own host use.
 const HERE: [&str; 3] = ["localhost", "127.0.0.1", "::1"];
 
-/// Make the certificates of a small cluster.
+/// Generate TLS certificates for a small cluster.
 ///
-/// An authority signs the certificates of nodes and clients, and both trust what it has signed. All
-/// files are in one directory: NAME.pem is public, NAME.key is secret.
+/// A certificate authority (CA) signs the node and client certificates, and nodes and clients trust
+/// that CA. All files are stored in one directory: NAME.pem is public, NAME.key is secret.
 #[derive(Subcommand)]
 pub(crate) enum Command {
     Ca(Ca),
@@ -34,9 +34,9 @@ pub(crate) enum Command {
     Client(Client),
 }
 
-/// Create an authority: ca.pem, which nodes and clients need, and ca.key, which signs.
+/// Create a CA: the certificate ca.pem, for nodes and clients, and the signing key ca.key.
 ///
-/// Keep ca.key away from nodes: with it, anyone can make any certificate.
+/// Do not store ca.key on the nodes: anyone who has it can issue any certificate.
 #[derive(clap::Args)]
 #[command(after_help = "\
 Examples:
@@ -46,35 +46,35 @@ pub(crate) struct Ca {
     #[command(flatten)]
     shared: Shared,
 
-    /// Days until it expires.
+    /// Validity period in days.
     #[arg(long, value_name = "N", default_value_t = CA_DAYS, value_parser = clap::value_parser!(u32).range(1..=36_500))]
     days: u32,
 }
 
-/// Create or renew a node's certificate and key. With access control on, its owner may do
-/// everything.
+/// Create or renew a node's certificate and key. With access control enabled, this certificate
+/// grants full access.
 #[derive(clap::Args)]
 #[command(after_help = "\
 Examples:
   ottla certs node ottla-1 --host ottla-1.example.net
   ottla certs node ottla-1 --host ottla-1.example.net,10.0.0.1 --days 90")]
 pub(crate) struct Node {
-    /// Its name: letters, digits, `.`, `_` and `-`.
+    /// Base name of the files: letters, digits, `.`, `_` and `-`.
     name: String,
 
-    /// The names and addresses that it is reached by, as its options `advertise` and
-    /// `kafka_advertise` have them. Those of the host itself are added.
+    /// Host names and IP addresses of the node, as set in its `advertise` and `kafka_advertise`
+    /// options. localhost, 127.0.0.1 and ::1 are always included.
     #[arg(long, value_name = "HOST[,…]", required = true, value_delimiter = ',')]
     host: Vec<String>,
 
-    /// Make an authority first, if there is none.
+    /// Create a CA first if none exists.
     #[arg(long)]
     create_ca: bool,
 
     #[command(flatten)]
     shared: Shared,
 
-    /// Days until it expires.
+    /// Validity period in days.
     #[arg(long, value_name = "N", default_value_t = NODE_DAYS, value_parser = clap::value_parser!(u32).range(1..=36_500))]
     days: u32,
 }
@@ -87,24 +87,24 @@ Examples:
   ottla topic list --tls-ca certs/ca.pem --tls-certificate certs/alice.pem \\
       --tls-key certs/alice.key")]
 pub(crate) struct Client {
-    /// Its name: letters, digits, `.`, `_` and `-`.
+    /// Client name, used in the certificate and the file names: letters, digits, `.`, `_` and `-`.
     name: String,
 
     #[command(flatten)]
     shared: Shared,
 
-    /// Days until it expires.
+    /// Validity period in days.
     #[arg(long, value_name = "N", default_value_t = 365, value_parser = clap::value_parser!(u32).range(1..=36_500))]
     days: u32,
 }
 
 #[derive(clap::Args)]
 struct Shared {
-    /// Where the files are.
+    /// Directory for certificates and keys.
     #[arg(long, value_name = "DIR", default_value = "certs")]
     dir: PathBuf,
 
-    /// How the result is written.
+    /// Output format.
     #[arg(long, value_enum, default_value_t)]
     format: Format,
 }

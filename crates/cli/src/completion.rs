@@ -5,7 +5,7 @@ use clap_complete::Shell;
 use std::io::{self, Write};
 use std::process::ExitCode;
 
-/// Print a script with which a shell completes commands and flags.
+/// Print a shell completion script.
 #[derive(clap::Args)]
 #[command(after_help = "\
 Examples:
@@ -14,7 +14,7 @@ Examples:
   ottla completion zsh  > \"${fpath[1]}/_ottla\"
   ottla completion fish > ~/.config/fish/completions/ottla.fish")]
 pub(crate) struct Args {
-    /// The shell.
+    /// Shell to generate the script for.
     shell: Shell,
 }
 

@@ -17,7 +17,7 @@ const BOOTSTRAP_TIMEOUT: Duration = Duration::from_secs(5);
 
 #[derive(Args, Clone, Debug)]
 pub(crate) struct Connection {
-    /// Nodes to connect to first, tried in turn; any of the cluster will do.
+    /// Nodes for the initial connection, tried in order. Any node of the cluster works.
     #[arg(
         long,
         short_alias = 'b',
@@ -32,22 +32,22 @@ pub(crate) struct Connection {
     #[arg(long, value_name = "NAME", env = "OTTLA_PROFILE")]
     pub(crate) profile: Option<String>,
 
-    /// Name of this client, for quotas and `ottla group describe`.
+    /// Client ID, used for quotas and shown by `ottla group describe`.
     #[arg(long, value_name = "NAME", env = "OTTLA_CLIENT_ID", default_value = "ottla")]
     pub(crate) client_id: String,
 
     #[command(flatten)]
     pub(crate) tls: TlsFlags,
 
-    /// How results are written.
+    /// Output format.
     #[arg(long, value_enum, default_value_t)]
     pub(crate) format: Format,
 
-    /// How long to keep trying before giving up, such as 500ms, 30s, 2m.
+    /// How long to retry before failing, such as 500ms, 30s or 2m.
     #[arg(long, value_name = "DURATION", default_value = "30s", value_parser = duration)]
     pub(crate) timeout: Duration,
 
-    /// Say on standard error what is tried and retried.
+    /// Log connection attempts and retries to standard error.
     #[arg(long, short)]
     pub(crate) verbose: bool,
 }

@@ -32,10 +32,10 @@ fn acts(char: char) -> bool {
 /// `--format`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, clap::ValueEnum)]
 pub enum Format {
-    /// For people.
+    /// Human-readable text.
     #[default]
     Text,
-    /// For programs: one JSON object.
+    /// Machine-readable JSON, one object per result.
     Json,
 }
 

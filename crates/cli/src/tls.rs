@@ -7,32 +7,32 @@ use std::path::PathBuf;
 /// it without flags.
 #[derive(clap::Args, Clone, Debug, Default)]
 pub struct TlsFlags {
-    /// Use TLS, and trust nodes whose certificates an authority in this file has signed (PEM).
+    /// Enable TLS and verify nodes against the CA certificates in this file (PEM).
     #[arg(long, value_name = "FILE", env = "OTTLA_TLS_CA")]
     tls_ca: Option<PathBuf>,
 
-    /// The certificate to show where nodes ask for one, in PEM.
+    /// Client certificate to present when a node requests one (PEM).
     #[arg(long, value_name = "FILE", env = "OTTLA_TLS_CERTIFICATE")]
     tls_certificate: Option<PathBuf>,
 
-    /// The key of that certificate.
+    /// Private key of the client certificate.
     #[arg(long, value_name = "FILE", env = "OTTLA_TLS_KEY")]
     tls_key: Option<PathBuf>,
 
-    /// Log in as this user. Its password is in OTTLA_PASSWORD, or in --password-file.
+    /// Log in as this user, with the password from OTTLA_PASSWORD or --password-file.
     #[arg(long, value_name = "NAME", env = "OTTLA_USER")]
     user: Option<String>,
 
-    /// A file with the user's password in its first line; `-` for standard input.
+    /// Read the user's password from the first line of this file; `-` for standard input.
     #[arg(long, value_name = "FILE", env = "OTTLA_PASSWORD_FILE")]
     password_file: Option<PathBuf>,
 
-    /// Log in with a token of an identity provider, in the first line of this file. It is read
-    /// before every call, so that another program can replace it.
+    /// Log in with the identity provider token on the first line of this file. The file is read
+    /// before every request, so another process can rotate the token.
     #[arg(long, value_name = "FILE", env = "OTTLA_TOKEN_FILE", conflicts_with = "user")]
     token_file: Option<PathBuf>,
 
-    /// Send the password or token without TLS, to a listener that allows it.
+    /// Send the password or token without TLS. The listener must allow plaintext logins.
     #[arg(long, env = "OTTLA_PLAINTEXT_LOGIN")]
     plaintext_login: bool,
 }

@@ -7,24 +7,24 @@ use ottla_client::v1;
 use serde_json::{Value, json};
 use std::process::ExitCode;
 
-/// Transactions: who writes in them, and which are open.
+/// Inspect and abort transactions.
 #[derive(Subcommand)]
 pub(crate) enum Command {
-    /// List all transactional ids, those with the oldest open transaction first.
+    /// List transactional IDs, oldest open transaction first.
     #[command(after_help = "\
 Examples:
   ottla transaction list
   ottla transaction list --format json \\
       | jq '.transactions[] | select(.open_seconds > 60)'")]
     List(Connection),
-    /// Show the last transaction of an id, and the partitions that wait for its end.
+    /// Show the latest transaction of an ID, and the partitions waiting for it to complete.
     #[command(after_help = "\
 Examples:
   ottla transaction describe billing-1")]
     Describe(Named),
-    /// Abort the open transaction of an id whose program is gone, so that readers go on.
+    /// Abort an open transaction left by a failed producer, to unblock read-committed consumers.
     ///
-    /// Its producer is fenced: if it is still running, it gets an error and must start again.
+    /// The producer is fenced: if it is still running, it receives an error and must restart.
     #[command(after_help = "\
 Examples:
   ottla transaction abort billing-1")]
@@ -33,7 +33,7 @@ Examples:
 
 #[derive(clap::Args)]
 pub(crate) struct Named {
-    /// The transactional id.
+    /// Transactional ID.
     #[arg(value_name = "ID")]
     id: String,
 

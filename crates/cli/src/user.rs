@@ -16,18 +16,18 @@ use std::process::ExitCode;
 /// Random bytes of a password that is made here: 24 characters.
 const PASSWORD_BYTES: usize = 18;
 
-/// Users: who may log in, and who may do everything.
+/// Manage users, passwords and superusers.
 ///
-/// ACLs say what other users may do: see `ottla acl`. A user that is known by its certificate
-/// needs no entry here.
+/// Superusers have full access. ACLs control what other users can do; see `ottla acl`. Users that
+/// authenticate with a certificate do not need an account.
 #[derive(Subcommand)]
 pub(crate) enum Command {
-    /// Create a user. Without --new-password-file it gets a random password, which is shown once.
+    /// Create a user. Without --new-password-file, a random password is generated and shown once.
     #[command(after_help = "\
 Examples:
   ottla user create alice
   ottla user create alice --new-password-file alice.txt
-  ottla user create root --superuser               may do everything")]
+  ottla user create root --superuser    # full access")]
     Create(Create),
     /// List users.
     #[command(after_help = "\
@@ -41,8 +41,8 @@ Examples:
   ottla user password alice
   ottla user password alice --new-password-file alice.txt")]
     Password(Password),
-    /// Delete a user. Its password logins end immediately. Without --with-acls, its ACLs still
-    /// apply to certificates and tokens with its name.
+    /// Delete a user and end its password sessions immediately. Without --with-acls, its ACLs still
+    /// apply to certificates and tokens with the same name.
     #[command(after_help = "\
 Examples:
   ottla user delete alice
@@ -55,18 +55,18 @@ pub(crate) struct Create {
     #[command(flatten)]
     user: Password,
 
-    /// It may do everything, whatever the ACLs say.
+    /// Grant full access, regardless of ACLs.
     #[arg(long)]
     superuser: bool,
 }
 
 #[derive(clap::Args)]
 pub(crate) struct Password {
-    /// The user.
+    /// User name.
     #[arg(value_name = "USER")]
     name: String,
 
-    /// A file with the new password in its first line; `-` for standard input.
+    /// Read the new password from the first line of this file; `-` for standard input.
     #[arg(long = "new-password-file", value_name = "FILE")]
     file: Option<PathBuf>,
 
@@ -76,11 +76,12 @@ pub(crate) struct Password {
 
 #[derive(clap::Args)]
 pub(crate) struct Delete {
-    /// The user.
+    /// User name.
     #[arg(value_name = "USER")]
     name: String,
 
-    /// Also remove the ACLs that allow it something. The user need not have a password.
+    /// Also remove the user's allow ACLs; deny ACLs are kept. Works even if the user has no
+    /// password.
     #[arg(long)]
     with_acls: bool,
 

@@ -27,11 +27,11 @@ const MAX_ROUNDS: u32 = 100;
 /// Partitions read at once. Together with the size of an answer it bounds the memory.
 const PARTITIONS_AT_ONCE: usize = 8;
 
-/// Back up topics, their options, and the offsets of groups, to a directory.
+/// Back up topics, topic configuration and group offsets to a directory.
 ///
-/// Copies committed records, batch by batch as they are stored, while producers and consumers
-/// continue. Transaction commits pause briefly near the end, so that the backup has each
-/// transaction entirely or not at all. The directory must be empty or new. The backup is complete
+/// Copies committed record batches as stored, while producers and consumers keep running.
+/// Transaction commits pause briefly near the end, so that each transaction is either fully
+/// included or fully excluded. The directory must be empty or not exist yet. The backup is complete
 /// once manifest.json exists.
 #[derive(clap::Args)]
 #[command(after_help = "\
@@ -40,14 +40,14 @@ Examples:
   ottla backup create /backups/orders --topic orders --topic 'refunds-.*'
   ottla backup create /backups/billing --topic orders --group billing")]
 pub(crate) struct Create {
-    /// Where to.
+    /// Destination directory.
     #[arg(value_name = "DIR")]
     dir: PathBuf,
 
     #[command(flatten)]
     selection: Selection,
 
-    /// Do not pause transaction commits. The backup may then have only part of a transaction.
+    /// Do not pause transaction commits. The backup may then contain partial transactions.
     #[arg(long)]
     no_pause: bool,
 

@@ -67,7 +67,7 @@ use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use std::process::ExitCode;
 
-/// Back up and restore topics, their options, and the offsets of groups.
+/// Back up and restore topics, topic configuration and group offsets.
 #[derive(Subcommand)]
 pub(crate) enum Command {
     Create(create::Create),
@@ -96,13 +96,13 @@ fn warn(warnings: &[String]) {
 /// Which topics and groups.
 #[derive(clap::Args)]
 struct Selection {
-    /// Topics whose whole name matches this regular expression. May be repeated. Default:
-    /// all.
+    /// Select topics whose full name matches this regular expression. May be repeated. Default: all
+    /// topics.
     #[arg(long = "topic", value_name = "PATTERN", value_parser = pattern)]
     topics: Vec<Regex>,
 
-    /// Groups whose whole name matches this regular expression. May be repeated. Default:
-    /// all that are in one of the topics.
+    /// Select groups whose full name matches this regular expression. May be repeated. Default: all
+    /// groups with offsets in the selected topics.
     #[arg(long = "group", value_name = "PATTERN", value_parser = pattern)]
     groups: Vec<Regex>,
 }

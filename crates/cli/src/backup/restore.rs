@@ -28,14 +28,14 @@ use std::process::ExitCode;
 use std::sync::Arc;
 use tokio::task::block_in_place;
 
-/// Restore topics, their options, and the offsets of groups.
+/// Restore topics, topic configuration and group offsets from a backup.
 ///
-/// Topics must not exist yet (--as gives one another name), and groups must have no members.
-/// Records keep their order, keys, values, headers and timestamps, and the topic its number of
-/// partitions. They are numbered from 0 again: a group's offset becomes that of the same record.
+/// The topics must not exist yet (use --as to restore one under another name), and the groups must
+/// have no members. Partition counts, record order, keys, values, headers and timestamps are
+/// preserved. Offsets restart at 0, and group offsets are translated to point to the same records.
 ///
-/// Every file is checked before anything is created. If it is interrupted, the same command
-/// goes on with it.
+/// Every file is verified before anything is created. To resume an interrupted restore, run the
+/// same command again.
 #[derive(clap::Args)]
 #[command(after_help = "\
 Examples:
@@ -45,19 +45,19 @@ Examples:
   ottla backup restore /backups/monday --topic orders --replication-factor 1 \\
       --config retention.ms=-1")]
 pub(crate) struct Restore {
-    /// A backup.
+    /// Backup directory.
     #[arg(value_name = "DIR")]
     dir: PathBuf,
 
     #[command(flatten)]
     selection: Selection,
 
-    /// Give the one restored topic this name, such as to compare it with the one that is there.
-    /// Groups are restored only if --group names them.
+    /// Restore a single topic under this name, for example to compare it with the existing topic.
+    /// Groups are restored only if selected with --group.
     #[arg(long = "as", value_name = "NAME")]
     new_name: Option<String>,
 
-    /// Replicas of each partition. Default: as many as there were.
+    /// Number of replicas per partition. Default: the original replication factor.
     #[arg(long, value_name = "R", value_parser = clap::value_parser!(u32).range(1..))]
     replication_factor: Option<u32>,
 
@@ -65,16 +65,16 @@ pub(crate) struct Restore {
     #[arg(long = "config", value_name = "KEY=VALUE", value_parser = ottla_cli::flags::key_value)]
     configs: Vec<(String, String)>,
 
-    /// Also restore the options of the cluster.
+    /// Also restore the cluster configuration.
     #[arg(long)]
     cluster_options: bool,
 
-    /// Where the progress is kept until all is restored. Default: a file beside the manifest, one
-    /// for each cluster.
+    /// File that tracks progress until the restore completes. Default: one file per target cluster,
+    /// next to the manifest.
     #[arg(long, value_name = "FILE")]
     journal: Option<PathBuf>,
 
-    /// Check everything, show what would be done, and change nothing.
+    /// Validate the restore and show the plan without changing anything.
     #[arg(long)]
     dry_run: bool,
 

@@ -13,24 +13,24 @@ use std::process::ExitCode;
 /// Exit code if there is no backup to check.
 const CANNOT_TELL: u8 = 2;
 
-/// Check a backup: every file, every batch, and the manifest.
+/// Verify the manifest and every file and batch of a backup.
 ///
-/// Exit code: 0 if all is as it was written, 1 if something is damaged (each file is named,
-/// with the byte), 2 if there is no backup whose manifest can be read.
+/// Exits with 0 if the backup is intact, 1 if it is corrupt (each corrupt file is reported with the
+/// byte position), or 2 if the manifest is missing or unreadable.
 #[derive(clap::Args)]
 #[command(after_help = "\
 Examples:
   ottla backup verify /backups/monday
   ottla backup verify /backups/monday --format json | jq .clean
 
-A partition's files are segments, which `ottla log dump` shows:
+Partitions are stored as log segments. Inspect them with `ottla log dump`:
   ottla log dump /backups/monday/topics/orders/0")]
 pub(crate) struct Verify {
-    /// A backup.
+    /// Backup directory.
     #[arg(value_name = "DIR")]
     dir: PathBuf,
 
-    /// How results are written.
+    /// Output format.
     #[arg(long, value_enum, default_value_t)]
     pub(super) format: Format,
 }

@@ -7,26 +7,26 @@ use ottla_client::{ConfigChange, v1};
 use serde_json::{Value, json};
 use std::collections::{BTreeMap, HashMap};
 
-/// Show the options of the cluster or of a node, or change them while nodes run.
+/// Show cluster or node options, or change them at runtime.
 ///
-/// Options of the cluster are the defaults of every node and of every topic. What is
-/// set on a node, or a topic, comes first; then what is set on the cluster; then, for a
-/// node, its flags, environment and configuration file. Options marked `restart` are
-/// read from there only, when the node starts.
+/// Cluster options are the defaults for every node and topic. A value set on a node or topic takes
+/// precedence, followed by the cluster value and then, for a node, its flags, environment and
+/// configuration file. Options marked `restart` are read only from those last three sources, at
+/// startup.
 #[derive(clap::Args)]
 #[command(after_help = "\
 Examples:
-  ottla cluster config                                   the cluster's options
-  ottla cluster config --node 2                          and a node's
-  ottla cluster config --set replica_lag_max_ms=5000     for every node
+  ottla cluster config                                 # show cluster options
+  ottla cluster config --node 2                        # show node options
+  ottla cluster config --set replica_lag_max_ms=5000   # set for every node
   ottla cluster config --node 2 --set log_level=debug --unset replica_lag_max_ms
-  ottla cluster config --set retention.ms=86400000       for every topic")]
+  ottla cluster config --set retention.ms=86400000     # set for every topic")]
 pub(crate) struct Config {
-    /// The node; otherwise the cluster.
+    /// Show or change the options of this node instead of the cluster.
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u64).range(1..))]
     node: Option<u64>,
 
-    /// Set this option. May be repeated: all changes are made, or none.
+    /// Set an option. May be repeated; all changes are applied atomically.
     #[arg(long = "set", alias = "config", value_name = "KEY=VALUE", value_parser = ottla_cli::flags::key_value)]
     set: Vec<(String, String)>,
 
@@ -34,7 +34,7 @@ pub(crate) struct Config {
     #[arg(long, value_name = "KEY", action = ArgAction::Append)]
     unset: Vec<String>,
 
-    /// Check everything, change nothing.
+    /// Validate the changes without applying them.
     #[arg(long)]
     dry_run: bool,
 

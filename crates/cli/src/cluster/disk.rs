@@ -7,8 +7,10 @@ use ottla_client::{Probe, v1};
 use serde_json::{Value, json};
 use std::process::ExitCode;
 
-/// Show the data directories of all nodes: size, free space, and when writes are refused. Exits
-/// with 1 unless every node answers and every disk has enough room.
+/// Show the size, free space and write-rejection threshold of every data directory.
+///
+/// Exits with 1 unless every node responds and every data directory is online and has enough free
+/// space.
 #[derive(clap::Args)]
 #[command(after_help = "\
 Examples:

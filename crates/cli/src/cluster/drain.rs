@@ -13,12 +13,12 @@ use std::time::{Duration, Instant};
 /// How often the number of remaining replicas is polled.
 const LOOK_INTERVAL: Duration = Duration::from_millis(500);
 
-/// Move all replicas of a node elsewhere, so that it can be removed.
+/// Move all replicas off a node so that it can be removed.
 ///
-/// The cluster does that by itself, a few at a time, and gives the node no new ones
-/// meanwhile. This waits until none is left, and tells the progress on standard error;
-/// it may be stopped and started again at will. It gives up waiting when no replica
-/// has left for --timeout.
+/// The cluster moves the replicas in the background, a few at a time, and assigns no new ones to
+/// the node. This command waits until none remain and reports progress on standard error. It is
+/// safe to interrupt and rerun. If no replica leaves the node within --timeout, the command stops
+/// waiting, but the drain continues.
 #[derive(clap::Args)]
 #[command(after_help = "\
 Examples:
@@ -27,18 +27,18 @@ Examples:
   ottla cluster drain 4 --status
   ottla cluster drain 4 --cancel")]
 pub(crate) struct Drain {
-    /// The node's number.
+    /// Node ID.
     node: u64,
 
-    /// Only show the progress.
+    /// Show progress without starting a drain.
     #[arg(long)]
     status: bool,
 
-    /// Stop draining: replicas on their way return to the node.
+    /// Cancel the drain. Replicas that are still being moved stay on the node.
     #[arg(long, conflicts_with = "status")]
     cancel: bool,
 
-    /// Do not wait.
+    /// Start the drain and exit without waiting for it to finish.
     #[arg(long, conflicts_with_all = ["status", "cancel"])]
     no_wait: bool,
 

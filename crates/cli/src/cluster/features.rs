@@ -6,19 +6,19 @@ use ottla_cli::output::table;
 use ottla_client::{Probe, v1};
 use serde_json::{Value, json};
 
-/// Show the cluster's feature level and what each node's release supports, or raise it.
+/// Show or raise the cluster's feature level, and show the levels each node supports.
 ///
-/// New releases bring new kinds of metadata. A cluster writes them only once its
-/// level is raised, so nodes can be upgraded one by one. Do that when all of them
-/// have the new release: from then on older releases cannot be part of the cluster.
+/// New releases add metadata record types. The cluster writes them only after its feature level is
+/// raised, which allows rolling upgrades. Raise the level once every node runs the new release:
+/// afterwards, older releases cannot be part of the cluster.
 #[derive(clap::Args)]
 #[command(after_help = "\
 Examples:
   ottla cluster features
-  ottla cluster features --upgrade        # to the newest level
+  ottla cluster features --upgrade        # to the latest level
   ottla cluster features --upgrade 2")]
 pub(crate) struct Features {
-    /// Raise the level, to the newest one if none is named. There is no way back.
+    /// Raise the feature level to LEVEL, or to the latest if omitted. This cannot be undone.
     #[arg(long, value_name = "LEVEL", num_args = 0..=1, default_missing_value = "0")]
     upgrade: Option<u16>,
 

@@ -15,42 +15,43 @@ const STOPPED_PATIENCE: Duration = Duration::from_secs(10);
 /// How often that is asked.
 const LOOK_AGAIN: Duration = Duration::from_millis(200);
 
-/// Give a node a vote in the metadata quorum.
+/// Promote a node to a voter in the metadata quorum.
 ///
-/// A node that was started with the addresses of others follows the quorum as a
-/// learner, and hosts partitions, without being added. This gives it a vote, once
-/// it has caught up. Up to five nodes vote; three or five are best, as an even
-/// number survives no more failures than one fewer.
+/// A node started with the addresses of existing nodes joins as a learner and hosts partitions
+/// without this command. This command promotes it to a voter once it has caught up. The quorum has
+/// at most five voters. Use three or five: an even number tolerates no more failures than the odd
+/// number below it.
 #[derive(clap::Args)]
 #[command(after_help = "\
 Examples:
   ottla cluster add 4
   ottla cluster add 4 --timeout 5m        # wait for it to catch up")]
 pub(crate) struct Add {
-    /// The node's number.
+    /// Node ID.
     node: u64,
 
     #[command(flatten)]
     pub(super) connection: Connection,
 }
 
-/// Take a node out of the cluster for good.
+/// Permanently remove a node from the cluster.
 ///
-/// Refused while it has replicas: `ottla cluster drain` moves them. Its vote goes first, then its registration and
-/// the data directory it had: started again with that, it says so and stops. With
-/// a blank directory the same number is a new node.
+/// Fails while the node has replicas; move them first with `ottla cluster drain`. The node is
+/// removed from the quorum, then unregistered, and its data directory is retired. If restarted with
+/// that directory, the node reports that it was removed and exits. With an empty directory, the
+/// same ID joins as a new node.
 #[derive(clap::Args)]
 #[command(after_help = "\
 Examples:
   ottla cluster remove 4
-  ottla cluster remove 4 --force          # it is dead and had replicas")]
+  ottla cluster remove 4 --force          # dead node that still has replicas")]
 pub(crate) struct Remove {
-    /// The node's number.
+    /// Node ID.
     node: u64,
 
-    /// For a node that is dead and still has replicas: take its vote and its data
-    /// directory away at once. It stays registered, its replicas assigned, until
-    /// they are moved (`ottla cluster drain`); then remove it again.
+    /// For a dead node that still has replicas: remove it from the quorum and retire its data
+    /// directory immediately. The node stays registered and keeps its replica assignments until
+    /// `ottla cluster drain` moves them; then run this command again.
     #[arg(long)]
     force: bool,
 
@@ -58,19 +59,19 @@ pub(crate) struct Remove {
     pub(super) connection: Connection,
 }
 
-/// Retire the disk of a stopped node, so that it can return with a blank one.
+/// Retire the disk of a stopped node so that the node can rejoin with an empty one.
 ///
-/// A voter that lost its disk has forgotten what it promised, and is refused. This
-/// takes its vote away first. Then empty or replace its data directory, format it
-/// with `ottla node format`, and start it: it follows as a learner, copies all its
-/// replicas, and gets its vote back when it has caught up, if it is among the
-/// voters of its own configuration (otherwise: `ottla cluster add`).
+/// A voter that loses its disk also loses its Raft state, so the cluster rejects it. Run this
+/// command first to remove the node from the voters. Then empty or replace its data directory, run
+/// `ottla node format`, and start the node. It rejoins as a learner and copies all its replicas.
+/// Once it has caught up, it becomes a voter again if its own configuration lists it as one;
+/// otherwise, run `ottla cluster add`.
 #[derive(clap::Args)]
 #[command(after_help = "\
 Examples:
   ottla cluster replace-disk 3 && ottla node format --config node-3.toml")]
 pub(crate) struct ReplaceDisk {
-    /// The node's number.
+    /// Node ID.
     node: u64,
 
     #[command(flatten)]

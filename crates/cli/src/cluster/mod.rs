@@ -32,7 +32,7 @@ const HEALTH_PATIENCE: Duration = Duration::from_secs(5);
 /// Most partitions named in text output. JSON has them all.
 const PARTITIONS_SHOWN: usize = 8;
 
-/// Show the cluster's nodes and its health, change its members and its options.
+/// Inspect the cluster, and manage its membership and configuration.
 #[derive(Subcommand)]
 pub(crate) enum Command {
     Info(Info),
@@ -50,7 +50,7 @@ pub(crate) enum Command {
     NewId(NewId),
 }
 
-/// Show the nodes, the active controller, and which of them can be reached from here.
+/// Show the nodes, the active controller, and which nodes are reachable from this host.
 #[derive(clap::Args)]
 #[command(after_help = "\
 Examples:
@@ -61,7 +61,7 @@ pub(crate) struct Info {
     connection: Connection,
 }
 
-/// Report problems in the cluster. Exits with 1 unless all is well.
+/// Report problems in the cluster. Exits with 1 unless the cluster is healthy.
 #[derive(clap::Args)]
 #[command(after_help = "\
 Examples:
@@ -69,12 +69,12 @@ Examples:
   ottla cluster health --watch
   ottla cluster health --watch --exit-when-healthy --timeout 60s")]
 pub(crate) struct Health {
-    /// Look again every second and tell what has changed.
+    /// Check every second and report changes.
     #[arg(long)]
     watch: bool,
 
-    /// With --watch: exit with 0 as soon as all is well, with 1 when it is not
-    /// within --timeout.
+    /// With --watch: exit with 0 as soon as the cluster is healthy, or with 1 if it is still
+    /// unhealthy after --timeout.
     #[arg(long, requires = "watch")]
     exit_when_healthy: bool,
 
@@ -82,14 +82,14 @@ pub(crate) struct Health {
     connection: Connection,
 }
 
-/// Generate an id for a new cluster, for `ottla node format`.
+/// Generate a cluster ID for `ottla node format`.
 #[derive(clap::Args)]
 #[command(after_help = "\
 Examples:
   ottla cluster new-id
   ottla node format --config node-1.toml --cluster-id $(ottla cluster new-id)")]
 pub(crate) struct NewId {
-    /// How the result is written.
+    /// Output format.
     #[arg(long, value_enum, default_value_t)]
     format: Format,
 }

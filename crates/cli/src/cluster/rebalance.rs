@@ -6,25 +6,25 @@ use anyhow::Context as _;
 use ottla_cli::output::{self, Format, count};
 use serde_json::json;
 
-/// Move partitions so that each node has its share of them, such as after one was added.
+/// Spread replicas evenly across nodes, for example after adding a node.
 ///
-/// As few replicas as possible move, 20 partitions at a time, and none to fewer racks than
-/// before. Partitions are written and read meanwhile. It may be stopped and started again at will,
-/// and gives up when nothing was copied for --timeout. The option
-/// `reassignment_bytes_per_second` limits what it copies.
+/// Moves as few replicas as possible, 20 partitions at a time, and never reduces the number of
+/// racks that a partition spans. Partitions stay available for reads and writes. The command is
+/// safe to interrupt and rerun, and fails if no data is copied within --timeout. The
+/// `reassignment_bytes_per_second` option throttles the copying.
 #[derive(clap::Args)]
 #[command(after_help = "\
 Examples:
   ottla cluster rebalance --dry-run
   ottla cluster rebalance
-  ottla cluster rebalance --without 3    # it is lost: others take its replicas
+  ottla cluster rebalance --without 3    # move replicas off a lost node
   ottla cluster config --set reassignment_bytes_per_second=50000000")]
 pub(crate) struct Rebalance {
-    /// Leave this node without replicas. May be repeated.
+    /// Move all replicas off this node. May be repeated.
     #[arg(long, value_name = "NODE")]
     without: Vec<u64>,
 
-    /// Show what would move, and move nothing.
+    /// Show the planned moves without starting them.
     #[arg(long)]
     dry_run: bool,
 

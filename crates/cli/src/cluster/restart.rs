@@ -15,20 +15,20 @@ use serde_json::{Value, json};
 use std::process::ExitCode;
 use tokio::time::timeout;
 
-/// Check whether a node can be stopped safely, or has caught up again.
+/// Check whether a node is safe to stop, or has recovered after a restart.
 ///
-/// Before: exits with 1 if a partition would have no leader, if writes with acks=all that are
-/// accepted now would be refused, or if the metadata quorum would lose its majority.
-/// With --after: exits with 1 until the node is registered, has its vote, and all its
-/// replicas are in sync. Meant for scripts that restart one node after the other.
+/// By default, exits with 1 if stopping the node would leave a partition without a leader, cause
+/// acks=all writes that currently succeed to be rejected, or cost the metadata quorum its majority.
+/// With --after, exits with 1 unless the node is registered, has regained its vote, and has all its
+/// replicas in sync. Intended for rolling restart scripts.
 #[derive(clap::Args)]
 #[command(after_help = "\
 Examples:
   ottla cluster restart-check 2 && systemctl restart ottla  # on its host
   ottla cluster restart-check 2 --after --wait --timeout 10m
-  ottla cluster restart-check --wait    # of the node on this host")]
+  ottla cluster restart-check --wait    # check the node on this host")]
 pub(crate) struct RestartCheck {
-    /// The node; by default the one that answers first at --bootstrap.
+    /// Node ID. Default: the first node in --bootstrap that responds.
     #[arg(value_name = "NODE")]
     node: Option<u64>,
 
@@ -36,8 +36,8 @@ pub(crate) struct RestartCheck {
     #[arg(long)]
     after: bool,
 
-    /// Look again every second until the answer is good. Exit with 1 when it is not within
-    /// --timeout, or when waiting changes nothing: a partition's only copy stays one.
+    /// Retry every second until the check passes. Exit with 1 after --timeout, or immediately if
+    /// waiting cannot help, as when the node holds a partition's only replica.
     #[arg(long)]
     wait: bool,
 

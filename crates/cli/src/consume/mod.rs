@@ -17,59 +17,60 @@ use position::{Begin, Until, parse_begin, parse_until};
 use std::process::ExitCode;
 use template::Template;
 
-/// Read a topic's records to standard output.
+/// Read records from topics and print them to standard output.
 ///
-/// As text, each record is its value and a newline, or what --output says; as JSON, an object with
-/// topic, offset, partition, timestamp, key, value and headers. The records of a partition come in
-/// order, those of different partitions as they arrive. New partitions of the topic are read too,
-/// from their start, unless --until is given.
+/// In text format, each record is printed as its value and a newline, or according to --output. In
+/// JSON format, each record is an object with topic, offset, partition, timestamp, key, value and
+/// headers. Records are ordered within a partition; partitions are interleaved as records arrive.
+/// Partitions added later are read from their start, unless --until is set.
 ///
-/// With --group it is a member of a consumer group: it shares the partitions with the other
-/// members, continues where the group stopped, and commits what it has printed, also when it ends
-/// by SIGINT or SIGTERM. With --until it exits when the group has read everything up to there.
+/// With --group, the command joins a consumer group: it shares partitions with the other members,
+/// resumes from the group's committed offsets, and commits what it has printed, including on SIGINT
+/// or SIGTERM. With --until, it exits once the whole group has reached that position.
 #[derive(clap::Args)]
 #[command(after_help = "\
 Examples:
-  ottla consume orders --until end        everything there is, then exit
-  ottla consume orders --from end         only what comes from now on
-  ottla consume orders --from -10         and the last ten of each partition
+  ottla consume orders --until end        # read existing records, then exit
+  ottla consume orders --from end         # read only new records
+  ottla consume orders --from -10         # last 10 per partition, then follow
   ottla consume orders refunds --from @2026-12-24 --until @2026-12-25
   ottla consume orders --from @-10m --format json
   ottla consume history --partition 0 --from 1000 --max 10
-  ottla consume orders refunds --group billing  as a member of a group
+  ottla consume orders refunds --group billing    # join a consumer group
   ottla consume --pattern 'orders-.*' --group audit
   ottla consume orders --output '%t-%p@%o %d %k: %v\\n'
-  ottla consume orders --until end --format json \\
+  ottla consume orders --until end --isolation read-committed --format json \\
       | ottla produce copy --input json
 
---output takes these; what stands between them is written as it is:
+Placeholders and escapes for --output (other text is printed as is):
   %t topic   %p partition   %o offset   %h headers, as name=value,name=value
-  %k key     %K its bytes   %v value    %V its bytes (-1: null)
-  %m milliseconds since 1970            %d date and time     %% a percent sign
+  %k key     %K key size    %v value    %V value size (in bytes; -1 if null)
+  %m timestamp in Unix milliseconds     %d date and time     %% percent sign
   \\n newline   \\t tab   \\r carriage return   \\0 NUL   \\\\ backslash
   \\xHH any byte")]
 pub(crate) struct Args {
-    /// The topics.
+    /// Topics to read.
     #[arg(value_name = "TOPIC", required_unless_present = "pattern")]
     topics: Vec<String>,
 
-    /// Read as a member of this group.
+    /// Read as a member of this consumer group.
     #[arg(long, value_name = "GROUP")]
     group: Option<String>,
 
-    /// All topics whose whole name matches this regular expression, those to come
-    /// included.
+    /// Subscribe to all topics whose full name matches this regular expression, including topics
+    /// created later.
     #[arg(long, value_name = "REGEX", requires = "group")]
     pattern: Option<String>,
 
-    /// Static member name: it gets its partitions back if it returns within the session.
+    /// Instance ID for static membership. The member keeps its partitions if it rejoins within the
+    /// session timeout.
     #[arg(long, value_name = "NAME", requires = "group")]
     instance: Option<String>,
 
-    /// Where to begin in each partition: start, end, an offset, -N for the last N, or @TIME,
-    /// which is milliseconds since 1970, 2026-01-31T12:00:00+02:00 (UTC if it names no zone), or
-    /// @-1h for an hour ago. With --group start or end, for where the group has committed
-    /// nothing yet.
+    /// Start position in each partition: start, end, an offset, -N for the last N records, or
+    /// @TIME. TIME is Unix time in milliseconds, a timestamp such as 2026-01-31T12:00:00+02:00 (UTC
+    /// if no zone is given), or a relative time such as -1h for an hour ago. With --group, only
+    /// start and end are allowed, and they apply to partitions without a committed offset.
     #[arg(long, short_alias = 'o', alias = "offset", value_name = "POSITION", default_value = "start", value_parser = parse_begin, allow_hyphen_values = true)]
     from: Begin,
 
@@ -81,17 +82,17 @@ pub(crate) struct Args {
     #[arg(long, alias = "max-messages", value_name = "N")]
     max: Option<u64>,
 
-    /// Stop at this offset of each partition, at the first record of this @TIME or later, or at the
-    /// end as of now. Later records are not read.
+    /// Stop position in each partition: the current end, an offset, or the first record at or after
+    /// @TIME. Records from that position on are not read.
     #[arg(long, value_name = "end|OFFSET|@TIME", value_parser = parse_until)]
     until: Option<Until>,
 
-    /// How each record is written, with placeholders such as %k and %v: see below. No
-    /// newline is added.
+    /// Template for each record, with placeholders such as %k and %v (see below). No newline is
+    /// appended.
     #[arg(long, value_name = "TEMPLATE", value_parser = Template::parse, conflicts_with = "format")]
     output: Option<Template>,
 
-    /// What --output writes for a key, a value or a header's value that is null.
+    /// Text that --output prints for a null key, value or header value.
     #[arg(
         long,
         value_name = "TEXT",
@@ -101,13 +102,14 @@ pub(crate) struct Args {
     )]
     null: String,
 
-    /// Read from in-sync followers in this rack where the leader is elsewhere. The
-    /// records are the same, perhaps a moment later.
+    /// Read from an in-sync follower in this rack if the leader is in another rack. Followers
+    /// return the same records, possibly with a short delay.
     #[arg(long, value_name = "RACK")]
     rack: Option<String>,
 
-    /// Which records of transactions are read. With read-committed only those of committed ones:
-    /// an open one holds back all that comes after it began.
+    /// Transaction isolation level. read-uncommitted includes records of open and aborted
+    /// transactions. read-committed skips aborted records and does not read past the start of an
+    /// open transaction.
     #[arg(long, value_name = "LEVEL", default_value = "read-uncommitted")]
     isolation: Isolation,
 

@@ -29,10 +29,9 @@ const TOLD_EVERY: Duration = Duration::from_secs(15);
 
 /// Start a local cluster for development.
 ///
-/// Runs in the foreground until Ctrl-C. Each node is a process of its own;
-/// their pids are printed, so that you can kill one and see what happens. When
-/// all nodes work together, `ready` is printed on a line of its own. The same
-/// directory brings back the same cluster with all its data.
+/// Runs in the foreground until Ctrl-C. Each node is a separate process, and its PID is printed so
+/// that you can kill it to test failover. Once the cluster is up, `ready` is printed on its own
+/// line. Running again with the same directory restarts the same cluster with its data.
 #[derive(clap::Args)]
 #[command(after_help = "\
 Examples:
@@ -41,28 +40,28 @@ Examples:
   ottla dev --any-port --restart
   ottla dev --secure --dir /tmp/secured")]
 pub(crate) struct Args {
-    /// Number of nodes. Default: as many as the directory has, or 3.
+    /// Number of nodes. Default: the number already in the directory, or 3 for a new cluster.
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u16).range(1..=5))]
     nodes: Option<u16>,
 
-    /// Where everything is kept.
+    /// Directory for the cluster's configuration and data.
     #[arg(long, value_name = "DIR", default_value = "ottla-data")]
     dir: PathBuf,
 
-    /// Choose free ports instead of 7401… (gRPC) and 7501… (HTTP).
+    /// Use free ports instead of 7401… (gRPC), 7501… (HTTP) and 9092… (Kafka).
     #[arg(long)]
     any_port: bool,
 
-    /// With TLS and access control: creates certificates and an administrator, and says how to log
-    /// in. A cluster created so stays so.
+    /// Enable TLS and access control. Creates certificates and an administrator, and prints login
+    /// instructions. A cluster created with this flag stays secured on later runs.
     #[arg(long)]
     secure: bool,
 
-    /// Start a node again when it dies.
+    /// Restart nodes automatically when they exit.
     #[arg(long)]
     restart: bool,
 
-    /// How addresses and events are written.
+    /// Output format for addresses and events.
     #[arg(long, value_enum, default_value_t)]
     format: Format,
 }

@@ -19,7 +19,7 @@ const PATIENCE: Duration = Duration::from_secs(2);
 /// How often `--watch` looks again.
 const WATCH_INTERVAL: Duration = Duration::from_secs(2);
 
-/// List all groups, with the records that each has yet to read and the age of the oldest.
+/// List consumer groups with their lag and the age of their oldest unread record.
 #[derive(clap::Args)]
 #[command(after_help = "\
 Examples:
@@ -28,7 +28,7 @@ Examples:
   ottla group list --format json \\
       | jq -r '.groups[] | select(.members == 0).group'")]
 pub(crate) struct List {
-    /// Show it again every two seconds.
+    /// Refresh every two seconds.
     #[arg(long)]
     watch: bool,
 

@@ -16,11 +16,11 @@ use ottla_client::{Client, v1};
 use serde_json::json;
 use std::process::ExitCode;
 
-/// Consumer groups: who reads what, and how far.
+/// Manage consumer groups and their offsets.
 #[derive(Subcommand)]
 pub(crate) enum Command {
     List(list::List),
-    /// Show a group's members, what they read, and how far it is behind.
+    /// Show a group's members, partition assignments and lag.
     #[command(after_help = "\
 Examples:
   ottla group describe billing
@@ -28,7 +28,7 @@ Examples:
     Describe(Named),
     #[command(visible_alias = "reset")]
     Seek(seek::Seek),
-    /// Delete a group that has no members, and its offsets.
+    /// Delete a group and its offsets. The group must have no members.
     #[command(after_help = "\
 Examples:
   ottla group delete billing")]
@@ -37,7 +37,7 @@ Examples:
 
 #[derive(clap::Args)]
 pub(crate) struct Named {
-    /// The group.
+    /// Group name.
     #[arg(value_name = "GROUP")]
     group: String,
 

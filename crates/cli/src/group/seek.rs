@@ -12,9 +12,9 @@ use serde::Serialize;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 
-/// Set the offsets from which a group continues.
+/// Set a group's committed offsets.
 ///
-/// The group must have no members. One that does not exist is created.
+/// The group must have no members. It is created if it does not exist.
 #[derive(clap::Args)]
 #[command(after_help = "\
 Examples:
@@ -22,25 +22,25 @@ Examples:
   ottla group seek billing orders --to @2026-01-31T12:00:00Z
   ottla group seek billing orders --to 1500 --partition 3")]
 pub(crate) struct Seek {
-    /// The group.
+    /// Group name.
     #[arg(value_name = "GROUP")]
     group: String,
 
-    /// The topic.
+    /// Topic name.
     #[arg(value_name = "TOPIC")]
     topic: String,
 
-    /// start, end, an offset, or @TIME, the first record that is not older:
-    /// milliseconds since 1970, 2026-01-31T12:00:00+02:00 (UTC if it names no zone), or
-    /// @-1h for an hour ago.
+    /// New position: start, end, an offset, or @TIME for the first record at or after that time.
+    /// TIME is Unix time in milliseconds, a timestamp such as 2026-01-31T12:00:00+02:00 (UTC if no
+    /// zone is given), or a relative time such as -1h for an hour ago.
     #[arg(long, value_name = "POSITION", value_parser = parse_from, allow_hyphen_values = true)]
     to: StartPosition,
 
-    /// Of one partition only. Default: of all.
+    /// Change only this partition. Default: all partitions.
     #[arg(long, value_name = "N")]
     partition: Option<u32>,
 
-    /// Show what would be set, and change nothing.
+    /// Show the new offsets without committing them.
     #[arg(long)]
     dry_run: bool,
 

@@ -13,13 +13,12 @@ use std::path::{Path, PathBuf};
 
 /// Print the batches of a log, or the entries of one of its files.
 ///
-/// PATH is a file of a log (segment, .index, .timeindex, .txnindex, .snapshot,
-/// a checkpoint), the directory of a log (all its segments), a node's data
-/// directory (all its logs), or a directory of several such. Nothing is locked
-/// or changed; the node may be running. Damaged places are printed as such, and
-/// the walk goes on behind them, or at the next segment.
+/// PATH is a log file (segment, .index, .timeindex, .txnindex, .snapshot or checkpoint), a log
+/// directory (all its segments), a node's data directory (all its logs), or a parent of several
+/// such directories. Nothing is locked or modified, so the node may be running. Corrupt data is
+/// reported, and the dump resumes after it or at the next segment.
 ///
-/// Exit code: 0, 1 if something damaged was met, 2 if the files cannot be read.
+/// Exits with 0 on success, 1 if corruption was found, or 2 if the files cannot be read.
 #[derive(clap::Args)]
 #[command(after_help = "\
 Examples:
@@ -27,18 +26,18 @@ Examples:
   ottla log dump 00000000000000000000.timeindex
   ottla log dump PATH --format json | jq 'select(.type == \"bad\")'
 
-As text, values are JSON strings: null, \"\" and \"text\" are distinct; bytes
+Text output shows values as JSON: null, \"\" and \"text\" are distinct; bytes
 that are not UTF-8 are shown as base64:…
 
-With --format json, one object per line, by \"type\":
+JSON output has one object per line, with these fields for each \"type\":
   file          path, kind, bytes
   batch         position, base_offset, last_offset, leader_epoch, records,
                 bytes, codec, timestamp_type, base_timestamp, max_timestamp,
                 delete_horizon (or null), producer_id, producer_epoch,
                 base_sequence (or null), transactional, control, placeholder,
                 crc
-  record        offset, timestamp, key, value, headers: as `ottla consume`
-                prints them
+  record        offset, timestamp, key, value, headers (same encoding as
+                `ottla consume`)
   marker        offset, timestamp, outcome (commit or abort), coordinator_epoch
   bad           position, reason, torn, base_offset (or null)
   offset_entry  position, offset, at
@@ -47,28 +46,28 @@ With --format json, one object per line, by \"type\":
                 last_stable_offset
   epoch         epoch, start_offset
   text          text
-  gone          path: the file was removed while the log was read")]
+  gone          path (the file was deleted during the dump)")]
 pub(crate) struct Args {
-    /// A file of a log, a log, a data directory, or a directory of several.
+    /// Log file, log directory, data directory, or a parent of several such directories.
     path: PathBuf,
 
-    /// Print every record, not only the batches.
+    /// Print individual records as well as batches.
     #[arg(long)]
     records: bool,
 
-    /// Begin with the batch or record that holds this offset.
+    /// Start at the batch or record that contains this offset.
     #[arg(long, value_name = "OFFSET", default_value_t = 0)]
     from: u64,
 
-    /// End before this offset.
+    /// Stop before this offset.
     #[arg(long, value_name = "OFFSET", default_value_t = u64::MAX)]
     to: u64,
 
-    /// Stop after this many batches, or records with --records, of each log.
+    /// Maximum number of batches to print per log, or of records with --records.
     #[arg(long, value_name = "N")]
     max: Option<u64>,
 
-    /// How results are written.
+    /// Output format.
     #[arg(long, value_enum, default_value_t)]
     pub(super) format: Format,
 }

@@ -18,7 +18,7 @@ const CANNOT_TELL: u8 = 2;
 /// Bytes buffered before a write.
 const OUTPUT_BUFFER_BYTES: usize = 64 * 1024;
 
-/// Inspect log files on disk: read only, and safe while the node runs.
+/// Inspect log files on disk. Read-only, and safe while the node is running.
 #[derive(Subcommand)]
 pub(crate) enum Command {
     Dump(dump::Args),

@@ -11,38 +11,37 @@ use serde_json::{Value, json};
 use std::io::Write;
 use std::path::{Path, PathBuf};
 
-/// Check logs down to the last record, with their indexes and checkpoints.
+/// Verify every record of a log, along with its indexes and checkpoints.
 ///
-/// PATH is a segment file, the directory of a log, a node's data directory
-/// (all its logs and small files), or a directory of several such, as that of
-/// `ottla dev`. Nothing is locked or changed; the node may be running.
+/// PATH is a segment file, a log directory, a node's data directory (all its logs and state files),
+/// or a parent of several such directories, such as the one `ottla dev` creates. Nothing is locked
+/// or modified, so the node may be running.
 ///
-/// Each problem has a severity: `damage` (records cannot be read or believed),
-/// `torn` (the end of the log is what an unclean stop leaves), `derived` (made
-/// again from the batches), `leftover` (a file without a use). Exit code: 0 if
-/// there is nothing worse than leftovers, 1 if there is, 2 if the files cannot
-/// be read at all.
+/// Each problem has a severity: `damage` (records are unreadable or cannot be trusted), `torn` (an
+/// incomplete log tail left by an unclean shutdown), `derived` (data that is rebuilt from the
+/// batches) or `leftover` (an unused file). Exits with 0 if there are no problems other than
+/// leftovers, 1 if there are, or 2 if the files cannot be read at all.
 #[derive(clap::Args)]
 #[command(after_help = "\
 Examples:
   ottla log verify ottla-data/node-1/data
   ottla log verify /var/lib/ottla/partitions/8a6e…-0 --format json
 
-With --format json, one object per line: for each data directory
+JSON output has one object per line. For each data directory:
   {\"type\":\"data_dir\",\"path\",\"owner\",\"problems\":[…]}
-for each log
+For each log:
   {\"type\":\"log\",\"path\",\"owner\":\"running|clean|unknown\",\"segments\",
    \"batches\",\"records\",\"bytes\",\"start_offset\",\"end_offset\",
    \"being_written\":null|{\"path\",\"position\",\"bytes\"},
    \"problems\":[{\"path\",\"position\",\"severity\",\"reason\",\"outcome\"}]}
-and at the end
+At the end:
   {\"type\":\"summary\",\"logs\",\"segments\",\"batches\",\"records\",\"bytes\",
    \"problems\":{\"damage\",\"torn\",\"derived\",\"leftover\"},\"clean\":true|false}")]
 pub(crate) struct Args {
-    /// A segment file, a log, a data directory, or a directory of several.
+    /// Segment file, log directory, data directory, or a parent of several such directories.
     path: PathBuf,
 
-    /// How results are written.
+    /// Output format.
     #[arg(long, value_enum, default_value_t)]
     pub(super) format: Format,
 }

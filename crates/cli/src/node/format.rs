@@ -43,40 +43,40 @@ const META: &str = "meta.properties";
 
 /// Format this node's empty data directories.
 ///
-/// A new cluster is founded as soon as a majority of its voters are started with blank
-/// directories and hear of none that is not blank. With --join that cannot happen: it
-/// formats only while a majority of the cluster's voters answers.
+/// A new cluster forms as soon as a majority of its voters start with empty directories and cannot
+/// reach any voter that has data. Use --join to prevent this: it formats only if a majority of the
+/// existing cluster's voters respond.
 #[derive(clap::Args)]
 #[command(after_help = "\
 Examples:
   ottla node format --config node-1.toml
   ottla node format --config node-1.toml --superuser admin
-  ottla node format --config node-4.toml --join      # the cluster is there
+  ottla node format --config node-4.toml --join    # join an existing cluster
   ottla node format --config node-1.toml --cluster-id $(ottla cluster new-id)")]
 pub(super) struct Args {
     #[command(flatten)]
     options: Options,
 
-    /// Format only while a majority of the cluster's voters answers. A directory that is
-    /// formatted already needs no other node.
+    /// Format only if a majority of the cluster's voters respond. No other node is contacted if the
+    /// directory is already formatted.
     #[arg(long, env = "OTTLA_FORMAT_JOIN")]
     join: bool,
 
-    /// Create this user when the new cluster begins; it may do everything. On one node is
-    /// enough. Without --new-password-file its password is random, and shown once. With --join
-    /// none is created: the cluster is there.
+    /// Create this superuser when the new cluster first starts. Setting it on one node is enough.
+    /// Without --new-password-file, a random password is generated and shown once. Ignored with
+    /// --join, because the cluster already exists.
     #[arg(long, value_name = "NAME")]
     superuser: Option<String>,
 
-    /// A file with the password of --superuser in its first line; `-` for standard input.
+    /// Read the --superuser password from the first line of this file; `-` for standard input.
     #[arg(long, value_name = "FILE", requires = "superuser")]
     new_password_file: Option<PathBuf>,
 
-    /// With --join: how long to wait for that majority, such as 500ms, 30s, 2m.
+    /// With --join: how long to wait for a majority of the voters, such as 500ms, 30s or 2m.
     #[arg(long, value_name = "DURATION", default_value = "30s", value_parser = duration)]
     timeout: Duration,
 
-    /// How the result is written.
+    /// Output format.
     #[arg(long, value_enum, default_value_t)]
     pub(super) format: Format,
 }

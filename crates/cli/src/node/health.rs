@@ -17,18 +17,17 @@ use std::time::Duration;
 /// Limit on the response body. Probes are far shorter, but another server may be on the port.
 const MAX_BODY_BYTES: u64 = 64 * 1024;
 
-/// Ask one node whether it is ready for clients. Exits with 1 unless it is.
+/// Check whether a node is ready to serve clients. Exits with 1 if it is not.
 ///
-/// For health checks of containers, whose images have neither shell nor curl. Without
-/// --http it asks the address that OTTLA_HTTP_LISTEN has the node listen at.
+/// Intended for container health checks, where the image has no shell or curl. Without --http, the
+/// address is taken from OTTLA_HTTP_LISTEN. Of the TLS and login options, only --tls-ca is used.
 #[derive(clap::Args)]
 #[command(after_help = "\
 Examples:
   ottla node health
   ottla node health --live --http 127.0.0.1:7502")]
 pub(super) struct Args {
-    /// Address of the node's HTTP port. A wildcard address such as 0.0.0.0 is asked at
-    /// loopback.
+    /// HTTP address of the node. A wildcard address such as 0.0.0.0 is replaced with loopback.
     #[arg(
         long,
         value_name = "HOST:PORT",
@@ -37,18 +36,18 @@ pub(super) struct Args {
     )]
     http: HostPort,
 
-    /// Ask only whether the process responds: the liveness probe.
+    /// Check only that the process responds (liveness probe).
     #[arg(long)]
     live: bool,
 
     #[command(flatten)]
     tls: TlsFlags,
 
-    /// How long to wait for the answer, such as 500ms, 30s, 2m.
+    /// How long to wait for a response, such as 500ms, 30s or 2m.
     #[arg(long, value_name = "DURATION", default_value = "3s", value_parser = duration)]
     timeout: Duration,
 
-    /// How the result is written.
+    /// Output format.
     #[arg(long, value_enum, default_value_t)]
     pub(super) format: Format,
 }

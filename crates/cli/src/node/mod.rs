@@ -16,12 +16,11 @@ use std::path::PathBuf;
 use std::process::ExitCode;
 use tokio_util::sync::CancellationToken;
 
-/// Run one node of a cluster.
+/// Run a cluster node.
 ///
-/// Options come from the file, from environment variables OTTLA_<OPTION> over
-/// it, and from flags over both. A data directory is formatted once, with
-/// `ottla node format`, before its node is first started; run again, that adds
-/// further blank directories of the option `extra_data_dirs`.
+/// Flags override `OTTLA_<OPTION>` environment variables, which override the configuration file.
+/// Format the data directory with `ottla node format` before starting the node for the first time.
+/// Run that command again to format empty directories added to `extra_data_dirs`.
 #[derive(clap::Args)]
 #[command(
     args_conflicts_with_subcommands = true,
@@ -40,17 +39,16 @@ pub(crate) struct Args {
     #[command(flatten)]
     options: Options,
 
-    /// Say whether the configuration is good and the data directories are this node's,
-    /// and start nothing.
+    /// Validate the configuration and check that the data directories belong to this node, without
+    /// starting it.
     #[arg(long)]
     check: bool,
 
-    /// How the result of --check is written.
+    /// Output format for --check.
     #[arg(long, value_enum, default_value_t, requires = "check")]
     format: Format,
 
-    /// Stop when standard input ends, so that a node started by another
-    /// program does not outlive it.
+    /// Exit when standard input closes, so that the node does not outlive its parent process.
     #[arg(long, hide = true)]
     exit_with_parent: bool,
 }
@@ -64,31 +62,31 @@ enum Command {
 
 #[derive(clap::Args)]
 struct Options {
-    /// The configuration file, in TOML.
+    /// Configuration file (TOML).
     #[arg(long, value_name = "FILE")]
     config: Option<PathBuf>,
 
-    /// This node's number, from 1, unique in the cluster.
+    /// Node ID: 1 or greater, and unique in the cluster.
     #[arg(long, value_name = "N")]
     node_id: Option<String>,
 
-    /// Name of the cluster, the same on every node.
+    /// Cluster ID. Must be the same on every node.
     #[arg(long, value_name = "ID")]
     cluster_id: Option<String>,
 
-    /// Where this node keeps everything.
+    /// Data directory of this node.
     #[arg(long, value_name = "DIR")]
     data_dir: Option<String>,
 
-    /// Address the gRPC port binds to.
+    /// Listen address for gRPC.
     #[arg(long, value_name = "IP:PORT")]
     listen: Option<String>,
 
-    /// Address that clients and other nodes are told.
+    /// Address advertised to clients and other nodes.
     #[arg(long, value_name = "HOST:PORT")]
     advertise: Option<String>,
 
-    /// Address of the HTTP port for probes.
+    /// Listen address for HTTP, including health probes.
     #[arg(long, value_name = "IP:PORT")]
     http_listen: Option<String>,
 
@@ -96,19 +94,19 @@ struct Options {
     #[arg(long)]
     rack: Option<String>,
 
-    /// The voters of the metadata quorum.
+    /// Voters of the metadata quorum.
     #[arg(long, value_name = "ID=HOST:PORT,…")]
     voters: Option<String>,
 
-    /// text or json.
+    /// Log format: text or json.
     #[arg(long)]
     log_format: Option<String>,
 
-    /// error, warn, info, debug, trace, or a filter.
+    /// Log level: error, warn, info, debug, trace, or a filter expression.
     #[arg(long)]
     log_level: Option<String>,
 
-    /// Any option of the file, by name. May be repeated.
+    /// Set any configuration file option by name. May be repeated.
     #[arg(long = "set", value_name = "OPTION=VALUE")]
     set: Vec<String>,
 }

@@ -5,7 +5,7 @@ use ottla_node::config::{node_options, reference};
 use serde_json::json;
 use std::process::ExitCode;
 
-/// Print a configuration file with every option, its unit, bounds and default.
+/// Print a configuration file that lists every option with its unit, limits and default.
 #[derive(clap::Args)]
 #[command(after_help = "\
 Examples:
@@ -13,7 +13,7 @@ Examples:
   ottla node reference --format json \\
       | jq -r '.options[] | select(.while_running) | .name'")]
 pub(super) struct Args {
-    /// How the options are written: a file in TOML, or JSON.
+    /// Output format. The text format is a TOML file.
     #[arg(long, value_enum, default_value_t)]
     pub(super) format: Format,
 }

@@ -34,13 +34,13 @@ pub(crate) const TERMINATED: u8 = 143;
 
 /// Write lines from standard input to a topic.
 ///
-/// Each line becomes the value of a record, byte for byte. With --key-separator it is a key and a
-/// value, with --input json an object; then, and with --null, the input is text: \r\n ends a line
-/// as \n does, and empty lines are skipped.
+/// By default, each line becomes a record value, byte for byte. With --key-separator, a line is a
+/// key and a value; with --input json, it is a JSON object. With either of these or --null, the
+/// input is treated as text: both \r\n and \n end a line, and empty lines are skipped.
 ///
-/// Each line is written once, even if it had to be sent again. With --acks 0 or --no-idempotence
-/// such a line may be written twice: the summary on standard error counts possible duplicates. The
-/// first failure ends the command.
+/// Writes are idempotent, so retries do not create duplicates. With --acks 0 or --no-idempotence, a
+/// retried line may be written twice; the summary on standard error counts possible duplicates. The
+/// command exits on the first failure.
 #[derive(clap::Args)]
 #[command(after_help = "\
 Examples:
@@ -51,49 +51,50 @@ Examples:
   echo '{\"key\":\"k\",\"value\":\"v\",\"headers\":[{\"name\":\"h\",\"value\":\"1\"}]}' |
       ottla produce orders --input json --header source=shell")]
 pub(crate) struct Args {
+    /// Topic to write to.
     topic: String,
 
-    /// The part of a line before the first SEPARATOR is the record's key. Such as :, or \t
-    /// for a tab: escapes are those of `ottla consume --output`.
+    /// Split each line into key and value at the first SEPARATOR, such as : or \t for a tab.
+    /// Supports the same escapes as `ottla consume --output`.
     #[arg(long, value_name = "SEPARATOR", value_parser = separator, conflicts_with_all = ["key", "input"])]
     key_separator: Option<Separator>,
 
-    /// The key of every record.
+    /// Use this key for every record.
     #[arg(long, value_name = "KEY")]
     key: Option<String>,
 
-    /// A value that is exactly this text is null: a tombstone, in a compacted topic.
+    /// Write a value that equals this text as null (a tombstone in a compacted topic).
     #[arg(long, value_name = "TEXT", conflicts_with = "input")]
     null: Option<String>,
 
-    /// A header of every record. May be repeated, also with the same name.
+    /// Add this header to every record. May be repeated, even with the same name.
     #[arg(long = "header", value_name = "NAME=VALUE", value_parser = key_value)]
     headers: Vec<(String, String)>,
 
-    /// What a line of the input is.
+    /// Input format.
     #[arg(long, value_enum, default_value_t)]
     input: Input,
 
-    /// When a record counts as written: 0 when it is sent, 1 when its leader
-    /// has it, all when every in-sync replica has it.
+    /// Required acknowledgements: 0 does not wait, 1 waits for the leader, and all waits for every
+    /// in-sync replica.
     #[arg(long, value_enum, default_value_t)]
     acks: AcksArg,
 
-    /// How batches are compressed on the way and on disk.
+    /// Compression codec for batches, on the network and on disk.
     #[arg(long, value_enum, default_value_t)]
     compression: CompressionArg,
 
-    /// Write to this partition, whatever the keys.
+    /// Write to this partition regardless of the key.
     #[arg(long, value_name = "P")]
     partition: Option<u32>,
 
-    /// Write without a producer id, so that a line which is sent again may be written
-    /// twice. For a cluster at feature level 1, which has no ids to give.
+    /// Write without a producer ID, so retries may create duplicates. Use this for clusters at
+    /// feature level 1, which cannot allocate producer IDs.
     #[arg(long)]
     no_idempotence: bool,
 
-    /// Trace what is written: spans go to this OTLP collector (gRPC), from here and from
-    /// nodes that have one.
+    /// Trace writes and export the spans to this OTLP collector (gRPC). Nodes export their own
+    /// spans if they have a collector configured.
     #[arg(long, value_name = "URL", env = "OTTLA_OTLP_ENDPOINT")]
     otlp_endpoint: Option<String>,
 

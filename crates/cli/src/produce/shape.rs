@@ -9,11 +9,11 @@ use ottla_client::{ProducerRecord, RecordHeader};
 /// How lines become records.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, clap::ValueEnum)]
 pub(super) enum Input {
-    /// A line is a value, or, with --key-separator, a key and a value.
+    /// Each line is a value, or a key and a value with --key-separator.
     #[default]
     Lines,
-    /// A line is a JSON object, as `ottla consume --format json` prints it. Of its
-    /// fields, key, value, headers and timestamp count; the others say where it was.
+    /// Each line is a JSON object, as printed by `ottla consume --format json`. The key, value,
+    /// headers and timestamp fields are used; topic, partition and offset are ignored.
     Json,
 }
 

@@ -17,13 +17,14 @@ use ottla_profiles::{Profile, ProfileFile, SETTINGS};
 use serde_json::{Value, json};
 use std::process::ExitCode;
 
-/// Name clusters, with their addresses and logins.
+/// Manage connection profiles: named cluster addresses and credentials.
 ///
-/// A profile holds defaults for --bootstrap, --timeout, --rack, --client-id, --user and --tls-…. It
-/// is chosen by --profile, OTTLA_PROFILE or `ottla profile use`. The order, the first one wins: a
-/// flag; the profile of --profile; a variable such as OTTLA_BOOTSTRAP; any other profile. Profiles
-/// are in ~/.config/ottla/profiles.toml (or in $XDG_CONFIG_HOME/ottla, or where OTTLA_PROFILES
-/// says), and may be edited by hand.
+/// A profile holds defaults for --bootstrap, --timeout, --rack, --client-id, --user,
+/// --password-file and --tls-…. Select one with --profile, OTTLA_PROFILE or `ottla profile use`.
+/// Precedence, from highest to lowest: flags, the profile named by --profile, environment variables
+/// such as OTTLA_BOOTSTRAP, and a profile selected any other way. Profiles are stored in
+/// ~/.config/ottla/profiles.toml (or under $XDG_CONFIG_HOME/ottla, or at the path in
+/// OTTLA_PROFILES). You can edit the file directly.
 #[derive(Subcommand)]
 pub(crate) enum Command {
     Set(Box<Set>),
@@ -41,46 +42,46 @@ Examples:
   ottla profile set prod --timeout 10s
   ottla topic list --profile prod")]
 pub(crate) struct Set {
-    /// Letters, digits, `.`, `_` and `-`.
+    /// Profile name: letters, digits, `.`, `_` and `-`.
     name: String,
 
-    /// Nodes to connect to first; any of the cluster will do.
+    /// Nodes for the initial connection. Any node of the cluster works.
     #[arg(long, value_name = "HOST:PORT[,…]", value_parser = addresses)]
     bootstrap: Option<String>,
 
-    /// How long commands keep trying, such as 10s.
+    /// How long commands retry before failing, such as 10s.
     #[arg(long, value_name = "DURATION", value_parser = time)]
     timeout: Option<String>,
 
-    /// Where this machine is: `ottla consume` reads from replicas there.
+    /// Rack of this machine. `ottla consume` prefers replicas in this rack.
     #[arg(long, value_name = "RACK")]
     rack: Option<String>,
 
-    /// Name of this client, for quotas and `ottla group describe`.
+    /// Client ID, used for quotas and shown by `ottla group describe`.
     #[arg(long, value_name = "NAME")]
     client_id: Option<String>,
 
-    /// The authorities that nodes' certificates are checked with. Turns TLS on.
+    /// CA certificates for verifying nodes. Enables TLS.
     #[arg(long, value_name = "FILE", value_parser = file)]
     tls_ca: Option<String>,
 
-    /// The certificate to show to nodes.
+    /// Client certificate to present to nodes.
     #[arg(long, value_name = "FILE", value_parser = file)]
     tls_certificate: Option<String>,
 
-    /// Its key.
+    /// Private key of the client certificate.
     #[arg(long, value_name = "FILE", value_parser = file)]
     tls_key: Option<String>,
 
-    /// The user to log in as.
+    /// User to log in as.
     #[arg(long, value_name = "NAME")]
     user: Option<String>,
 
-    /// The file with its password.
+    /// File that contains the user's password.
     #[arg(long, value_name = "FILE", value_parser = file)]
     password_file: Option<String>,
 
-    /// How the result is written.
+    /// Output format.
     #[arg(long, value_enum, default_value_t)]
     format: Format,
 }
@@ -91,20 +92,21 @@ pub(crate) struct Set {
 Examples:
   ottla profile use prod")]
 pub(crate) struct Use {
+    /// Profile name.
     name: String,
 
-    /// How the result is written.
+    /// Output format.
     #[arg(long, value_enum, default_value_t)]
     format: Format,
 }
 
-/// Use no profile unless one is named.
+/// Clear the default profile.
 #[derive(clap::Args)]
 #[command(after_help = "\
 Examples:
   ottla profile unuse")]
 pub(crate) struct Unuse {
-    /// How the result is written.
+    /// Output format.
     #[arg(long, value_enum, default_value_t)]
     format: Format,
 }
@@ -116,7 +118,7 @@ Examples:
   ottla profile list
   ottla profile list --format json")]
 pub(crate) struct List {
-    /// How the result is written.
+    /// Output format.
     #[arg(long, value_enum, default_value_t)]
     format: Format,
 }
@@ -127,9 +129,10 @@ pub(crate) struct List {
 Examples:
   ottla profile delete prod")]
 pub(crate) struct Delete {
+    /// Profile name.
     name: String,
 
-    /// How the result is written.
+    /// Output format.
     #[arg(long, value_enum, default_value_t)]
     format: Format,
 }

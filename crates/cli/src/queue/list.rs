@@ -11,7 +11,7 @@ use std::time::Duration;
 /// How often `--watch` looks again.
 const WATCH_INTERVAL: Duration = Duration::from_secs(2);
 
-/// List all queues, with the jobs that wait and the age of the oldest.
+/// List queues with the number of waiting jobs and the age of the oldest.
 #[derive(clap::Args)]
 #[command(
     visible_alias = "stats",
@@ -23,11 +23,11 @@ Examples:
       | jq -r '.queues[] | select(.waiting > 1000).queue'"
 )]
 pub(crate) struct List {
-    /// Only this queue.
+    /// Show only this queue.
     #[arg(value_name = "QUEUE")]
     queue: Option<String>,
 
-    /// Show it again every two seconds.
+    /// Refresh every two seconds.
     #[arg(long)]
     watch: bool,
 

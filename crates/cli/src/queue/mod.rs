@@ -11,10 +11,11 @@ use ottla_cli::output::{count, printable};
 use serde_json::json;
 use std::process::ExitCode;
 
-/// Work queues: jobs that wait, who does them, and those that failed.
+/// Manage work queues, their jobs and dead letters.
 ///
-/// A queue is a share group: its workers take the records of topics one by one. Programs make one
-/// by taking jobs (`work_queue` in the Rust client, Kafka's KafkaShareConsumer).
+/// A queue is a share group: its workers acquire individual records from topics as jobs. A queue is
+/// created automatically when an application first requests jobs from it (`work_queue` in the Rust
+/// client, or `KafkaShareConsumer` in Kafka's).
 #[derive(Subcommand)]
 pub(crate) enum Command {
     List(list::List),
@@ -34,7 +35,9 @@ Examples:
   ottla queue purge mails
   ottla queue purge mails --topic mails-retry")]
     Purge(Purge),
-    /// Delete a queue that has no workers. The topic stays; a new queue begins with all of it.
+    /// Delete a queue. The queue must have no workers.
+    ///
+    /// The topic is kept, and by default a new queue processes it again from the start.
     #[command(after_help = "\
 Examples:
   ottla queue delete mails")]
@@ -43,7 +46,7 @@ Examples:
 
 #[derive(clap::Args)]
 pub(crate) struct Named {
-    /// The queue.
+    /// Queue name.
     #[arg(value_name = "QUEUE")]
     queue: String,
 
@@ -53,11 +56,11 @@ pub(crate) struct Named {
 
 #[derive(clap::Args)]
 pub(crate) struct Purge {
-    /// The queue.
+    /// Queue name.
     #[arg(value_name = "QUEUE")]
     queue: String,
 
-    /// The topic, if it has another name than the queue.
+    /// Topic name. Default: the queue name.
     #[arg(long, value_name = "TOPIC")]
     topic: Option<String>,
 
@@ -65,21 +68,21 @@ pub(crate) struct Purge {
     connection: Connection,
 }
 
-/// Cancel a job that no worker has taken, such as a scheduled one.
+/// Cancel a job that no worker has acquired, such as a scheduled job.
 #[derive(clap::Args)]
 #[command(after_help = "\
 Examples:
   ottla queue cancel mails --partition 2 --offset 1200")]
 pub(crate) struct Cancel {
-    /// The queue.
+    /// Queue name.
     #[arg(value_name = "QUEUE")]
     queue: String,
 
-    /// The topic, if it has another name than the queue.
+    /// Topic name. Default: the queue name.
     #[arg(long, value_name = "TOPIC")]
     topic: Option<String>,
 
-    /// Partition of the job, as its producer was told.
+    /// Partition of the job, as returned to its producer.
     #[arg(long, value_name = "P")]
     partition: u32,
 

@@ -7,17 +7,17 @@ use ottla_cli::output::Format;
 use ottla_client::{Client, PartitionReader, ReaderOptions, StartPosition, v1};
 use std::io::{self, Write as _};
 
-/// Show the next jobs without taking them.
+/// Show the next jobs without acquiring them.
 ///
-/// They are those that wait in each partition from the next one on. Jobs that are being worked on,
-/// or are done, may be among them.
+/// Reads each partition from its next waiting job onward, so the output may include jobs that are
+/// in progress or completed.
 #[derive(clap::Args)]
 #[command(after_help = "\
 Examples:
   ottla queue peek mails
   ottla queue peek mails --max 1 --format json")]
 pub(crate) struct Peek {
-    /// The queue.
+    /// Queue name.
     #[arg(value_name = "QUEUE")]
     queue: String,
 

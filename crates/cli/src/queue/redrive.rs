@@ -8,20 +8,20 @@ use ottla_client::v1::ErrorReason;
 use serde_json::json;
 use std::collections::BTreeSet;
 
-/// Send a queue's dead letters back to their topics, to be done again.
+/// Send a queue's dead letters back to their original topics for reprocessing.
 ///
-/// Each goes back once, and only this queue takes it there.
+/// Each dead letter is sent back once, and is delivered only to this queue.
 #[derive(clap::Args)]
 #[command(after_help = "\
 Examples:
   ottla queue redrive mails
   ottla queue redrive mails --cause 'mailbox is full'")]
 pub(crate) struct Redrive {
-    /// The queue.
+    /// Queue name.
     #[arg(value_name = "QUEUE")]
     queue: String,
 
-    /// Only those whose cause contains this text. The others can follow later.
+    /// Redrive only dead letters whose cause contains this text. The rest can be redriven later.
     #[arg(long, value_name = "TEXT")]
     cause: Option<String>,
 

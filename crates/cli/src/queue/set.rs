@@ -9,9 +9,9 @@ use serde_json::json;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-/// Set how a queue treats its jobs. It is created if it does not exist.
+/// Configure a queue, creating it if it does not exist.
 ///
-/// Options that are not given keep their values.
+/// Options that you omit keep their current values.
 #[derive(clap::Args)]
 #[command(after_help = "\
 Examples:
@@ -20,57 +20,58 @@ Examples:
   ottla queue set archive --topic mails
   ottla queue set mails --defaults")]
 pub(crate) struct Set {
-    /// The queue.
+    /// Queue name.
     #[arg(value_name = "QUEUE")]
     queue: String,
 
-    /// A topic whose records are its jobs, also before a worker asks for them; may be repeated.
-    /// Default for a queue without one: the topic with its name, if there is one.
+    /// Subscribe the queue to this topic, so that its records count as jobs even before a worker
+    /// connects. May be repeated. Default for a queue with no topics: the topic with the same name,
+    /// if it exists.
     #[arg(long = "topic", value_name = "TOPIC")]
     topics: Vec<String>,
 
-    /// Time that a worker has for a job before another one gets it. Default: 30s.
+    /// How long a worker holds a job before it is redelivered to another worker. Default: 30s.
     #[arg(long, value_name = "DURATION", value_parser = duration)]
     lease: Option<Duration>,
 
-    /// Failed deliveries before a job becomes a dead letter. Default: 5.
+    /// Maximum delivery attempts before a job becomes a dead letter. Default: 5.
     #[arg(long, value_name = "N")]
     max_deliveries: Option<u32>,
 
-    /// Pause before a job that failed is tried again, doubled each time. Default: 1s.
+    /// Initial backoff before a failed job is retried; doubles after each failure. Default: 1s.
     #[arg(long, value_name = "DURATION", value_parser = duration)]
     first_pause: Option<Duration>,
 
-    /// Longest pause between attempts. Default: 1h.
+    /// Maximum backoff between attempts. Default: 1h.
     #[arg(long, value_name = "DURATION", value_parser = duration)]
     longest_pause: Option<Duration>,
 
-    /// Whether jobs with the same key are done one after the other.
+    /// Process jobs with the same key one at a time, in order. Default: false.
     #[arg(long, value_name = "BOOL")]
     ordered: Option<bool>,
 
-    /// Whether jobs with a higher `ottla-priority` go first.
+    /// Deliver jobs with a higher `ottla-priority` header first. Default: false.
     #[arg(long, value_name = "BOOL")]
     priorities: Option<bool>,
 
-    /// Skip a job whose `ottla-job-id` was already sent within this time. Default: 0s, which is
-    /// never.
+    /// Deduplication window: skip a job if one with the same `ottla-job-id` was sent within this
+    /// time. Default: 0s (disabled).
     #[arg(long, value_name = "DURATION", value_parser = duration)]
     repeat_window: Option<Duration>,
 
-    /// Topic for dead letters; `none` drops them. Default: TOPIC-dead.
+    /// Dead-letter topic, or `none` to discard dead letters. Default: TOPIC-dead.
     #[arg(long, value_name = "TOPIC")]
     dead_letters: Option<String>,
 
-    /// Keep unfinished jobs this long, whatever the topic's retention. Default: 366d.
+    /// Keep unfinished jobs this long, regardless of the topic's retention. Default: 366d.
     #[arg(long, value_name = "DURATION", value_parser = duration)]
     keep: Option<Duration>,
 
-    /// Where the queue begins in a topic that it has not read yet.
+    /// Start position in a topic that the queue has not read yet. Default: start.
     #[arg(long, value_name = "PLACE")]
     begin: Option<Begin>,
 
-    /// Set everything else to its default.
+    /// Reset all other options to their defaults.
     #[arg(long)]
     defaults: bool,
 
@@ -80,9 +81,9 @@ pub(crate) struct Set {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 enum Begin {
-    /// With all jobs that are there.
+    /// Include existing jobs.
     Start,
-    /// With those that are sent from then on.
+    /// Include only jobs sent from then on.
     End,
 }
 

@@ -11,7 +11,7 @@ use ottla_client::{Admin, Grown, TopicChange, v1};
 use serde_json::json;
 use std::collections::BTreeMap;
 
-/// Change the options of a topic, or add partitions to it.
+/// Change a topic's options, partition count or replication factor.
 #[derive(clap::Args)]
 #[command(
     group = clap::ArgGroup::new("change").required(true).multiple(true),
@@ -24,9 +24,10 @@ Examples:
   ottla topic alter orders --replication-factor 3"
 )]
 pub(crate) struct Alter {
+    /// Topic name.
     name: String,
 
-    /// An option to set. May be repeated.
+    /// Set a topic option. May be repeated.
     #[arg(long = "config", alias = "set", value_name = "KEY=VALUE", value_parser = key_value, group = "change")]
     configs: Vec<(String, String)>,
 
@@ -34,8 +35,8 @@ pub(crate) struct Alter {
     #[arg(long = "delete-config", alias = "unset", value_name = "KEY", group = "change")]
     delete_configs: Vec<String>,
 
-    /// Total number of partitions, which can only grow. Keys move to other partitions, because
-    /// their number decides where a key goes.
+    /// New total number of partitions, which can only increase. Adding partitions changes which
+    /// partition a key maps to.
     #[arg(
         long,
         value_name = "N",
@@ -45,7 +46,7 @@ pub(crate) struct Alter {
     )]
     partitions: Option<u32>,
 
-    /// New number of replicas of each partition. Waits until they are in sync.
+    /// New number of replicas per partition. Waits until the replicas are in sync.
     #[arg(
         long,
         value_name = "R",
@@ -55,7 +56,7 @@ pub(crate) struct Alter {
     )]
     replication_factor: Option<u32>,
 
-    /// Check everything, change nothing.
+    /// Validate the changes without applying them.
     #[arg(long)]
     dry_run: bool,
 

@@ -5,13 +5,14 @@ use ottla_cli::output::{self, Format};
 use ottla_client::Client;
 use serde_json::json;
 
-/// Delete topics and everything in them.
+/// Delete topics and all their records.
 #[derive(clap::Args)]
 #[command(after_help = "\
 Examples:
   ottla topic delete orders
   ottla topic delete orders refunds")]
 pub(crate) struct Delete {
+    /// Topic names.
     #[arg(value_name = "NAME", required = true)]
     names: Vec<String>,
 

@@ -6,21 +6,22 @@ use ottla_client::Client;
 use serde_json::json;
 use std::str::FromStr;
 
-/// Delete the oldest records of a topic; with `--before end`, all of them.
+/// Delete the oldest records of a topic, or all records with `--before end`.
 #[derive(clap::Args)]
 #[command(after_help = "\
 Examples:
   ottla topic delete-records orders refunds --before end
   ottla topic delete-records orders --partition 0 --before 1200")]
 pub(crate) struct DeleteRecords {
+    /// Topic names.
     #[arg(value_name = "NAME", required = true)]
     names: Vec<String>,
 
-    /// Only those of this partition.
+    /// Delete records only from this partition.
     #[arg(long, value_name = "P")]
     partition: Option<u32>,
 
-    /// Delete records below this offset; `end`: all committed ones.
+    /// Delete records below this offset, or all committed records with `end`.
     #[arg(long, value_name = "OFFSET|end")]
     before: Before,
 

@@ -8,7 +8,7 @@ use ottla_cli::output::{Format, count, known, list, list_or_none, setting, size,
 use ottla_client::{Client, TopicDescription, v1};
 use serde_json::{Value, json};
 
-/// Show what topics hold, their partitions, replicas and options.
+/// Show the size, partitions, replicas and options of topics.
 #[derive(clap::Args)]
 #[command(after_help = "\
 Examples:
@@ -16,6 +16,7 @@ Examples:
   ottla topic describe orders refunds
   ottla topic describe orders --format json")]
 pub(crate) struct Describe {
+    /// Topic names.
     #[arg(value_name = "NAME", required = true)]
     names: Vec<String>,
 

@@ -6,21 +6,23 @@ use ottla_cli::output::Format;
 use ottla_client::{Admin, Elected, Election, v1};
 use serde_json::json;
 
-/// Elect a partition's preferred leader, or, with --unclean, any live replica if it has none.
+/// Elect a partition's preferred leader, or, with --unclean, any live replica if the partition has
+/// no leader.
 #[derive(clap::Args)]
 #[command(after_help = "\
 Examples:
   ottla topic elect orders --partition 0
   ottla topic elect orders --partition 0 --unclean")]
 pub(crate) struct Elect {
+    /// Topic name.
     name: String,
 
-    /// The partition.
+    /// Partition number.
     #[arg(long, value_name = "P")]
     partition: u32,
 
-    /// Elect a replica that may lack acknowledged records, if no other can
-    /// lead. What it lacks is lost for good.
+    /// If no other replica can lead, elect one that may be missing acknowledged records. Those
+    /// records are lost permanently.
     #[arg(long)]
     unclean: bool,
 

@@ -26,7 +26,7 @@ use std::process::ExitCode;
 /// Topics whose sizes are asked for at the same time.
 const TOPICS_AT_ONCE: usize = 8;
 
-/// Create, list, describe, alter and delete topics; elect leaders; move partitions.
+/// Manage topics, elect leaders and reassign partitions.
 #[derive(Subcommand)]
 pub(crate) enum Command {
     Create(Create),
@@ -51,7 +51,7 @@ Examples:
   ottla topic create metrics --partitions 12 --replication-factor 3 \\
       --config min.insync.replicas=2 --config durability=memory")]
 pub(crate) struct Create {
-    /// 1 to 249 of [A-Za-z0-9._-].
+    /// Topic names, each 1 to 249 characters from `[A-Za-z0-9._-]`.
     #[arg(value_name = "NAME", required = true)]
     names: Vec<String>,
 
@@ -59,16 +59,16 @@ pub(crate) struct Create {
     #[arg(long, value_name = "N", default_value_t = 1, value_parser = clap::value_parser!(u32).range(1..))]
     partitions: u32,
 
-    /// Replicas of each partition. Default: 3, or all nodes if they are fewer.
+    /// Number of replicas per partition. Default: 3, or the number of nodes if there are fewer.
     #[arg(long, value_name = "R", value_parser = clap::value_parser!(u32).range(1..))]
     replication_factor: Option<u32>,
 
-    /// An option of the topic, such as retention.ms or cleanup.policy;
-    /// `ottla topic describe` shows all. May be repeated.
+    /// Set a topic option, such as retention.ms or cleanup.policy; `ottla topic describe` lists all
+    /// options. May be repeated.
     #[arg(long = "config", value_name = "KEY=VALUE", value_parser = key_value)]
     configs: Vec<(String, String)>,
 
-    /// Check everything, create nothing.
+    /// Validate the request without creating anything.
     #[arg(long)]
     dry_run: bool,
 
@@ -84,7 +84,8 @@ Examples:
   ottla topic list --sizes
   ottla topic list --format json | jq -r '.topics[].name'")]
 pub(crate) struct List {
-    /// With records, size and records a second of the last minute. Asks for every partition.
+    /// Also show record counts, sizes, and records per second over the last minute. Queries every
+    /// partition.
     #[arg(long)]
     sizes: bool,
 

@@ -8,10 +8,10 @@ use ottla_client::{Admin, Reassigned, v1};
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 
-/// Move partitions to other nodes, show the progress, or cancel.
+/// Move partitions to other nodes, or show or cancel reassignments in progress.
 ///
-/// Returns when the move has begun. Partitions stay available; each leaves its old nodes once all
-/// the new ones are in sync.
+/// Returns once the reassignment has started. Partitions stay available, and their old replicas are
+/// removed once all new replicas are in sync.
 #[derive(clap::Args)]
 #[command(
     group = clap::ArgGroup::new("what").required(true).multiple(true),
@@ -24,26 +24,27 @@ Examples:
   ottla topic reassign orders --cancel --partition 0"
 )]
 pub(crate) struct Reassign {
+    /// Topic name.
     name: String,
 
-    /// The partition to move; may be repeated. With --cancel: only these.
+    /// Partition to move. May be repeated. With --cancel, cancels only these partitions.
     #[arg(long = "partition", value_name = "P", group = "what")]
     partitions: Vec<u32>,
 
-    /// Its new nodes, the preferred leader first; once for each --partition, in the same order.
+    /// New replica nodes, preferred leader first. Specify once per --partition, in the same order.
     #[arg(long, value_name = "NODE,NODE,…", value_parser = nodes, conflicts_with_all = ["status", "cancel"])]
     replicas: Vec<Nodes>,
 
-    /// Show the moves in progress.
+    /// Show reassignments in progress.
     #[arg(long, group = "what", conflicts_with_all = ["cancel", "dry_run", "partitions"])]
     status: bool,
 
-    /// Return partitions to the nodes they were on: all that are being moved, or those named by
-    /// --partition.
+    /// Cancel reassignments in progress and restore the original replicas. Applies to all of the
+    /// topic's partitions unless --partition is set.
     #[arg(long, group = "what", conflicts_with = "dry_run")]
     cancel: bool,
 
-    /// Check everything, change nothing.
+    /// Validate the reassignment without starting it.
     #[arg(long)]
     dry_run: bool,
 

@@ -14,14 +14,16 @@ use std::process::ExitCode;
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// Measure reading: existing records at full speed, then new ones as they arrive.
+/// Measure reads: existing records at full speed, then new records as they arrive.
 ///
-/// A new topic is filled first, and read from its start to its end: that is catching up.
-/// Then records are written at a fixed rate and read as they come: that is live, measured
-/// as `ottla bench end-to-end` does. Every record is numbered and holds the hash of the
-/// one before it; one that is lost, repeated or changed is named, and the command fails.
-/// A --topic is read as it is, and not filled: `ottla bench produce --chain` fills one.
-/// What was just written is read from memory; to read from disks, fill more than that.
+/// The catch-up phase fills a new topic and reads it from start to end. The live phase writes
+/// records at a fixed rate and reads them as they arrive, as `ottla bench end-to-end` does. Each
+/// record carries a sequence number and the hash of the previous record. If a record is lost,
+/// duplicated or modified, the command reports it and fails.
+///
+/// A topic given with --topic is read as is; fill it with `ottla bench produce --chain`. Recently
+/// written data is served from memory, so to measure disk reads, write more data than fits in
+/// memory.
 #[derive(clap::Args)]
 #[command(after_help = "\
 Examples:
@@ -29,15 +31,15 @@ Examples:
   ottla bench consume --megabytes 5000 --consumers 3 --mode catch-up
   ottla bench consume --bootstrap ottla-1:7401 --topic load --mode catch-up")]
 pub(crate) struct Args {
-    /// What is measured.
+    /// Phases to run.
     #[arg(long, value_enum, default_value_t)]
     mode: Mode,
 
-    /// What a new topic is filled with, in millions of bytes of values.
+    /// Total size of the record values written to a new topic, in millions of bytes.
     #[arg(long, value_name = "N", default_value_t = 1000, value_parser = value_parser!(u64).range(1..=1_000_000), conflicts_with = "topic")]
     megabytes: u64,
 
-    /// Clients that read; partitions are shared among them.
+    /// Number of consumers. Partitions are divided among them.
     #[arg(long, value_name = "N", default_value_t = 1, value_parser = value_parser!(u32).range(1..=10_000))]
     consumers: u32,
 

@@ -19,12 +19,12 @@ use std::process::ExitCode;
 /// Default rate, so low that no record waits for another.
 pub(super) const DEFAULT_RATE: u64 = 1000;
 
-/// Measure how long records take from producer to consumer, at a fixed rate.
+/// Measure latency from producer to consumer at a fixed rate.
 ///
-/// Producers and consumers are this process, so that they have one clock. Latency is
-/// counted from when a record was due. Consumers read each partition as it grows, and
-/// verify what they read: each record is numbered and holds the hash of the one before
-/// it. A record that is lost, repeated or changed is named, and the command fails.
+/// Producers and consumers run in this process, so they share a clock. Latency is measured from
+/// each record's scheduled send time. Consumers tail every partition and verify each record's
+/// sequence number and its hash of the previous record. If a record is lost, duplicated or
+/// modified, the command reports it and fails.
 #[derive(clap::Args)]
 #[command(after_help = "\
 Examples:
@@ -35,11 +35,11 @@ pub(crate) struct Args {
     #[command(flatten)]
     load: LoadArgs,
 
-    /// Clients that read; partitions are shared among them.
+    /// Number of consumers. Partitions are divided among them.
     #[arg(long, value_name = "N", default_value_t = 1, value_parser = value_parser!(u32).range(1..=10_000))]
     consumers: u32,
 
-    /// Write a page with plots to this file.
+    /// Write an HTML report with plots to this file.
     #[arg(long, value_name = "FILE")]
     report: Option<PathBuf>,
 

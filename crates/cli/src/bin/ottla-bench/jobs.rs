@@ -24,11 +24,11 @@ const WORKERS_PER_CLIENT: u32 = 10;
 /// How often jobs are sent at a fixed rate.
 const TICK: Duration = Duration::from_millis(1);
 
-/// Measure how fast workers take and accept jobs, one at a time.
+/// Measure how fast workers acquire and accept jobs, one at a time.
 ///
-/// Without --rate all jobs are there before the workers begin, and each job makes room for the next
-/// one. With it they are sent at even times while the workers wait, and measured is how long each
-/// takes from when it was due until a worker has it.
+/// Without --rate, all jobs are enqueued before the workers start, and each worker takes its next
+/// job as soon as it finishes one. With --rate, jobs are sent at even intervals to waiting workers,
+/// and latency is measured from each job's scheduled time until a worker receives it.
 #[derive(clap::Args)]
 #[command(after_help = "\
 Examples:
@@ -37,31 +37,31 @@ Examples:
   ottla bench jobs --delay 2m --rate 8000 --jobs 1000000 --record-size 100
   ottla bench jobs --behind 10000000 --record-size 100")]
 pub(crate) struct Args {
-    /// Workers, each with one job at a time.
+    /// Number of workers, each handling one job at a time.
     #[arg(long, value_name = "N", default_value_t = 100, value_parser = value_parser!(u32).range(1..=10_000))]
     workers: u32,
 
-    /// Jobs.
+    /// Number of jobs.
     #[arg(long, value_name = "N", default_value_t = 100_000, value_parser = value_parser!(u64).range(1..))]
     jobs: u64,
 
-    /// Send so many a second.
+    /// Jobs to send per second.
     #[arg(long, value_name = "N", value_parser = value_parser!(u64).range(1..))]
     rate: Option<u64>,
 
-    /// All jobs are due so long after they are sent, and latency counts from then.
+    /// Schedule each job this long after it is sent. Latency is measured from the scheduled time.
     #[arg(long, value_name = "DURATION", value_parser = ottla_cli::flags::duration)]
     delay: Option<Duration>,
 
-    /// So many more jobs wait behind them.
+    /// Number of additional jobs queued behind the measured ones.
     #[arg(long, value_name = "N", default_value_t = 0, conflicts_with_all = ["rate", "delay"])]
     behind: u64,
 
-    /// How long a job waits for others that are sent together with it.
+    /// How long the producer waits to batch a job with others.
     #[arg(long, value_name = "DURATION", default_value = "5ms", value_parser = ottla_cli::flags::span)]
     linger: Duration,
 
-    /// Bytes of a job.
+    /// Job size in bytes.
     #[arg(long, value_name = "BYTES", default_value_t = 1024, value_parser = value_parser!(u32).range(8..))]
     record_size: u32,
 

@@ -32,7 +32,7 @@ use ottla_cli::flags::without_empty_variables;
 use ottla_cli::output::Format;
 use std::process::ExitCode;
 
-/// Measure what a cluster can do.
+/// Benchmark an Ottla cluster.
 #[derive(Parser)]
 // As people call it.
 #[command(name = "ottla bench", version, arg_required_else_help = true, max_term_width = 100)]

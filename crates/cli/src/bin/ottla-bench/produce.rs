@@ -16,14 +16,14 @@ use std::path::PathBuf;
 use std::process::ExitCode;
 use std::time::Duration;
 
-/// Measure writing: throughput and latency, at a fixed rate or as fast as it goes.
+/// Measure write throughput and latency, at a fixed rate or as fast as possible.
 ///
-/// Without --bootstrap nodes are started as `ottla dev` does, in a temporary directory and
-/// on free ports. With --rate records are due at even times, whether earlier ones are
-/// answered or not, and latency is counted from when a record was due; what was due and
-/// never sent is counted, too. Without, from when it was handed to the client, which waits
-/// for room. The warm-up is excluded. A new topic must hold what was acknowledged, or the
-/// command fails.
+/// Without --bootstrap, starts nodes as `ottla dev` does, in a temporary directory and on free
+/// ports. With --rate, records are scheduled at even intervals regardless of outstanding
+/// acknowledgements, and latency is measured from the scheduled time; records that were scheduled
+/// but never sent are also counted. Without --rate, latency is measured from when a record is
+/// passed to the client, which blocks while its buffer is full. The warm-up is excluded. The
+/// command fails if a topic that it created does not contain every acknowledged record.
 #[derive(clap::Args)]
 #[command(after_help = "\
 Examples:
@@ -35,12 +35,12 @@ pub(crate) struct Args {
     #[command(flatten)]
     load: LoadArgs,
 
-    /// Number the records and have each hold the hash of the one before it, so that
+    /// Add a sequence number and the hash of the previous record to each record, so that
     /// `ottla bench consume --topic` can verify them.
     #[arg(long)]
     chain: bool,
 
-    /// Write a page with plots to this file.
+    /// Write an HTML report with plots to this file.
     #[arg(long, value_name = "FILE")]
     report: Option<PathBuf>,
 

@@ -10,12 +10,12 @@ use std::process::ExitCode;
 /// The flags of all of them.
 #[derive(clap::Args, Clone, Debug)]
 pub(super) struct Setting {
-    /// Where the nodes keep their files; must be empty. Default: a temporary
-    /// directory. Either is removed afterwards, unless the command fails.
+    /// Directory for the nodes' files; must be empty. Default: a temporary directory. In both
+    /// cases, it is removed afterwards unless the command fails.
     #[arg(long, value_name = "DIR")]
     pub(super) dir: Option<PathBuf>,
 
-    /// How results are written.
+    /// Output format.
     #[arg(long, value_enum, default_value_t)]
     pub(super) format: Format,
 }

@@ -18,30 +18,30 @@ use std::time::Duration;
 /// The flags that say where to.
 #[derive(clap::Args, Clone, Debug)]
 pub(super) struct Target {
-    /// Load this cluster instead of one started for the purpose. Only the command line
-    /// says so: neither OTTLA_BOOTSTRAP nor a profile does.
+    /// Benchmark this cluster instead of starting a local one. OTTLA_BOOTSTRAP and profiles are
+    /// ignored.
     // Named otherwise than the flag of other commands, so that profiles do not give it.
     #[arg(id = "cluster", long = "bootstrap", value_name = "HOST:PORT[,…]")]
     bootstrap: Option<String>,
 
-    /// A topic of that cluster. It stays as it is, but for what is written. Default: a
-    /// new one, which is deleted afterwards.
+    /// Existing topic in the --bootstrap cluster. It is left unchanged apart from the records
+    /// written. Default: a new topic, which is deleted afterwards.
     #[arg(long, value_name = "NAME", requires = "cluster", conflicts_with_all = ["partitions", "replication_factor", "configs"])]
     topic: Option<String>,
 
-    /// Nodes of the cluster that is started.
+    /// Number of nodes in the local cluster.
     #[arg(long, value_name = "N", default_value_t = 3, value_parser = value_parser!(u16).range(1..=5), conflicts_with = "cluster")]
     nodes: u16,
 
-    /// Partitions of the new topic.
+    /// Number of partitions in the new topic.
     #[arg(long, value_name = "N", default_value_t = 6, value_parser = value_parser!(u32).range(1..=10_000))]
     partitions: u32,
 
-    /// Replicas of each of them. Default: 3, or all nodes if they are fewer.
+    /// Number of replicas per partition. Default: 3, or the number of nodes if there are fewer.
     #[arg(long, value_name = "R", value_parser = value_parser!(u32).range(1..))]
     replication_factor: Option<u32>,
 
-    /// An option of the new topic, such as durability=memory. May be repeated.
+    /// Set an option on the new topic, such as durability=memory. May be repeated.
     #[arg(long = "config", value_name = "KEY=VALUE", value_parser = key_value)]
     configs: Vec<(String, String)>,
 

@@ -22,27 +22,27 @@ const HTTP_TIMEOUT: Duration = Duration::from_secs(5);
 /// Limit on an HTTP response body: enough for the metrics of ten thousand partitions.
 const MAX_HTTP_BYTES: u64 = 32 * 1024 * 1024;
 
-/// Gather what a bug report needs into one file.
+/// Collect diagnostics for a bug report into one archive.
 ///
-/// In it: versions, the nodes and the quorum, health, feature levels, the options of cluster
-/// and nodes with their sources, topics with their partitions, moves under way, groups with
-/// their lag, and of each node /metrics and /readyz. No records. Values of options whose
-/// names say that they are secret, and passwords in addresses, are masked. MANIFEST.json
-/// lists what is in the bundle and what is missing, such as nodes that do not answer.
+/// The bundle contains versions, nodes and quorum state, health, feature levels, cluster and node
+/// options with their sources, topics and partitions, reassignments in progress, groups and their
+/// lag, and each node's /metrics and /readyz. It contains no records. Passwords in addresses, and
+/// the values of options whose names indicate a secret, are masked. MANIFEST.json lists the
+/// contents and anything that could not be collected, such as data from unreachable nodes.
 #[derive(clap::Args)]
 #[command(after_help = "\
 Examples:
   ottla cluster debug-bundle
   ottla cluster debug-bundle --output trouble.tar.gz
   ottla cluster debug-bundle --http 1=10.0.0.1:7501 --http 2=10.0.0.2:7501
-  tar -xzf trouble.tar.gz                       look into it before it is sent")]
+  tar -xzf trouble.tar.gz    # review the contents before sharing")]
 pub(crate) struct DebugBundle {
-    /// The file. Default: ottla-debug-TIME.tar.gz, here.
+    /// Output file. Default: ottla-debug-TIME.tar.gz in the current directory.
     #[arg(long, value_name = "FILE.tar.gz")]
     output: Option<PathBuf>,
 
-    /// Where a node's HTTP port is reached from here, if its option http_listen does not
-    /// say so. May be repeated.
+    /// HTTP address of a node, if it is not reachable from here at its `http_listen` address. May
+    /// be repeated.
     #[arg(long = "http", value_name = "NODE=HOST:PORT", value_parser = http_address)]
     http: Vec<(u64, String)>,
 

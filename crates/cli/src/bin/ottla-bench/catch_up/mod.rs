@@ -41,39 +41,40 @@ const MEGABYTE: u64 = 1_000_000;
 /// Bytes in a batch of a busy producer, and so in one write of the floor.
 const BATCH_BYTES: u32 = 512 * 1024;
 
-/// Measure how a node that was away catches up, on a local cluster.
+/// Measure how fast a restarted node catches up, on a local cluster.
 ///
-/// Starts three nodes as `ottla dev` does, in a temporary directory and on free ports.
-/// Writers send acks=all records of 1 KiB to one topic at a fixed rate all the time,
-/// whether earlier ones are answered or not; latency is counted from when a record was
-/// due. A node is stopped, another topic is written to, and the node is started again:
-/// measured is how long it takes until the node is in sync on every partition of that
-/// topic, and the writers' latency before and meanwhile. Then the same bytes are sent
-/// over loopback TCP to a thread that checksums them and writes them to a file, with an
-/// fdatasync at the end: the floor, with its own effect on the writers' latency.
+/// Starts three nodes as `ottla dev` does, in a temporary directory and on free ports. Throughout
+/// the run, writers send 1 KiB records with acks=all to one topic at a fixed rate, without waiting
+/// for earlier acknowledgements. Latency is measured from each record's scheduled send time.
+///
+/// The benchmark stops a node, writes to a second topic, and restarts the node. It measures the
+/// time until the node is in sync on every partition of that topic, and the writers' latency before
+/// and during catch-up. As a baseline (the floor), it then sends the same bytes over loopback TCP
+/// to a thread that checksums them and writes them to a file with one final fdatasync, and measures
+/// the effect of that on the writers' latency.
 #[derive(clap::Args)]
 #[command(after_help = "\
 Examples:
   ottla bench catch-up
   ottla bench catch-up --megabytes 200 --rate 100 --watch 3s --format json")]
 pub(crate) struct Args {
-    /// What the node misses, in millions of bytes.
+    /// Data written while the node is down, in millions of bytes.
     #[arg(long, value_name = "N", default_value_t = 1000, value_parser = value_parser!(u64).range(1..=100_000))]
     megabytes: u64,
 
-    /// Bytes of the batches that it misses.
+    /// Size in bytes of the batches written while the node is down.
     #[arg(long, value_name = "BYTES", default_value_t = BATCH_BYTES, value_parser = value_parser!(u32).range(1..=8 << 20))]
     batch_bytes: u32,
 
-    /// Partitions of each of the two topics.
+    /// Number of partitions in each of the two topics.
     #[arg(long, value_name = "N", default_value_t = 6, value_parser = value_parser!(u32).range(1..=1000))]
     partitions: u32,
 
-    /// Records a second of the writers, all together.
+    /// Total records per second across all writers.
     #[arg(long, value_name = "N", default_value_t = 200, value_parser = value_parser!(u32).range(1..=100_000))]
     rate: u32,
 
-    /// How long the writers are watched before.
+    /// How long to measure the writers' baseline latency.
     #[arg(long, value_name = "DURATION", default_value = "10s", value_parser = ottla_cli::flags::duration)]
     watch: Duration,
 

@@ -34,14 +34,13 @@ const SMALL_TOPIC: &str = "bench-controller";
 /// snapshots, are over.
 const SETTLE: Duration = Duration::from_secs(5);
 
-/// Measure the controller with many partitions, on a local cluster.
+/// Measure controller performance with many partitions, on a local cluster.
 ///
-/// Starts nodes as `ottla dev` does, in a temporary directory and on free ports,
-/// and measures: creating the partitions (until the metadata has them, and until
-/// every one of them accepts acks=all writes), processor time and memory of the
-/// idle nodes, the kill of a node (until other nodes lead its partitions in the
-/// metadata, and until those accept acks=all writes), and the kill of the active
-/// controller (until the next change of metadata is made).
+/// Starts nodes as `ottla dev` does, in a temporary directory and on free ports. Measures partition
+/// creation (until the partitions appear in the metadata, and until all accept acks=all writes),
+/// CPU time and memory of the idle nodes, failover after a node is killed (until the metadata shows
+/// new leaders, and until they accept acks=all writes), and failover after the active controller is
+/// killed (until the next metadata change succeeds).
 #[derive(clap::Args)]
 #[command(after_help = "\
 Examples:
@@ -52,19 +51,20 @@ pub(crate) struct Args {
     #[arg(long, value_name = "N", default_value_t = 3, value_parser = value_parser!(u16).range(1..=5))]
     nodes: u16,
 
-    /// Partitions in all, each with a replica on every node, or on three.
+    /// Total number of partitions. Each has three replicas, or one per node if there are fewer
+    /// nodes.
     #[arg(long, value_name = "N", default_value_t = 10_000, value_parser = value_parser!(u32).range(1..=100_000))]
     partitions: u32,
 
-    /// Topics that they belong to. Default: as few as there can be.
+    /// Number of topics to spread the partitions over. Default: as few as possible.
     #[arg(long, value_name = "N")]
     topics: Option<u32>,
 
-    /// How long the idle nodes are watched.
+    /// How long to measure the idle nodes.
     #[arg(long, value_name = "DURATION", default_value = "20s", value_parser = ottla_cli::flags::duration)]
     idle: Duration,
 
-    /// How often the active controller is killed.
+    /// Number of times to kill the active controller.
     #[arg(long, value_name = "N", default_value_t = 30)]
     controller_kills: u32,
 

@@ -27,16 +27,20 @@ const TOPIC: &str = "bench-failover";
 /// How long the writers are watched without a fault, for comparison.
 const CALM: Duration = Duration::from_secs(2);
 
-/// Measure how long a partition cannot be written to, on a local cluster.
+/// Measure how long partitions are unavailable for writes during failover, on a local cluster.
 ///
-/// Starts nodes as `ottla dev` does, in a temporary directory and on free ports. A
-/// writer for each partition sends acks=all records one after the other. Meanwhile
-/// leaders are killed with SIGKILL (measured: from the kill to the acknowledgement of
-/// the first record sent after it, on each partition that the node led), nodes are frozen
-/// with SIGSTOP (measured: the same, on every partition), and nodes are
-/// stopped in good order and started again, whereupon the leaderships return to them
-/// (measured: the longest time without an acknowledgement on any partition). At the
-/// end every acknowledged record is read back from its offset.
+/// Starts nodes as `ottla dev` does, in a temporary directory and on free ports. One writer per
+/// partition sends acks=all records one at a time while the benchmark injects three kinds of fault.
+///
+/// Kills: a leader receives SIGKILL. Measures the time from the kill until the first record sent
+/// after it is acknowledged, on each partition that the node led.
+///
+/// Freezes: a node receives SIGSTOP. Measures the same interval on every partition.
+///
+/// Restarts: a node shuts down gracefully, restarts and regains leadership. Measures the longest
+/// gap between acknowledgements on any partition.
+///
+/// Finally, every acknowledged record is read back from its offset.
 #[derive(clap::Args)]
 #[command(after_help = "\
 Examples:
@@ -47,24 +51,24 @@ pub(crate) struct Args {
     #[arg(long, value_name = "N", default_value_t = 3, value_parser = value_parser!(u16).range(3..=5))]
     nodes: u16,
 
-    /// Partitions, each with a writer of its own and three replicas.
+    /// Number of partitions, each with its own writer and three replicas.
     #[arg(long, value_name = "N", default_value_t = 3, value_parser = value_parser!(u32).range(1..=1000))]
     partitions: u32,
 
-    /// How often a leader is killed.
+    /// Number of times to kill a leader.
     #[arg(long, value_name = "N", default_value_t = 30)]
     kills: u32,
 
-    /// How often a node is frozen, one after the other, until all partitions are written to
-    /// again.
+    /// Number of times to freeze a node. Nodes are frozen in turn, each until all partitions accept
+    /// writes again.
     #[arg(long, value_name = "N", default_value_t = 9)]
     freezes: u32,
 
-    /// How often a node is stopped in good order and started again.
+    /// Number of graceful node restarts.
     #[arg(long, value_name = "N", default_value_t = 9)]
     restarts: u32,
 
-    /// Shortest time between two records of a writer.
+    /// Minimum interval between a writer's records.
     #[arg(long, value_name = "DURATION", default_value = "2ms", value_parser = ottla_cli::flags::duration)]
     interval: Duration,
 

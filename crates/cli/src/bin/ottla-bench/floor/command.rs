@@ -9,37 +9,37 @@ use ottla_cli::progress::{Progress, Unit};
 use serde_json::{Value, json};
 use std::process::ExitCode;
 
-/// Measure the baseline cost of replicating bytes: network, checksums and files.
+/// Measure the baseline cost of replicating bytes: network, checksums and file writes.
 ///
-/// One thread sends chunks over loopback TCP to another, which checksums them (CRC-32C),
-/// writes them to a file, and sends them on to two more, which do the same. Nothing else:
-/// no acknowledgements over the network, no records, no offsets. With durability=disk
-/// bytes count as received when they are synced; one fdatasync covers what has come
-/// meanwhile. `ottla bench produce` beside it, with chunks as large as its batches and a
-/// window as large as its buffer, shows what everything else costs.
+/// One thread sends chunks over loopback TCP to a second thread, which checksums them (CRC-32C),
+/// writes them to a file and forwards them to two more threads that do the same. There are no
+/// network acknowledgements, records or offsets. With durability=disk, bytes count as received once
+/// they are synced; each fdatasync covers everything that arrived since the previous one. To see
+/// Ottla's overhead, compare with `ottla bench produce` at the same batch and buffer sizes.
 #[derive(clap::Args)]
 #[command(after_help = "\
 Examples:
   ottla bench floor
   ottla bench floor --megabytes 2000 --durability disk --dir /data/floor")]
 pub(crate) struct Args {
-    /// What is sent, in millions of bytes.
+    /// Data to send, in millions of bytes.
     #[arg(long, value_name = "N", default_value_t = 1000, value_parser = value_parser!(u64).range(1..=1_000_000))]
     megabytes: u64,
 
-    /// Bytes of one send and one write.
+    /// Size in bytes of each send and write.
     #[arg(long, value_name = "BYTES", default_value_t = 512 * 1024, value_parser = value_parser!(u32).range(1..=64 << 20))]
     batch_bytes: u32,
 
-    /// Files that get the bytes.
+    /// Number of copies, each written to its own file.
     #[arg(long, value_name = "N", default_value_t = 3, value_parser = value_parser!(u16).range(1..=5))]
     replication_factor: u16,
 
-    /// When bytes count as received: in memory (the page cache) of all, or synced.
+    /// When bytes count as received: once every copy is in the page cache (memory) or synced
+    /// (disk).
     #[arg(long, value_enum, default_value_t)]
     durability: Durability,
 
-    /// Bytes sent that not everybody has received, at most.
+    /// Maximum bytes in flight: sent, but not yet received by every copy.
     #[arg(long, value_name = "BYTES", default_value_t = 32 << 20)]
     buffer_bytes: u64,
 

@@ -39,44 +39,46 @@ const DETECTION_INTERVAL: Duration = Duration::from_millis(10);
 /// Longest wait for any state. A cluster that needs longer is broken.
 const PATIENCE: Duration = Duration::from_secs(120);
 
-/// Measure what the death of a member does to its group, and the commits of many groups.
+/// Measure group recovery after a member crashes, and offset commits from many groups.
 ///
-/// Starts nodes as `ottla dev` does, in a temporary directory and on free ports. The
-/// members of one group read a topic into whose every partition something is written all
-/// the time. The members are killed one by one. Measured from when the
-/// coordinator has noticed that: until each partition that it read is read again; and, of
-/// those that it did not read, the longest time in which nothing came, and the longest that
-/// a record waited for its reader once it was acknowledged, beside the same while nothing
-/// happened. Then many groups commit an offset each second; measured from
-/// when a commit was due to its acknowledgement. These groups have no members; then as many
-/// others do the same that have one each, which is heard of as often as it is told to be.
+/// Starts nodes as `ottla dev` does, in a temporary directory and on free ports. One group consumes
+/// a topic whose partitions all receive continuous writes, and its members are killed one at a
+/// time. From the moment the coordinator detects a crash, the benchmark measures the time until
+/// each of that member's partitions is consumed again. For the other partitions, it measures the
+/// longest gap between records and the longest delay from acknowledgement to consumption, compared
+/// with the steady state.
+///
+/// Next, many groups each commit an offset once per second. Latency is measured from a commit's
+/// scheduled time to its acknowledgement. This phase runs first with groups that have no members,
+/// then with as many single-member groups, which send heartbeats at the interval set by the
+/// coordinator.
 #[derive(clap::Args)]
 #[command(after_help = "\
 Examples:
   ottla bench groups
   ottla bench groups --members 5 --partitions 20 --crashes 1 --groups 100")]
 pub(crate) struct Args {
-    /// Members of the group.
+    /// Number of group members.
     #[arg(long, value_name = "N", default_value_t = 50, value_parser = value_parser!(u32).range(2..=1000))]
     members: u32,
 
-    /// Partitions that they read.
+    /// Number of partitions that the group consumes.
     #[arg(long, value_name = "N", default_value_t = 200, value_parser = value_parser!(u32).range(2..=10_000))]
     partitions: u32,
 
-    /// How many of the members die.
+    /// Number of members to kill.
     #[arg(long, value_name = "N", default_value_t = 3)]
     crashes: u32,
 
-    /// Time between two records of a partition.
+    /// Interval between records in each partition.
     #[arg(long, value_name = "DURATION", default_value = "100ms", value_parser = ottla_cli::flags::duration)]
     interval: Duration,
 
-    /// Groups that commit; 0: none do.
+    /// Number of groups in the commit phase; 0 skips the phase.
     #[arg(long, value_name = "N", default_value_t = 10_000)]
     groups: u32,
 
-    /// How long they do, after a warm-up of five seconds.
+    /// How long the groups commit, after a five-second warm-up.
     #[arg(long, value_name = "DURATION", default_value = "30s", value_parser = ottla_cli::flags::duration)]
     duration: Duration,
 

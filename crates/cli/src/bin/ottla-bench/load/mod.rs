@@ -39,59 +39,58 @@ const FILLING: Duration = Duration::from_secs(3600);
 /// The flags of everything that writes.
 #[derive(clap::Args, Clone, Debug)]
 pub(super) struct LoadArgs {
-    /// Total records a second, evenly spaced. 0: as fast as possible.
+    /// Total records per second, evenly spaced; 0 for as fast as possible.
     #[arg(long, value_name = "N", value_parser = value_parser!(u64).range(..=10_000_000))]
     pub(super) rate: Option<u64>,
 
-    /// Bytes of a record's value.
+    /// Size of each record value in bytes.
     #[arg(long, value_name = "BYTES", default_value_t = 1024, value_parser = value_parser!(u32).range(1..=8 << 20))]
     pub(super) record_size: u32,
 
-    /// Clients, each with connections and a buffer of its own.
+    /// Number of producers, each with its own connections and buffer.
     #[arg(long, value_name = "N", default_value_t = 1, value_parser = value_parser!(u32).range(1..=10_000))]
     producers: u32,
 
-    /// When a record counts as written: 0 when it is sent, 1 when its leader has it, all
-    /// when every in-sync replica has it.
+    /// Required acknowledgements: 0 does not wait, 1 waits for the leader, and all waits for every
+    /// in-sync replica.
     #[arg(long, value_enum, default_value_t)]
     acks: AcksArg,
 
-    /// Write without producer ids: what is sent again may be there twice. To see what they
-    /// cost.
+    /// Write without producer IDs, to measure the cost of idempotence. Retries may create
+    /// duplicates.
     #[arg(long)]
     no_idempotence: bool,
 
-    /// Write in transactions, each of which is committed after so long.
+    /// Write in transactions, and commit each one after this long.
     #[arg(long, value_name = "DURATION", value_parser = duration)]
     transaction: Option<Duration>,
 
-    /// Largest batch, in bytes; 1 sends each record by itself.
+    /// Maximum batch size in bytes; 1 sends each record in its own batch.
     #[arg(long, value_name = "BYTES", default_value_t = 512 * 1024, value_parser = value_parser!(u32).range(1..=8 << 20))]
     batch_bytes: u32,
 
-    /// How long a batch waits for more records; 0ms: not at all.
+    /// How long a batch waits for more records; 0ms sends it immediately.
     #[arg(long, value_name = "DURATION", default_value = "5ms", value_parser = span)]
     linger: Duration,
 
-    /// How batches are compressed. Values are hexadecimal digits drawn at random: twice as
-    /// long as what is in them.
+    /// Compression codec for batches. Values are random hexadecimal digits, so they compress to
+    /// half their size at best.
     #[arg(long, value_enum, default_value_t)]
     compression: CompressionArg,
 
-    /// Memory of each producer for unacknowledged records.
+    /// Buffer size per producer for unacknowledged records.
     #[arg(long, value_name = "BYTES", default_value_t = 32 << 20, value_parser = value_parser!(u32).range(1 << 10..))]
     buffer_bytes: u32,
 
-    /// Records of each producer that are not yet acknowledged, at most. Default: as many
-    /// as its buffer holds.
+    /// Maximum unacknowledged records per producer. Default: limited only by the buffer.
     #[arg(long, value_name = "N", value_parser = value_parser!(u32).range(1..=1 << 20))]
     in_flight: Option<u32>,
 
-    /// Length of the measurement.
+    /// Duration of the measurement.
     #[arg(long, value_name = "DURATION", default_value = "10s", value_parser = duration)]
     pub(super) duration: Duration,
 
-    /// Warm-up before it, not measured.
+    /// Warm-up time, excluded from the results.
     #[arg(long, value_name = "DURATION", default_value = "3s", value_parser = span)]
     pub(super) warm_up: Duration,
 }

@@ -36,29 +36,29 @@ const WARM_UP: Duration = Duration::from_secs(3);
 /// Producers that begin at the same time, before the measurement.
 const AT_ONCE: usize = 64;
 
-/// Measure what transactions cost.
+/// Measure the cost of transactions.
 ///
-/// Starts nodes as `ottla dev` does, in a temporary directory and on free ports, and makes
-/// their coordinators know many transactional ids. Then one producer writes single records and
-/// commits transactions of one record, in turns: measured are the acknowledgement of the record
-/// and the commit alone. Then many producers commit such a transaction each second; measured
-/// from when it was due. At last the node that coordinates most of them is killed: measured from
-/// then until each of those has committed again.
+/// Starts nodes as `ottla dev` does, in a temporary directory and on free ports, and registers many
+/// transactional IDs with the coordinators. First, one producer alternates between single-record
+/// writes and single-record transactions, to compare write latency with the latency of the commit
+/// alone. Next, many producers each commit one such transaction per second, with latency measured
+/// from the scheduled time. Finally, the node that coordinates the most producers is killed, and
+/// the benchmark measures the time until each of them commits again.
 #[derive(clap::Args)]
 #[command(after_help = "\
 Examples:
   ottla bench transactions
   ottla bench transactions --known 100 --producers 100 --duration 5s")]
 pub(crate) struct Args {
-    /// Transactional ids that the coordinators know, beside those of the producers.
+    /// Number of transactional IDs to register in addition to those of the producers.
     #[arg(long, value_name = "N", default_value_t = 10_000)]
     known: u32,
 
-    /// Producers that commit.
+    /// Number of producers that commit transactions.
     #[arg(long, value_name = "N", default_value_t = 1_000, value_parser = value_parser!(u32).range(1..=10_000))]
     producers: u32,
 
-    /// How long each of the first two measurements takes.
+    /// Duration of each of the first two phases.
     #[arg(long, value_name = "DURATION", default_value = "30s", value_parser = ottla_cli::flags::duration)]
     duration: Duration,
 
