@@ -4,7 +4,7 @@
 
 use clap::Args;
 use ottla_cli::failure::{diagnose, warn};
-use ottla_cli::flags::duration;
+use ottla_cli::flags::{CONNECTION_OPTIONS, duration};
 use ottla_cli::output::Format;
 use ottla_cli::tls::TlsFlags;
 use ottla_client::{Client, ClientError, ClientOptions, DEFAULT_BOOTSTRAP, HostPort};
@@ -26,14 +26,17 @@ pub(crate) struct Connection {
         env = "OTTLA_BOOTSTRAP",
         default_value = DEFAULT_BOOTSTRAP
     )]
+    #[arg(help_heading = CONNECTION_OPTIONS)]
     pub(crate) bootstrap: String,
 
     /// Use the settings of this profile; see `ottla profile`.
     #[arg(long, value_name = "NAME", env = "OTTLA_PROFILE")]
+    #[arg(help_heading = CONNECTION_OPTIONS)]
     pub(crate) profile: Option<String>,
 
     /// Client ID, used for quotas and shown by `ottla group describe`.
     #[arg(long, value_name = "NAME", env = "OTTLA_CLIENT_ID", default_value = "ottla")]
+    #[arg(help_heading = CONNECTION_OPTIONS)]
     pub(crate) client_id: String,
 
     #[command(flatten)]
@@ -45,6 +48,7 @@ pub(crate) struct Connection {
 
     /// How long to retry before failing, such as 500ms, 30s or 2m.
     #[arg(long, value_name = "DURATION", default_value = "30s", value_parser = duration)]
+    #[arg(help_heading = CONNECTION_OPTIONS)]
     pub(crate) timeout: Duration,
 
     /// Log connection attempts and retries to standard error.

@@ -7,6 +7,10 @@ use clap::builder::Resettable;
 use ottla_client::{Acks, Compression};
 use std::collections::HashMap;
 
+/// Help heading of the connection flags. Set it on each argument: `next_help_heading` on a
+/// flattened struct would also apply to the fields that follow the struct.
+pub const CONNECTION_OPTIONS: &str = "Connection options";
+
 /// Makes clap ignore environment variables that are set but empty. Container files leave a
 /// variable empty to say that it has no value.
 #[must_use]

@@ -183,6 +183,39 @@ mod tests {
         assert!(long.is_empty(), "{}", long.join("\n"));
     }
 
+    #[test]
+    fn connection_options_are_listed_last_under_their_own_heading() {
+        let connection = [
+            "bootstrap",
+            "profile",
+            "client_id",
+            "timeout",
+            "tls_ca",
+            "tls_certificate",
+            "tls_key",
+            "user",
+            "password_file",
+            "token_file",
+            "plaintext_login",
+        ];
+        let mut all = Vec::new();
+        commands(&Cli::command(), "", &mut all);
+        // Only commands that connect have this flag; `profile set` just stores its options.
+        all.retain(|(_, command)| command.get_arguments().any(|arg| arg.get_id() == "token_file"));
+        assert!(all.len() > 25, "{} commands", all.len());
+        for (path, mut command) in all {
+            for arg in command.get_arguments() {
+                let id = arg.get_id().as_str();
+                let expected = connection.contains(&id).then_some("Connection options");
+                assert_eq!(arg.get_help_heading(), expected, "{path}: {id}");
+            }
+            let help = command.render_long_help().to_string();
+            let own = help.find("\nOptions:").expect("the command's own options");
+            let shared = help.find("\nConnection options:").expect("the connection options");
+            assert!(own < shared, "{path}");
+        }
+    }
+
     /// Every setting of a profile must be the default of some flag.
     #[test]
     fn settings_of_profiles_are_flags() {

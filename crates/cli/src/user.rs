@@ -52,12 +52,12 @@ Examples:
 
 #[derive(clap::Args)]
 pub(crate) struct Create {
-    #[command(flatten)]
-    user: Password,
-
     /// Grant full access, regardless of ACLs.
     #[arg(long)]
     superuser: bool,
+
+    #[command(flatten)]
+    user: Password,
 }
 
 #[derive(clap::Args)]

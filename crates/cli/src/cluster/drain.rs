@@ -34,7 +34,7 @@ pub(crate) struct Drain {
     #[arg(long)]
     status: bool,
 
-    /// Cancel the drain. Replicas that are still being moved stay on the node.
+    /// Cancel the drain and revert moves in progress, except those whose new replica is needed.
     #[arg(long, conflicts_with = "status")]
     cancel: bool,
 

@@ -58,7 +58,7 @@ pub(crate) struct Args {
     group: Option<String>,
 
     /// Subscribe to all topics whose full name matches this regular expression, including topics
-    /// created later.
+    /// created later. Cannot be combined with --until.
     #[arg(long, value_name = "REGEX", requires = "group")]
     pattern: Option<String>,
 

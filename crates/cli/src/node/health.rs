@@ -4,7 +4,7 @@
 //! Not its job: the health of a cluster (`ottla cluster health`).
 
 use anyhow::Context as _;
-use ottla_cli::flags::duration;
+use ottla_cli::flags::{CONNECTION_OPTIONS, duration};
 use ottla_cli::http::HttpClient;
 use ottla_cli::output::Format;
 use ottla_cli::tls::TlsFlags;
@@ -45,6 +45,7 @@ pub(super) struct Args {
 
     /// How long to wait for a response, such as 500ms, 30s or 2m.
     #[arg(long, value_name = "DURATION", default_value = "3s", value_parser = duration)]
+    #[arg(help_heading = CONNECTION_OPTIONS)]
     timeout: Duration,
 
     /// Output format.

@@ -8,7 +8,7 @@ use super::cluster::LocalCluster;
 use super::setting::Setting;
 use anyhow::Context as _;
 use clap::value_parser;
-use ottla_cli::flags::{each_once, key_value};
+use ottla_cli::flags::{CONNECTION_OPTIONS, each_once, key_value};
 use ottla_client::{Client, ClientOptions, Credentials, HostPort, NewTopic};
 use ottla_host::Usage;
 use serde_json::{Value, json};
@@ -22,6 +22,7 @@ pub(super) struct Target {
     /// ignored.
     // Named otherwise than the flag of other commands, so that profiles do not give it.
     #[arg(id = "cluster", long = "bootstrap", value_name = "HOST:PORT[,…]")]
+    #[arg(help_heading = CONNECTION_OPTIONS)]
     bootstrap: Option<String>,
 
     /// Existing topic in the --bootstrap cluster. It is left unchanged apart from the records
