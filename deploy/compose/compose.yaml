@@ -1,11 +1,11 @@
-# Three nodes on one machine, with Prometheus and Grafana: to try things, and for tests.
-# All disks are one disk here. docs/operations.md says how it is used.
+# Three nodes, Prometheus and Grafana on one machine. For evaluation and tests only: the nodes share one disk.
+# See docs/operations.md#compose.
 x-image: &image
   image: ${OTTLA_IMAGE:-ottla}
   build:
     context: ../..
     dockerfile: deploy/docker/Dockerfile
-  # What a node needs of its machine: its ports and its volume.
+  # A node needs only its ports and its volume.
   read_only: true
   cap_drop: [ALL]
   security_opt: ["no-new-privileges:true"]
@@ -13,17 +13,17 @@ x-image: &image
 x-node: &node
   <<: *image
   restart: unless-stopped
-  # SIGTERM hands leaderships over first: 8 s for that, then what is under way.
+  # On SIGTERM, a node transfers leadership (up to 8 s), then finishes in-flight requests.
   stop_grace_period: 30s
   healthcheck:
-    # Readiness, for `depends_on`: nothing here restarts a container for it.
+    # Checks readiness, for `depends_on`. Compose does not restart unhealthy containers.
     test: ["CMD", "/usr/bin/ottla", "node", "health"]
     interval: 2s
     timeout: 5s
     retries: 5
     start_period: 30s
 
-# Formatting changes nothing in a directory that is formatted already.
+# Formatting is idempotent, so it can run at every start.
 x-format: &format
   <<: *image
   command: [node, format]
@@ -39,7 +39,7 @@ x-cluster: &cluster
   OTTLA_LISTENERS_HOST_LISTEN: 0.0.0.0:7411
   OTTLA_LISTENERS_HOST_KAFKA_LISTEN: 0.0.0.0:9192
 
-# Containers use the default listener, which advertises node-N. The published ports lead to the
+# Containers use the default listener, which advertises node-N. The published ports map to the
 # listener `host`, which advertises 127.0.0.1: `localhost` may resolve to ::1, where nothing is
 # published.
 x-node-1: &node-1
@@ -124,7 +124,7 @@ services:
   grafana:
     image: ${OTTLA_GRAFANA_IMAGE:-grafana/grafana:12.1.0}
     environment:
-      # It listens on this machine only. Anonymous readers see the dashboard at once.
+      # Anonymous viewing is acceptable because the port is published on loopback only.
       GF_AUTH_ANONYMOUS_ENABLED: "true"
       GF_DASHBOARDS_DEFAULT_HOME_DASHBOARD_PATH: /var/lib/grafana/dashboards/ottla.json
     volumes:

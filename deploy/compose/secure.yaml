@@ -1,6 +1,6 @@
-# The same nodes with TLS and access control:
+# Adds TLS and access control to compose.yaml:
 #   docker compose -f deploy/compose/compose.yaml -f deploy/compose/secure.yaml up --build -d
-# docs/operations.md#compose says how to log in.
+# To log in, see docs/operations.md#compose.
 x-secure: &secure
   OTTLA_TLS: require
   OTTLA_TLS_CA: /etc/ottla/certs/ca.pem
@@ -25,7 +25,7 @@ services:
     <<: *job
     image: ${OTTLA_IMAGE:-ottla}
     command: [certs, node, node, --create-ca, --host, "node-1,node-2,node-3", --dir, /var/lib/ottla/certs]
-    # Where the image has a directory that its user may write to.
+    # The image's user can write to this directory.
     volumes: ["certs:/var/lib/ottla"]
 
   issue-prometheus-cert:
@@ -48,7 +48,7 @@ services:
     volumes: ["certs:/from:ro", "prometheus-certs:/to"]
     depends_on: {issue-prometheus-cert: {condition: service_completed_successfully}}
 
-  # Shows the password of `admin` once, in its log.
+  # Logs the password of `admin` on the first start.
   format-1:
     command: [node, format, --superuser, admin]
     environment: *secure

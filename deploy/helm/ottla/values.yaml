@@ -1,4 +1,4 @@
-# What is set for a cluster of Ottla. Each value that is no plain name says why it is so.
+# Default values of the Ottla chart. See docs/operations.md#kubernetes.
 
 image:
   repository: ottla
@@ -7,32 +7,31 @@ image:
   pullPolicy: IfNotPresent
   pullSecrets: []
 
-# The name of the cluster: 1 to 64 of [A-Za-z0-9_-]. Never changed: data directories bear it.
+# 1 to 64 characters of [A-Za-z0-9_-]. Do not change it: the data directories store it.
 clusterId: ottla
 
-# True only while a new cluster begins: blank disks are formatted without a quorum. Else they
-# are formatted only while a majority of the voters answers, so that a majority of lost
-# disks never founds a second cluster beside what is left of the first. Changing it restarts
-# nothing.
+# Set to true only for the first start: it formats blank disks without a quorum. Otherwise formatting waits
+# for a majority of the voters, which prevents a second cluster from forming after disks are lost. Changing
+# it restarts no pods.
 foundCluster: false
 
-# Nodes, with the ids 1 to `replicas`. Drain a node (`ottla cluster drain`) and remove it
-# before there are fewer.
+# The number of nodes; their ids are 1 to `replicas`. Before lowering it, run `ottla cluster drain` and
+# `ottla cluster remove` for the highest ids.
 replicas: 3
 
-# The nodes 1 to `voters` are those that a new cluster begins with: 3 or 5. Never changed;
-# who votes later is up to `ottla cluster add` and `remove`.
+# The number of initial voters, 3 or 5: nodes 1 to `voters`. Do not change it after the first start; use
+# `ottla cluster add` and `ottla cluster remove` instead.
 voters: 3
 
-# Options of every node, by name (deploy/ottla.toml): those that need a restart, such as
-# max_connections. What changes while nodes run is better set with `ottla cluster config`.
-# A value is a string, integer, boolean or list. Quote "on", "off" and integers from 2^53.
+# Node options (see deploy/ottla.toml), such as max_connections. A change restarts the pods, so prefer
+# `ottla cluster config` for dynamic options. Values are strings, integers, booleans or lists. Quote "on",
+# "off" and integers of 2^53 or more.
 options: {}
 
 # Opens port 9092 for Kafka clients inside Kubernetes.
 kafka: false
 
-# Access from outside Kubernetes: one Service per pod, leading to the listener `external`.
+# Access from outside Kubernetes: one Service per pod, for the listener `external`.
 # In `host` and in annotations, {id} is replaced by the node id.
 external:
   # NodePort or LoadBalancer. "": no external access.
@@ -63,7 +62,7 @@ external:
   # For every Service. {host} is replaced by the pod's host, as in
   #   external-dns.alpha.kubernetes.io/hostname: "{host}"
   annotations: {}
-  # For single Services, starting with node 1: a static IP address, for example.
+  # One map per Service, starting with node 1; for example, to set static IP addresses.
   perPodAnnotations: []
 
   # A Secret with `tls.crt` and `tls.key`. Default: security.certificates. Either way, the
@@ -81,47 +80,47 @@ external:
   authentication: []
 
 security:
-  # TLS and access control: the name of a Secret with `ca.crt`, `tls.crt` and `tls.key`, as
-  # cert-manager writes it. Its certificate is for the names in docs/operations.md#kubernetes.
-  # "": everybody who reaches the ports may do everything.
+  # Enables TLS and access control: a Secret with `ca.crt`, `tls.crt` and `tls.key`, as cert-manager writes
+  # it. docs/operations.md#security-and-monitoring lists the names that the certificate must cover.
+  # With "", anyone who can reach the ports has full access.
   certificates: ""
-  # `allow` and `observe`, one after the other, while a cluster that has clients changes.
+  # To secure a running cluster, go through `tls: allow` and then `accessControl: observe` (docs/security.md).
   tls: require
   accessControl: "on"
-  # A new cluster has this user, with the password in the key `password` of this Secret.
+  # The superuser of a new cluster, and a Secret with its password under the key `password`.
   superuser: admin
   passwordSecret: ""
 
-# A label of the pod that says its failure domain, for the option `rack`: where Kubernetes
-# copies it from the machine to the pod, topology.kubernetes.io/zone. "" leaves `rack` unset.
+# The pod label that sets the option `rack`, such as topology.kubernetes.io/zone if Kubernetes copies it to
+# pods. "" leaves `rack` unset.
 rackFromLabel: ""
 
-# Address that the ports bind to. "[::]" where pods have IPv6 only.
+# The address to bind to. Use "[::]" for IPv6-only pods.
 listenHost: 0.0.0.0
-# Domain of the Kubernetes cluster: clients in every namespace are told names with it.
+# The Kubernetes DNS domain. Nodes advertise fully qualified names, which resolve in every namespace.
 clusterDomain: cluster.local
 
 storage:
   size: 100Gi
-  # "": the default class. Local disks are what a replicated log wants.
+  # "" selects the default StorageClass. Prefer local disks: Ottla replicates the data itself.
   className: ""
 
-# No limit of processor time: a node that is throttled loses its leaderships for nothing.
-# Memory is bounded by options: hot_tail_bytes, max_in_flight_produce_bytes,
-# log_cleaner_key_map_bytes, each 64 to 128 MiB, and what tails of logs and connections need.
+# No CPU limit: throttling can make a healthy node lose leadership. Memory use depends on hot_tail_bytes,
+# max_in_flight_produce_bytes and log_cleaner_key_map_bytes (64 to 128 MiB each by default), and on the
+# number of partitions and connections.
 resources:
   requests: {cpu: 500m, memory: 1Gi}
   limits: {memory: 2Gi}
 
-# How long preStop waits until the others can do without a node (`ottla cluster restart-check
-# --wait`). After that it is stopped all the same: an eviction must not wait for ever.
+# How long the preStop hook waits for `ottla cluster restart-check` to pass. The node then stops anyway, so
+# that an eviction cannot block forever.
 preStopSeconds: 120
-# How long SIGTERM may take: shutdown_timeout_ms (8 s) to hand over, then what is under way.
+# Time allowed after SIGTERM to transfer leadership (shutdown_timeout_ms, 8 s) and finish in-flight requests.
 stopSeconds: 30
 
-# `required`: two nodes never share a machine. `preferred`: for a cluster to try things on.
+# `required` puts each pod on a different machine. Use `preferred` only for test clusters.
 antiAffinity: required
-# Machines of this label's value are a failure domain: nodes are spread over them evenly.
+# The node label that defines failure domains. Pods are spread evenly across them.
 topologyKey: topology.kubernetes.io/zone
 
 nodeSelector: {}
@@ -129,13 +128,13 @@ tolerations: []
 podAnnotations: {}
 priorityClassName: ""
 
-# What needs the Prometheus Operator's kinds, and Grafana's sidecar for dashboards.
+# Requires the Prometheus Operator's CRDs and, for the dashboard, Grafana's sidecar.
 monitoring:
   podMonitor: false
   rules: false
   dashboard: false
   scrapeInterval: 15s
-  # Put on all three, for operators that choose by labels.
+  # Added to the PodMonitor, the rules and the dashboard, to match label selectors.
   labels: {}
   # With access control, the PodMonitor logs in over HTTPS with one of these Secrets:
   # `tls.crt` and `tls.key`, as from `ottla certs client prometheus`,
