@@ -35,7 +35,9 @@ async fn secure(files: TlsFiles) -> Result<Arc<dyn Network>, ClientError> {
     Ok(ottla_tls::outgoing(Arc::new(Tcp::default()), tls, Plain::Refused))
 }
 
-/// A connection to a cluster. Cheap to clone; clones share everything.
+/// A handle to a cluster.
+///
+/// Cloning is cheap. Clones share their connections, metadata cache and options.
 #[derive(Clone, Debug)]
 pub struct Client {
     shared: Arc<Shared>,
@@ -56,12 +58,13 @@ struct Shared {
 }
 
 impl Client {
-    /// Connects to a cluster through any of its nodes. Tries all addresses until one answers.
+    /// Connects to a cluster, trying each bootstrap address until a node responds.
     ///
     /// # Errors
     ///
-    /// [`ClientError::DeadlineExceeded`] with the last failure if none did within
-    /// `options.bootstrap_timeout`; [`ClientError::InvalidArgument`].
+    /// Returns [`ClientError::DeadlineExceeded`], with the last failure, if no node responds within
+    /// `options.bootstrap_timeout`. Returns [`ClientError::InvalidArgument`] if `bootstrap` is
+    /// empty or the client ID is invalid.
     pub async fn connect(
         bootstrap: &[HostPort],
         options: ClientOptions,
@@ -69,11 +72,12 @@ impl Client {
         Self::connect_over(Arc::new(Tcp::default()), bootstrap, options).await
     }
 
-    /// Like [`connect`](Self::connect), with TLS. The files are read again when they change.
+    /// Connects to a cluster over TLS. The TLS files are reloaded when they change.
     ///
     /// # Errors
     ///
-    /// Those of `connect`; [`ClientError::InvalidArgument`] names a file that cannot be used.
+    /// Returns [`ClientError::InvalidArgument`], naming the file, if a TLS file is unusable.
+    /// Otherwise fails like [`connect`](Self::connect).
     pub async fn connect_tls(
         files: TlsFiles,
         bootstrap: &[HostPort],
@@ -82,11 +86,12 @@ impl Client {
         Self::connect_with(secure(files).await?, None, bootstrap, options).await
     }
 
-    /// Like [`connect_tls`](Self::connect_tls), as a user.
+    /// Connects to a cluster over TLS and authenticates with `login`.
     ///
     /// # Errors
     ///
-    /// Those of `connect_tls`; AUTHENTICATION_FAILED.
+    /// Fails with `AUTHENTICATION_FAILED` if the credentials are rejected. Otherwise fails like
+    /// [`connect_tls`](Self::connect_tls).
     pub async fn connect_as(
         login: &Login,
         files: TlsFiles,
@@ -96,12 +101,15 @@ impl Client {
         Self::connect_with(secure(files).await?, Some(login), bootstrap, options).await
     }
 
-    /// Like [`connect_as`](Self::connect_as) without TLS, for a network that encrypts by itself,
-    /// such as a service mesh. The listener must allow it.
+    /// Connects to a cluster without TLS and authenticates with `login`.
+    ///
+    /// Use this instead of [`connect_as`](Self::connect_as) only on a network that provides its own
+    /// encryption, such as a service mesh. The listener must allow plaintext logins.
     ///
     /// # Errors
     ///
-    /// Those of `connect`; AUTHENTICATION_FAILED.
+    /// Fails with `AUTHENTICATION_FAILED` if the credentials are rejected. Otherwise fails like
+    /// [`connect`](Self::connect).
     pub async fn connect_plaintext_as(
         login: &Login,
         bootstrap: &[HostPort],
@@ -110,11 +118,11 @@ impl Client {
         Self::connect_with(Arc::new(Tcp::default()), Some(login), bootstrap, options).await
     }
 
-    /// Like [`connect`](Self::connect), over another network than the operating system's.
+    /// Connects to a cluster over a custom `Network` instead of the operating system's TCP stack.
     ///
     /// # Errors
     ///
-    /// Those of `connect`.
+    /// Fails like [`connect`](Self::connect).
     pub async fn connect_over(
         network: Arc<dyn Network>,
         bootstrap: &[HostPort],
@@ -149,13 +157,13 @@ impl Client {
         Ok(client)
     }
 
-    /// Name of the cluster that this client talks to, once a node has said it.
+    /// Returns the cluster ID, or `None` if no node has reported it yet.
     #[must_use]
     pub fn cluster_id(&self) -> Option<String> {
         self.metadata().cluster_id()
     }
 
-    /// The options this client was created with.
+    /// Returns the options this client was created with.
     #[must_use]
     pub fn options(&self) -> &ClientOptions {
         &self.shared.options
@@ -173,17 +181,18 @@ impl Client {
         Deadline::after(self.shared.options.request_timeout)
     }
 
-    /// The number of partitions of a topic.
+    /// Returns the number of partitions in a topic.
     ///
     /// # Errors
     ///
-    /// UNKNOWN_TOPIC, or the cluster cannot be reached.
+    /// Fails with `UNKNOWN_TOPIC`, or if the cluster is unreachable.
     pub async fn partitions(&self, topic: &str) -> Result<u32, ClientError> {
         Ok(self.topic_shape(topic).await?.partitions)
     }
 
-    /// Waits until a topic has more than `than` partitions, and returns their number. Waits
-    /// forever if it never grows.
+    /// Waits until a topic has more than `than` partitions, and returns the new count.
+    ///
+    /// There is no timeout: if the topic never grows, the future never completes.
     pub async fn more_partitions(&self, topic: &str, than: u32) -> u32 {
         self.follow(topic);
         let mut news = self.metadata().version();

@@ -6,12 +6,14 @@ use crate::{Client, ClientError, ClientOptions, Credentials, HostPort};
 use ottla_profiles::{Profile, ProfileFile, place};
 use std::str::FromStr;
 
-/// The nodes of `ottla dev`: what is connected to where nothing names another cluster. All of
-/// them, because users of `dev` stop nodes to see what happens.
+/// The bootstrap addresses used when no cluster is configured: the nodes of `ottla dev`.
+///
+/// All three are listed so that clients can still connect while one is stopped.
 pub const DEFAULT_BOOTSTRAP: &str = "127.0.0.1:7401,127.0.0.1:7402,127.0.0.1:7403";
 
-/// Connects to a cluster through any of its nodes, `HOST:PORT[,…]`, without TLS and with default
-/// options.
+/// Connects to a cluster without TLS, using the default options.
+///
+/// `nodes` is a comma-separated list of `HOST:PORT` addresses of any of the cluster's nodes.
 ///
 /// ```no_run
 /// # async fn connect() -> Result<(), ottla_client::ClientError> {
@@ -22,24 +24,26 @@ pub const DEFAULT_BOOTSTRAP: &str = "127.0.0.1:7401,127.0.0.1:7402,127.0.0.1:740
 ///
 /// # Errors
 ///
-/// Those of [`Client::connect`].
+/// Fails if `nodes` cannot be parsed, or with any error of [`Client::connect`].
 pub async fn connect(nodes: &str) -> Result<Client, ClientError> {
     Client::connect(&HostPort::parse_list(nodes)?, ClientOptions::default()).await
 }
 
 impl Client {
-    /// Connects as the command `ottla` would, so that a program needs no settings of its own:
-    /// to `OTTLA_BOOTSTRAP`, with the files and the user of the other variables
-    /// ([`Credentials::from_env`]). What no variable says is taken from the profile of
-    /// `OTTLA_PROFILE`, or from the one that `ottla profile use` has set. Without any of them
-    /// it connects to `ottla dev` on this machine.
+    /// Connects using the same environment variables and profiles as the `ottla` CLI.
     ///
-    /// A profile's `rack` is for `ottla consume`: set
-    /// [`ConsumerBuilder::rack`](crate::ConsumerBuilder::rack).
+    /// The addresses come from `OTTLA_BOOTSTRAP`, and the TLS files and login from the variables
+    /// listed at [`Credentials::from_env`]. Settings without a variable come from the profile named
+    /// by `OTTLA_PROFILE`, or else from the one selected with `ottla profile use`. If nothing is
+    /// configured, the client connects to `ottla dev` on the local machine.
+    ///
+    /// A profile's `rack` applies only to `ottla consume`. In an application, set
+    /// [`ConsumerBuilder::rack`](crate::ConsumerBuilder::rack) instead.
     ///
     /// # Errors
     ///
-    /// There is no such profile, a setting is invalid, or those of [`connect`](Self::connect).
+    /// Fails if the profile does not exist or a setting is invalid, or with any error of
+    /// [`connect`](Self::connect).
     pub async fn from_env() -> Result<Self, ClientError> {
         let settings = Settings::new(variable, &profile(variable("profile")?)?)?;
         settings.credentials.connect(&settings.nodes, settings.options).await
@@ -94,11 +98,11 @@ impl Settings {
 }
 
 impl HostPort {
-    /// Parses a comma-separated list.
+    /// Parses a comma-separated list of `HOST:PORT` addresses.
     ///
     /// # Errors
     ///
-    /// [`ClientError::InvalidArgument`] if the list is empty or an address is invalid.
+    /// Returns [`ClientError::InvalidArgument`] if the list is empty or an address is invalid.
     pub fn parse_list(text: &str) -> Result<Vec<Self>, ClientError> {
         let list: Vec<Self> = text
             .split(',')

@@ -3,30 +3,34 @@
 use crate::{Client, ClientError, ClientOptions, HostPort, Login, OwnFiles, TlsFiles};
 use std::path::PathBuf;
 
-/// How a cluster is reached with TLS, and as whom. Without any of it, connections are open.
+/// TLS and authentication settings.
+///
+/// With the default value, connections are unencrypted and unauthenticated.
 #[derive(Clone, Debug, Default)]
 pub struct Credentials {
-    /// The authorities that vouch for the nodes, in PEM. With it, TLS is spoken.
+    /// PEM file with the CA certificates used to verify nodes. Setting it enables TLS.
     pub tls_ca: Option<PathBuf>,
-    /// The certificate to show where nodes ask for one, in PEM.
+    /// PEM file with the client certificate, for nodes that request one.
     pub tls_certificate: Option<PathBuf>,
-    /// The key of that certificate.
+    /// File with the private key of the client certificate.
     pub tls_key: Option<PathBuf>,
-    /// The user to log in as.
+    /// The username to authenticate as.
     pub user: Option<String>,
-    /// A file with the user's password in its first line. `None`: it is in `OTTLA_PASSWORD`.
+    /// File whose first line is the user's password. If `None`, the password is read from
+    /// `OTTLA_PASSWORD`.
     pub password_file: Option<PathBuf>,
-    /// A file with a token of an identity provider in its first line, instead of a user. It is
-    /// read before every call, so that another program can replace it.
+    /// File whose first line is a token from an identity provider. Takes precedence over `user`.
+    /// The file is read before every request, so another process can rotate the token.
     pub token_file: Option<PathBuf>,
 }
 
 impl Credentials {
-    /// What the environment says: `OTTLA_TLS_CA`, `OTTLA_TLS_CERTIFICATE`, `OTTLA_TLS_KEY`,
+    /// Reads the settings from `OTTLA_TLS_CA`, `OTTLA_TLS_CERTIFICATE`, `OTTLA_TLS_KEY`,
     /// `OTTLA_USER`, `OTTLA_PASSWORD_FILE` and `OTTLA_TOKEN_FILE`.
     ///
     /// # Errors
-    /// A variable is not UTF-8.
+    ///
+    /// Fails if a variable is not valid UTF-8.
     pub fn from_env() -> Result<Self, ClientError> {
         Self::find(variable)
     }
@@ -46,10 +50,12 @@ impl Credentials {
         })
     }
 
-    /// Connects to a cluster.
+    /// Connects to a cluster with these settings.
     ///
     /// # Errors
-    /// Those of [`Client::connect`] and [`Client::connect_as`].
+    ///
+    /// Fails if the settings are incomplete or specify a login without TLS, or with any error of
+    /// [`Client::connect`] or [`Client::connect_as`].
     pub async fn connect(
         &self,
         bootstrap: &[HostPort],
@@ -67,10 +73,12 @@ impl Credentials {
         }
     }
 
-    /// The files of TLS; `None` without TLS.
+    /// Returns the TLS files, or `None` if TLS is not configured.
     ///
     /// # Errors
-    /// One is missing that another needs.
+    ///
+    /// Fails if only one of `tls_certificate` and `tls_key` is set, or if they are set without
+    /// `tls_ca`.
     pub fn files(&self) -> Result<Option<TlsFiles>, ClientError> {
         let own = match (self.tls_certificate.clone(), self.tls_key.clone()) {
             (Some(certificate), Some(key)) => Some(OwnFiles { certificate, key }),
@@ -89,10 +97,11 @@ impl Credentials {
         }
     }
 
-    /// Reads the login; `None` without a user or a token.
+    /// Loads the login. Returns `None` if neither a user nor a token file is set.
     ///
     /// # Errors
-    /// The password or token is missing or unreadable.
+    ///
+    /// Fails if the password or token is missing or unreadable.
     pub fn login(&self) -> Result<Option<Login>, ClientError> {
         if let Some(file) = self.token_file.clone() {
             ottla_input::first_line(&file).map_err(ClientError::InvalidArgument)?;

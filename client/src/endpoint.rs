@@ -11,18 +11,18 @@ pub struct HostPort {
 }
 
 impl HostPort {
-    /// Creates an address from its parts. An IPv6 address has no brackets here.
+    /// Creates an address from a host and port. Pass IPv6 addresses without brackets.
     pub fn new(host: impl Into<String>, port: u16) -> Self {
         Self { host: host.into(), port }
     }
 
-    /// Host name or IP address. An IPv6 address has no brackets.
+    /// Returns the host name or IP address. IPv6 addresses have no brackets.
     #[must_use]
     pub fn host(&self) -> &str {
         &self.host
     }
 
-    /// Port number of the node's gRPC services.
+    /// Returns the port of the node's gRPC services.
     #[must_use]
     pub fn port(&self) -> u16 {
         self.port

@@ -13,14 +13,16 @@ use tonic_types::StatusExt;
 /// How tonic's message begins if an answer was not from a gRPC server.
 const NO_GRPC: &str = "grpc-status header missing";
 
-/// An error of this library. Cheap to clone, because one failed batch fails many records.
+/// An error returned by the client.
+///
+/// Cloning is cheap, because every record in a failed batch gets a copy of the error.
 #[derive(Clone, Debug, thiserror::Error)]
 pub enum ClientError {
-    /// A node answered with an error.
+    /// A node responded with an error.
     #[error("{0}")]
     Api(Arc<ApiError>),
 
-    /// No connection could be made, so nothing was sent.
+    /// The connection could not be established, so nothing was sent.
     #[error("cannot connect to {endpoint}: {message}")]
     Connect {
         /// The endpoint that was tried.
@@ -29,7 +31,7 @@ pub enum ClientError {
         message: String,
     },
 
-    /// The connection broke during a call.
+    /// The connection was lost while a request was in flight.
     #[error("connection to {endpoint} lost: {message}")]
     Disconnected {
         /// The endpoint that was called.
@@ -38,7 +40,7 @@ pub enum ClientError {
         message: String,
     },
 
-    /// One node took too long to answer. Another may be faster.
+    /// A node did not respond in time. A retry on another node may succeed.
     #[error("no answer from {endpoint} within {}", humane(*.waited))]
     NoAnswer {
         /// The endpoint that was called.
@@ -47,46 +49,46 @@ pub enum ClientError {
         waited: Duration,
     },
 
-    /// The call's time is over. `last` is the reason why it did not succeed earlier.
+    /// The operation did not succeed before its deadline.
     #[error("{what} did not succeed within {}{}", humane(*.within), because(.last.as_deref()))]
     DeadlineExceeded {
         /// The operation that was attempted.
         what: String,
-        /// The time it had.
+        /// The timeout that applied.
         within: Duration,
         /// Whether one of the attempts may have been applied.
         indefinite: bool,
-        /// The last error before time ran out.
+        /// The last error before the deadline.
         last: Option<Box<ClientError>>,
     },
 
-    /// The last attempt certainly failed, but an earlier one may have been applied.
+    /// The last attempt definitely failed, but an earlier one may have been applied.
     #[error("{0} (an earlier attempt may have been written)")]
     MaybeWritten(Box<ClientError>),
 
-    /// An endpoint belongs to another cluster than the one this client is connected to.
+    /// The endpoint belongs to a different cluster than the one this client is connected to.
     #[error("{endpoint} belongs to cluster {found}, not to {expected}")]
     WrongCluster {
-        /// The endpoint that answered.
+        /// The endpoint that responded.
         endpoint: HostPort,
-        /// Id of the cluster this client is connected to.
+        /// ID of the cluster this client is connected to.
         expected: String,
-        /// Id of the endpoint's cluster.
+        /// ID of the endpoint's cluster.
         found: String,
     },
 
     /// A node's metadata is older than what this client has already seen.
     #[error("{endpoint} lags behind in its metadata")]
     Stale {
-        /// The endpoint that answered.
+        /// The endpoint that responded.
         endpoint: HostPort,
     },
 
-    /// The call itself is invalid. Nothing was sent.
+    /// An argument or setting is invalid. Nothing was sent.
     #[error("{0}")]
     InvalidArgument(String),
 
-    /// A node violated the protocol, for example with bytes that are not a record batch.
+    /// A node violated the protocol, for example by sending a malformed record batch.
     #[error("unexpected answer: {0}")]
     UnexpectedAnswer(String),
 
@@ -96,7 +98,11 @@ pub enum ClientError {
 }
 
 impl ClientError {
-    /// Whether the same call may succeed later or at another node.
+    /// Returns `true` if the error is transient, so that a retry may succeed later or on another
+    /// node.
+    ///
+    /// Returns `false` for `DeadlineExceeded`, because the client has already retried until the
+    /// deadline.
     #[must_use]
     pub fn is_retriable(&self) -> bool {
         match self {
@@ -114,7 +120,8 @@ impl ClientError {
         }
     }
 
-    /// Whether a write may have been applied. If false, it certainly was not.
+    /// Returns `true` if the failed write may have been applied, and `false` if it definitely was
+    /// not.
     #[must_use]
     pub fn is_indefinite(&self) -> bool {
         match self {
@@ -130,7 +137,8 @@ impl ClientError {
         }
     }
 
-    /// The error that a node answered with, even if it was only the last one before a timeout.
+    /// Returns the error that a node responded with, if any, including one wrapped in
+    /// `DeadlineExceeded` or `MaybeWritten`.
     #[must_use]
     pub fn api(&self) -> Option<&ApiError> {
         match self {
@@ -142,13 +150,15 @@ impl ClientError {
         }
     }
 
-    /// The published reason, if a node answered with one.
+    /// Returns the error code that a node responded with, if any, including one wrapped in
+    /// `DeadlineExceeded` or `MaybeWritten`.
     #[must_use]
     pub fn reason(&self) -> Option<ErrorReason> {
         self.api().map(|error| error.reason)
     }
 
-    /// A stable name: the published reason, or the name of a client-side failure.
+    /// Returns a stable name for the error: the node's error code, or a client-side name such as
+    /// `CONNECT_FAILED`.
     #[must_use]
     pub fn reason_name(&self) -> &'static str {
         match self {
@@ -167,13 +177,15 @@ impl ClientError {
         }
     }
 
-    /// Minimum wait before a retry, if the node gave one.
+    /// Returns the minimum backoff before a retry, if the node specified one.
     #[must_use]
     pub fn retry_after(&self) -> Option<Duration> {
         self.api().and_then(|error| error.retry_after)
     }
 
-    /// Whether a node has refused for this reason.
+    /// Returns `true` if this is an `Api` error with the given code.
+    ///
+    /// Unlike `reason`, this does not look inside `DeadlineExceeded` or `MaybeWritten`.
     #[must_use]
     pub fn is(&self, reason: ErrorReason) -> bool {
         matches!(self, Self::Api(error) if error.reason == reason)

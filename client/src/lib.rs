@@ -1,20 +1,30 @@
-//! The Rust client of Ottla. [`Client`] connects, [`Producer`] writes, [`Consumer`] reads
-//! alone or in a group, [`PartitionReader`] reads one partition, and [`Admin`] administers.
-//! All of them follow a partition's leader when it changes. [`processing`] adds retries, dead
-//! letters, parallel processing by key, and request/reply.
+//! The Rust client for Ottla, a Kafka-compatible replicated log and work queue.
+//!
+//! - [`Client`] connects to a cluster.
+//! - [`Producer`] writes records, optionally in transactions.
+//! - [`Consumer`] reads records, standalone or as a member of a consumer group.
+//! - [`PartitionReader`] reads a single partition.
+//! - [`WorkQueue`] distributes records to workers as jobs.
+//! - [`Admin`] manages topics, groups, users and nodes.
+//! - [`processing`] adds retries, dead letters, parallel processing by key, and request/reply.
+//!
+//! The client follows partition leader changes automatically. It implements only the wire protocol
+//! and the record batch format, and does not depend on cluster internals.
+//!
+//! # Examples
 //!
 //! ```no_run
 //! use ottla_client::{Consumer, NewTopic, ProducerRecord};
 //!
 //! # async fn first() -> Result<(), Box<dyn std::error::Error>> {
-//! // Any node will do. Name several: one may be down. `Client::from_env` needs none.
+//! // List several nodes in case one is down, or use `Client::from_env`.
 //! let client = ottla_client::connect("localhost:7401,localhost:7402").await?;
 //! client.admin().create_topic(NewTopic::new("orders", 3)).await?;
 //!
 //! let producer = client.producer();
 //! let written = producer.send_and_wait("orders", ProducerRecord::keyed("alice", "a lamp")).await?;
 //! println!("{written:?}");
-//! // Many records: `send` waits until there is room, and its delivery until it is written.
+//! // For throughput, queue records with `send` and await their deliveries afterwards.
 //! let mut deliveries = Vec::new();
 //! for customer in ["bob", "carol"] {
 //!     deliveries.push(producer.send("orders", ProducerRecord::keyed(customer, "a chair")).await?);
@@ -23,7 +33,7 @@
 //!     delivery.await?;
 //! }
 //!
-//! // The members of a group share the partitions, and go on where the group was.
+//! // Group members share the partitions and resume from the group's committed offsets.
 //! let billing = Consumer::builder(&client).group("billing").subscribe(["orders"]);
 //! let consumer = billing.build().await?;
 //! while let Some(order) = consumer.next_record().await? {
@@ -31,23 +41,28 @@
 //! #   break;
 //! }
 //!
-//! // Before the program ends: commits and leaves, writes what is buffered.
+//! // Before exiting, commit offsets, leave the group and flush buffered records.
 //! consumer.close().await?;
 //! producer.shutdown().await;
 //! # Ok(())
 //! # }
 //! ```
 //!
-//! Keys and values are [`bytes::Bytes`], also as text and JSON: [`Record::json`],
-//! [`ProducerRecord::json`]. Errors tell what can be done about them:
-//! [`ClientError::is_retriable`], [`ClientError::is_indefinite`].
+//! Complete programs are in `client/examples`.
 //!
-//! Futures may be dropped at any time, for instance by a timeout. A dropped read has no
-//! effect. A dropped change may have been made if it was already sent. Other consequences are
-//! documented with the method. Example programs are in `client/examples`.
+//! Keys and values are [`bytes::Bytes`], with helpers for text and JSON such as [`Record::json`]
+//! and [`ProducerRecord::json`].
 //!
-//! Not its job: anything a node decides. The client knows the protocol and the record batch
-//! format, but no internals of the cluster.
+//! # Error handling
+//!
+//! [`ClientError::is_retriable`] reports whether a retry may succeed, and
+//! [`ClientError::is_indefinite`] whether a failed write may have been applied.
+//!
+//! # Cancel safety
+//!
+//! Any future may be dropped at any time, for example by a timeout. Cancelling a read has no
+//! effect. A cancelled write or admin operation may still be applied if its request was already
+//! sent. Individual methods document any other consequences.
 
 #![warn(missing_docs)]
 

@@ -10,7 +10,7 @@ use tonic::metadata::AsciiMetadataValue;
 use tonic::service::Interceptor;
 use tonic::{Request, Status};
 
-/// As whom a client calls, for [`Client::connect_as`](crate::Client::connect_as).
+/// A password or token login, for [`Client::connect_as`](crate::Client::connect_as).
 #[derive(Clone)]
 pub struct Login(Kind);
 
@@ -23,13 +23,15 @@ enum Kind {
 type TokenSource = Arc<dyn Fn() -> String + Send + Sync>;
 
 impl Login {
-    /// A user without `:` in its name, and its password.
+    /// Creates a login from a username and password. The username must not be empty or contain `:`.
     pub fn new(user: impl Into<String>, password: impl Into<String>) -> Self {
         Self(Kind::Password { user: user.into(), password: password.into() })
     }
 
-    /// Whoever a token of an identity provider stands for. `source` is asked before every call,
-    /// because tokens end: it returns the latest one without delay.
+    /// Creates a login that authenticates with tokens from an identity provider.
+    ///
+    /// Because tokens expire, `source` is called before every request. It must return the current
+    /// token without blocking.
     pub fn token(source: impl Fn() -> String + Send + Sync + 'static) -> Self {
         Self(Kind::Token(Arc::new(source)))
     }

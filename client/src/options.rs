@@ -5,20 +5,20 @@ use ottla_proto::MAX_CLIENT_ID_BYTES;
 use std::time::Duration;
 use tonic::metadata::AsciiMetadataValue;
 
-/// Options of a [`Client`](crate::Client).
+/// Configuration for a [`Client`](crate::Client).
 #[derive(Clone, Debug)]
 pub struct ClientOptions {
-    /// Longest time to open one connection, including name resolution.
+    /// Timeout for opening one connection, including name resolution. Defaults to 1 second.
     pub connect_timeout: Duration,
-    /// Longest time for [`Client::connect`](crate::Client::connect) to find a node that
-    /// answers.
+    /// How long [`Client::connect`](crate::Client::connect) tries to reach a node. Defaults to 5
+    /// seconds.
     pub bootstrap_timeout: Duration,
-    /// Longest time for one call that administers or reads, including all retries. Writes have
-    /// their own timeout, see `ProducerOptions`.
+    /// Timeout for an admin or read request, including all retries. Defaults to 30 seconds. Writes
+    /// use `ProducerOptions::delivery_timeout` instead.
     pub request_timeout: Duration,
-    /// Identifies this client for quotas, and in `ottla group describe`: visible ASCII and
-    /// spaces, at most 255 bytes. Defaults to the file name of this program, so that all its
-    /// processes share a quota.
+    /// Identifies this client for quotas and in `ottla group describe`. At most 255 bytes of
+    /// visible ASCII characters and spaces. Defaults to the executable's file name, so all
+    /// processes of an application share a quota.
     pub client_id: String,
 }
 

@@ -56,43 +56,52 @@ const DEFAULT_BUFFER_BYTES: usize = 32 * 1024 * 1024;
 /// linger.
 const SHORT_LINGER: Duration = Duration::from_millis(10);
 
-/// Settings of a [`Producer`].
+/// Configuration for a [`Producer`].
 #[derive(Clone, Debug)]
 pub struct ProducerOptions {
-    /// When a record counts as written.
+    /// The acknowledgement required for a write to succeed. Defaults to [`Acks::All`].
     pub acks: Acks,
-    /// How batches are compressed. A batch that would not become smaller is sent uncompressed.
+    /// The compression codec for batches. Defaults to no compression. A batch is sent uncompressed
+    /// if compression would not make it smaller.
     pub compression: Compression,
-    /// How long a batch waits for more records. It is sent sooner if the buffer is full.
+    /// How long a batch waits for more records. It is sent sooner if the buffer is full. Defaults
+    /// to 5 ms.
     pub linger: Duration,
-    /// Largest batch, in bytes. The topic's `max.message.bytes` limits it, too.
+    /// Maximum batch size in bytes, further limited by the topic's `max.message.bytes`. Defaults to
+    /// 512 KiB.
     pub batch_bytes: usize,
-    /// Memory for unacknowledged records, in bytes, at most 4 GiB. When it is full, `send`
-    /// waits.
+    /// Size of the buffer for unacknowledged records, in bytes. `send` waits while the buffer is
+    /// full. Defaults to 32 MiB and is capped at 4 GiB.
     pub buffer_bytes: usize,
-    /// Chooses partitions for records that name none. By default a key decides, as in Kafka's
-    /// clients ([`partition_for_key`]), and records without one fill a batch for one partition
-    /// after another.
+    /// A custom partitioner for records without an explicit partition. By default, keys are hashed
+    /// as in Kafka's clients ([`partition_for_key`]), and records without a key fill a batch for
+    /// one partition at a time.
     pub partitioner: Option<Arc<dyn Partitioner>>,
-    /// Time from `send` to a record's outcome, with all retries.
+    /// Maximum time from `send` until a record is acknowledged or fails, including all retries.
+    /// Defaults to 30 seconds.
     pub delivery_timeout: Duration,
-    /// Whether leaders recognise a batch that is sent again, so that it is written once. Then
-    /// up to five batches of a partition are in flight. Otherwise, and with [`Acks::None`], it
-    /// is one, and a batch that is sent again may be written twice. Needs feature level 2 of
-    /// the cluster.
+    /// Whether leaders deduplicate retried batches, so that each is written once. Defaults to
+    /// `true`. Requires cluster feature level 2.
+    ///
+    /// An idempotent producer keeps up to five batches in flight per partition. Without
+    /// idempotence, or with [`Acks::None`], the limit is one, and a retried batch may be written
+    /// twice.
     pub idempotent: bool,
-    /// Whether a batch is sent again that may have been written already. If not, its records
-    /// fail with an indefinite error.
+    /// Whether to retry a batch that may already have been written. If `false`, its records fail
+    /// with an indefinite error. Defaults to `true`.
     pub retry_indefinite: bool,
-    /// Names the program over its restarts, so that it can write in transactions
-    /// ([`Producer::begin`]), and only so: of two producers with the same name the older one is
-    /// fenced. Then the producer is idempotent, with [`Acks::All`], whatever is said above.
+    /// Enables transactions ([`Producer::begin`]) and identifies the producer across restarts. If
+    /// two producers use the same ID, the older one is fenced.
+    ///
+    /// A transactional producer can send records only inside a transaction. It always uses
+    /// [`Acks::All`], `idempotent` and `retry_indefinite`, regardless of those options.
     pub transactional_id: Option<String>,
-    /// How long a transaction may take before the cluster aborts it, up to the nodes'
-    /// `transaction_max_timeout_ms`. Readers of committed records wait behind an open one.
+    /// How long a transaction may stay open before the cluster aborts it. Defaults to 60 seconds
+    /// and is limited by the nodes' `transaction_max_timeout_ms`. Read-committed consumers cannot
+    /// read past an open transaction.
     pub transaction_timeout: Duration,
-    /// Traces each batch as a span, from the first attempt to the outcome. Nodes with a
-    /// collector add their own spans. By default nothing is traced.
+    /// Records a span for each batch, from the first attempt to the final result. Nodes configured
+    /// with a collector add their own spans. Tracing is disabled by default.
     pub tracer: Tracer,
 }
 
@@ -115,22 +124,22 @@ impl Default for ProducerOptions {
     }
 }
 
-/// Counters of a producer.
+/// Cumulative counters for a producer.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct ProducerStats {
-    /// Records acknowledged; with [`Acks::None`], sent.
+    /// Number of records acknowledged or, with [`Acks::None`], sent.
     pub records: u64,
-    /// Bytes of their keys and values.
+    /// Total size of those records' keys and values, in bytes.
     pub bytes: u64,
-    /// Records whose delivery ended with an error.
+    /// Number of records whose delivery failed.
     pub failed: u64,
-    /// Attempts after the first, over all batches.
+    /// Total number of batch retries.
     pub retries: u64,
-    /// Records sent again after an attempt that may have been carried out.
+    /// Number of records resent after an attempt that may have been applied.
     pub in_doubt: u64,
-    /// Those of them that the log may have twice, because the leader could not recognise them.
-    /// None if the producer is idempotent, unless with [`Acks::Leader`] a leader lost
-    /// acknowledged records.
+    /// Number of `in_doubt` records that may be in the log twice because the leader could not
+    /// deduplicate them. Zero for an idempotent producer, unless it uses [`Acks::Leader`] and a
+    /// leader lost acknowledged records.
     pub possible_duplicates: u64,
 }
 
@@ -142,18 +151,20 @@ impl ProducerStats {
     }
 }
 
-/// Writes to topics. Cheap to clone; clones share buffer, order and streams.
+/// Writes records to topics.
 ///
-/// Records are sent in the background. When the last clone and the last [`TopicProducer`] are
-/// dropped, the buffer is lost: call [`flush`](Self::flush) or [`shutdown`](Self::shutdown)
-/// before a program ends.
+/// Cloning is cheap. Clones share one buffer, per-partition ordering and streams.
+///
+/// Records are sent in the background. Buffered records are lost when the last clone and the last
+/// [`TopicProducer`] are dropped, so call [`flush`](Self::flush) or [`shutdown`](Self::shutdown)
+/// before the application exits.
 #[derive(Clone)]
 pub struct Producer {
     shared: Arc<Shared>,
 }
 
 impl Client {
-    /// A producer with default options.
+    /// Creates a producer with the default options.
     #[must_use]
     pub fn producer(&self) -> Producer {
         Producer::new(self, ProducerOptions::default())
@@ -172,7 +183,7 @@ struct Shared {
 }
 
 impl Producer {
-    /// Creates a producer on a client's cluster.
+    /// Creates a producer with the given options.
     #[must_use]
     pub fn new(client: &Client, mut options: ProducerOptions) -> Self {
         // A permit count is 32 bits wide.
@@ -203,11 +214,14 @@ impl Producer {
         }
     }
 
-    /// A handle for writing to one topic. When the topic grows, records go to the new
-    /// partitions as well, and keys move, as in all clients.
+    /// Returns a handle for writing to one topic.
+    ///
+    /// When partitions are added to the topic, the handle starts using them. As in other clients,
+    /// this changes which partition a key maps to.
     ///
     /// # Errors
-    /// UNKNOWN_TOPIC, or the cluster cannot be reached.
+    ///
+    /// Fails with `UNKNOWN_TOPIC`, or if the cluster is unreachable.
     pub async fn topic(&self, name: &str) -> Result<TopicProducer, ClientError> {
         let known = self.shared.topics.lock().get(name).cloned();
         let topic = match known {
@@ -226,15 +240,18 @@ impl Producer {
     /// Queues a record for a topic. See [`TopicProducer::send`].
     ///
     /// # Errors
-    /// Those of `TopicProducer::send` and [`topic`](Self::topic).
+    ///
+    /// Fails like [`topic`](Self::topic) and [`TopicProducer::send`].
     pub async fn send(&self, topic: &str, record: ProducerRecord) -> Result<Delivery, ClientError> {
         self.topic(topic).await?.send(record).await
     }
 
-    /// Writes a record to a topic. See [`TopicProducer::send_and_wait`].
+    /// Sends a record to a topic and waits for its acknowledgement. See
+    /// [`TopicProducer::send_and_wait`].
     ///
     /// # Errors
-    /// Those of `TopicProducer::send_and_wait` and [`topic`](Self::topic).
+    ///
+    /// Fails like [`topic`](Self::topic) and [`TopicProducer::send_and_wait`].
     pub async fn send_and_wait(
         &self,
         topic: &str,
@@ -243,15 +260,23 @@ impl Producer {
         self.topic(topic).await?.send_and_wait(record).await
     }
 
-    /// Sends the whole buffer without further linger, and returns when each of its records has
-    /// an outcome, which its delivery tells. Dropping the future cancels nothing.
+    /// Sends all buffered records without waiting for `linger`, and waits until each is
+    /// acknowledged or has failed. Each record's `Delivery` reports its result.
+    ///
+    /// # Cancel safety
+    ///
+    /// Dropping the future does not cancel any sends.
     pub async fn flush(&self) {
         let queues = self.shared.queues.lock().clone();
         join_all(queues.iter().flat_map(|queue| queue.flush())).await;
     }
 
-    /// Takes no more records, and returns when all have an outcome. Dropping the future loses
-    /// nothing: the buffer is sent as long as the producer exists.
+    /// Stops accepting records and waits until every buffered record is acknowledged or has failed.
+    ///
+    /// # Cancel safety
+    ///
+    /// Dropping the future loses no records. They continue to be sent as long as the producer
+    /// exists.
     pub async fn shutdown(&self) {
         self.shared.buffer.close();
         for queue in self.shared.queues.lock().iter() {
@@ -265,7 +290,7 @@ impl Producer {
         self.shared.queues.lock().iter().for_each(|queue| queue.hurry());
     }
 
-    /// The counters so far.
+    /// Returns a snapshot of the producer's counters.
     #[must_use]
     pub fn stats(&self) -> ProducerStats {
         *self.shared.context.stats.lock()

@@ -6,10 +6,11 @@ use super::ProducerRecord;
 use parking_lot::Mutex;
 use std::fmt;
 
-/// An application's own way to choose partitions.
+/// A custom strategy for assigning records to partitions.
 pub trait Partitioner: fmt::Debug + Send + Sync {
-    /// The partition of a record that names none, below `partitions`. `None` leaves it to the
-    /// key, if there is one.
+    /// Returns the partition for a record that has no explicit one. The result must be less than
+    /// `partitions`. Return `None` to use the default partitioning, which is by key if there is
+    /// one.
     fn partition(&self, topic: &str, record: &ProducerRecord, partitions: u32) -> Option<u32>;
 }
 

@@ -16,75 +16,82 @@ use tokio::sync::oneshot;
 /// A record to be written.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ProducerRecord {
-    /// Records with equal keys go to the same partition. `None` differs from empty.
+    /// The key. By default, records with equal keys go to the same partition. `None` is distinct
+    /// from an empty key.
     pub key: Option<Bytes>,
-    /// `None`, which differs from empty, is a tombstone in a compacted topic.
+    /// The value. `None` is distinct from an empty value, and is a tombstone in a compacted topic.
     pub value: Option<Bytes>,
     /// Headers, in order; names may repeat.
     pub headers: Vec<RecordHeader>,
-    /// Milliseconds since the Unix epoch, not negative. `None`: now.
+    /// The timestamp in milliseconds since the Unix epoch. Must not be negative. If `None`, the
+    /// producer uses the current time.
     pub timestamp_ms: Option<i64>,
-    /// The partition, whatever the key. `None`: decided by the key, or, without one, the
-    /// partition whose batch is being filled.
+    /// An explicit partition, which overrides the key. If `None`, the partitioner chooses: by
+    /// default from the key or, without a key, the partition whose batch is being filled.
     pub partition: Option<u32>,
 }
 
 impl ProducerRecord {
-    /// A record with only a value.
+    /// Creates a record with a value and no key.
     pub fn value(value: impl Into<Bytes>) -> Self {
         Self { value: Some(value.into()), ..Self::default() }
     }
 
-    /// A record with key and value.
+    /// Creates a record with a key and a value.
     pub fn keyed(key: impl Into<Bytes>, value: impl Into<Bytes>) -> Self {
         Self { key: Some(key.into()), ..Self::value(value) }
     }
 
-    /// A record whose value is JSON.
+    /// Creates a record whose value is `value` serialized as JSON.
     ///
     /// # Errors
-    /// JSON cannot hold `value`, such as a map with keys that are no text.
+    ///
+    /// Fails if `value` cannot be represented as JSON, such as a map whose keys cannot be converted
+    /// to strings.
     pub fn json(value: &impl Serialize) -> serde_json::Result<Self> {
         Ok(Self::value(serde_json::to_vec(value)?))
     }
 
-    /// The same record with this key.
+    /// Sets the key.
     #[must_use]
     pub fn with_key(mut self, key: impl Into<Bytes>) -> Self {
         self.key = Some(key.into());
         self
     }
 
-    /// The same record with one more header.
+    /// Appends a header.
     #[must_use]
     pub fn with_header(mut self, name: impl Into<Bytes>, value: impl Into<Bytes>) -> Self {
         self.headers.push(RecordHeader { name: name.into(), value: Some(value.into()) });
         self
     }
 
-    /// The same record as a job that no [worker](crate::WorkQueue) gets before this time, up to a
-    /// year ahead. Jobs behind it do not wait for it.
+    /// Schedules the job so that no [worker](crate::WorkQueue) receives it before `time`, which may
+    /// be up to a year ahead. A scheduled job does not block later jobs.
     #[must_use]
     pub fn deliver_at(self, time: SystemTime) -> Self {
         let since = time.duration_since(UNIX_EPOCH).unwrap_or_default();
         self.with_header(DELIVER_AT, since.as_millis().to_string())
     }
 
-    /// The same after a delay from now.
+    /// Schedules the job so that no worker receives it until `delay` from now. See `deliver_at`.
     #[must_use]
     pub fn deliver_after(self, delay: Duration) -> Self {
         self.deliver_at(SystemTime::now() + delay)
     }
 
-    /// The same record as a job with a priority from 0, as without one, to 9. Workers get higher
-    /// ones first, if their group has priorities.
+    /// Sets the job's priority, from 0 (the default) to 9. If the share group has priorities
+    /// enabled, workers receive higher-priority jobs first.
     #[must_use]
     pub fn priority(self, priority: u8) -> Self {
         self.with_header(PRIORITY, priority.to_string())
     }
 
-    /// The same record as a job with an id. Sent again within the group's window, it is not done
-    /// again. Ids are compared within a partition, so a record without a key gets its id as that.
+    /// Sets the job's deduplication ID.
+    ///
+    /// A job with a duplicate ID within the share group's repeat window is skipped. The window is
+    /// zero by default, which disables deduplication. IDs are compared per partition, so the ID
+    /// also becomes the key if the record has none.
     #[must_use]
     pub fn job_id(mut self, id: impl Into<Bytes>) -> Self {
         let id = id.into();
@@ -93,15 +100,15 @@ impl ProducerRecord {
     }
 }
 
-/// When a record counts as written.
+/// The acknowledgement a producer requires before it considers a record written.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Acks {
-    /// At once. Nothing is known about the record, not even its offset. A node that cannot
-    /// write it closes the stream, and later records use another.
+    /// No acknowledgement. The producer learns neither the result nor the offset. A node that
+    /// cannot write the record closes the stream, and later records use a new one.
     None,
-    /// When the leader has it. It is lost if the leader is.
+    /// The leader has written the record. The record can be lost if the leader fails.
     Leader,
-    /// When every in-sync replica has it, and at least `min.insync.replicas` do.
+    /// All in-sync replicas have the record, and there are at least `min.insync.replicas` of them.
     #[default]
     All,
 }
@@ -116,12 +123,12 @@ impl Acks {
     }
 }
 
-/// Where a record was written.
+/// The location of a successfully written record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Delivered {
-    /// The partition that has it.
+    /// The partition the record was written to.
     pub partition: u32,
-    /// Its offset there. `None` with [`Acks::None`].
+    /// The record's offset, or `None` with [`Acks::None`].
     pub offset: Option<u64>,
 }
 
@@ -160,7 +167,9 @@ impl BatchOutcome {
 /// A batch's outcome, shared by all of its records.
 pub(super) type SharedOutcome = Shared<oneshot::Receiver<BatchOutcome>>;
 
-/// Resolves to the outcome of one record. It may be dropped; the record is sent anyway.
+/// A future that resolves to the result of writing one record.
+///
+/// Dropping it does not cancel the send.
 #[derive(Debug)]
 pub struct Delivery {
     partition: u32,
@@ -174,7 +183,7 @@ impl Delivery {
         Self { partition, index, outcome }
     }
 
-    /// The partition that the record goes to.
+    /// Returns the partition the record is sent to.
     #[must_use]
     pub fn partition(&self) -> u32 {
         self.partition
@@ -197,24 +206,25 @@ impl Future for Delivery {
     }
 }
 
-/// Why [`super::TopicProducer::try_send`] did not take a record.
+/// The reason [`super::TopicProducer::try_send`] did not queue a record.
 #[derive(Clone, Debug)]
 pub enum TrySendReason {
-    /// The buffer is full now.
+    /// The buffer is currently full.
     Full,
-    /// The record can never be sent as it is.
+    /// The record is invalid, or the producer cannot accept records because it is closed or has no
+    /// open transaction. Waiting for buffer space will not help.
     Refused(ClientError),
 }
 
-/// A record that was not taken, handed back.
+/// The error returned by `try_send`. Contains the record that was not queued.
 #[derive(Clone, Debug, thiserror::Error)]
 #[error("{}", match .reason {
     TrySendReason::Full => "the producer's buffer is full".to_owned(),
     TrySendReason::Refused(error) => error.to_string(),
 })]
 pub struct TrySendError {
-    /// The record as it was passed in.
+    /// The record that was not queued.
     pub record: ProducerRecord,
-    /// Why it was not taken.
+    /// The reason it was not queued.
     pub reason: TrySendReason,
 }

@@ -80,7 +80,7 @@ impl Topic {
     }
 }
 
-/// Writes to one topic.
+/// A producer handle for a single topic.
 #[derive(Clone)]
 pub struct TopicProducer {
     producer: Producer,
@@ -92,8 +92,7 @@ impl TopicProducer {
         Self { producer, topic }
     }
 
-    /// The number of partitions that records are spread over. It grows with the topic, as soon
-    /// as metadata says so.
+    /// Returns the topic's partition count according to the client's latest metadata.
     #[must_use]
     pub fn partitions(&self) -> u32 {
         self.shape().partitions
@@ -108,13 +107,20 @@ impl TopicProducer {
         (HEADER_LEN + encoded_len(record)).saturating_sub(self.shape().max_batch_bytes)
     }
 
-    /// Queues a record, after waiting for room in the buffer. Records sent one after another
-    /// to the same partition are written in that order. Dropping this future before it is
-    /// ready takes the record back.
+    /// Queues a record, waiting for buffer space if necessary.
+    ///
+    /// The returned [`Delivery`] resolves to the result of the write. Records sent sequentially to
+    /// the same partition are written in that order.
     ///
     /// # Errors
-    /// Nothing was queued: the record is too large, names a partition that does not exist, or
-    /// the producer is closed. The outcome of a queued record comes with its [`Delivery`].
+    ///
+    /// Fails if the record is too large, has a negative timestamp or specifies a partition that
+    /// does not exist, if the producer is closed, or if it is transactional and has no open
+    /// transaction. The record is not queued in these cases.
+    ///
+    /// # Cancel safety
+    ///
+    /// If the future is dropped before it completes, the record is not sent.
     pub async fn send(&self, mut record: ProducerRecord) -> Result<Delivery, ClientError> {
         let mut shape = self.shape();
         self.choose(&mut record, shape);
@@ -130,12 +136,18 @@ impl TopicProducer {
         Ok(self.enqueue(record, encoded, memory, shape))
     }
 
-    /// Sends a record without linger, and returns when it is written. Many records are faster
-    /// with [`send`](Self::send): await their deliveries afterwards.
+    /// Sends a record without waiting for `linger`, and waits for its acknowledgement.
+    ///
+    /// For higher throughput, queue records with [`send`](Self::send) and await their deliveries
+    /// afterwards.
     ///
     /// # Errors
-    /// Those of `send` and of its [`Delivery`]. If the future is dropped, the record may be
-    /// written nevertheless.
+    ///
+    /// Returns any error from [`send`](Self::send) or from the record's [`Delivery`].
+    ///
+    /// # Cancel safety
+    ///
+    /// If the future is dropped, the record may still be written.
     pub async fn send_and_wait(&self, record: ProducerRecord) -> Result<Delivered, ClientError> {
         let delivery = self.send(record).await?;
         self.queue(delivery.partition()).hurry();
@@ -158,10 +170,11 @@ impl TopicProducer {
         }
     }
 
-    /// As [`Self::send`], but returns the record when there is no room.
+    /// Queues a record like [`Self::send`], but fails immediately if the buffer is full.
     ///
     /// # Errors
-    /// Nothing was queued, see [`TrySendReason`].
+    ///
+    /// Returns the record, which was not queued, with a [`TrySendReason`].
     #[allow(clippy::result_large_err)] // it is the record handed back
     pub fn try_send(&self, mut record: ProducerRecord) -> Result<Delivery, TrySendError> {
         let shape = self.shape();

@@ -15,22 +15,23 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::OwnedMutexGuard;
 
-/// Why a transaction does not go on, by what the application can do.
+/// An error in a transaction. The variant determines how the application should recover.
 #[derive(Clone, Debug, thiserror::Error)]
 pub enum TransactionError {
-    /// Another producer has begun with the same transactional id. This one has to stop.
+    /// Another producer has started with the same transactional ID. This producer must stop.
     #[error("another producer has taken over: {0}")]
     Fenced(ClientError),
-    /// The transaction does not count. Repeat it in another one.
+    /// The transaction was not committed. Retry the work in a new transaction.
     #[error("the transaction is aborted: {0}")]
     Aborted(ClientError),
-    /// The same for the offsets of a consumer, which may have lost its partitions.
+    /// The consumer's offsets could not be added, for example because it lost its partitions. Abort
+    /// the transaction and retry the work in a new one.
     #[error("the offsets are not in the transaction: {0}")]
     Offsets(ConsumerError),
-    /// Whether the transaction counts is not known yet. Ask again by [`Transaction::commit`].
+    /// The outcome of the commit is not known yet. Call [`Transaction::commit`] again to find out.
     #[error("it is not known whether the transaction is committed: {0}")]
     Unknown(ClientError),
-    /// The request is wrong, or not allowed. Nothing was done.
+    /// The request is invalid or not permitted, and had no effect.
     #[error("{0}")]
     Refused(ClientError),
 }
@@ -216,8 +217,10 @@ fn from_wire(told: Option<v1::ProducerIdentity>) -> Result<Identity, ClientError
     told.ok_or_else(|| ClientError::UnexpectedAnswer("no producer in it".to_owned()))
 }
 
-/// An open transaction. What the producer sends belongs to it until it is committed or aborted.
-/// Dropped, it is aborted.
+/// An open transaction.
+///
+/// Every record the producer sends belongs to the transaction until it is committed or aborted.
+/// Dropping an open transaction aborts it.
 #[must_use = "a transaction that is dropped is aborted"]
 pub struct Transaction {
     producer: Producer,
@@ -226,12 +229,16 @@ pub struct Transaction {
 }
 
 impl Producer {
-    /// Begins a transaction, once the one before has ended. Needs
-    /// [`transactional_id`](super::ProducerOptions::transactional_id). The first one fences other
-    /// producers of this id.
+    /// Starts a transaction, first waiting for the previous one to end.
+    ///
+    /// Requires [`transactional_id`](super::ProducerOptions::transactional_id). The first call
+    /// fences other producers with the same ID.
     ///
     /// # Errors
-    /// `Fenced`, `Refused`. `Aborted`: try again.
+    ///
+    /// Returns `Fenced` if another producer has taken over the ID, `Refused` if the request is
+    /// invalid or not permitted, and `Aborted` after a transient failure, in which case the call
+    /// can be retried.
     pub async fn begin(&self) -> Result<Transaction, TransactionError> {
         let Some(transactions) = &self.shared.context.transactions else {
             let message = "transactions need a transactional id in the producer's options";
@@ -258,11 +265,15 @@ impl Transaction {
         self.producer.shared.context.transactions.as_ref().expect("it began with them")
     }
 
-    /// Commits what the consumer has handed out with this transaction, for its group. The
-    /// consumer must not commit by itself.
+    /// Adds the offsets of all records the consumer has returned so far to the transaction.
+    ///
+    /// The offsets are committed for the consumer's group when the transaction commits. The
+    /// consumer must have a group and use manual commits.
     ///
     /// # Errors
-    /// `Offsets`: abort the transaction.
+    ///
+    /// Returns `Offsets` if the offsets could not be added. Abort the transaction in that case.
+    /// Returns `Refused` if no transaction is open.
     pub async fn send_offsets(&self, consumer: &Consumer) -> Result<(), TransactionError> {
         let transactions = self.transactions();
         let Some(Open { producer: (producer_id, epoch), .. }) = transactions.open() else {
@@ -277,11 +288,13 @@ impl Transaction {
         consumer.commit_in(of).await.map_err(TransactionError::Offsets)
     }
 
-    /// Writes what is buffered, and commits. All of the transaction counts then. After `Unknown`
-    /// this may be called again.
+    /// Flushes buffered records and commits the transaction atomically.
     ///
     /// # Errors
-    /// `Aborted`, also if a record could not be written; `Fenced`; `Unknown`.
+    ///
+    /// Returns `Aborted` if the transaction was aborted, including when one of its records could
+    /// not be written, and `Fenced` if another producer has taken over. Returns `Unknown` if the
+    /// outcome is not known yet; call `commit` again to find out.
     pub async fn commit(&mut self) -> Result<(), TransactionError> {
         self.transactions().state.lock().is_taking = false;
         self.producer.flush().await;
@@ -296,13 +309,18 @@ impl Transaction {
         ended
     }
 
-    /// Aborts. None of the transaction counts then. A consumer whose records were processed in it
-    /// has to go back ([`Consumer::seek`]).
+    /// Aborts the transaction, so that none of its records or offsets are committed.
+    ///
+    /// If it processed records from a consumer, rewind that consumer with [`Consumer::seek`].
     ///
     /// # Errors
-    /// `Fenced`. `Aborted`: the coordinator did not answer, and aborts when the next transaction
-    /// begins, or when this one has taken too long. `Unknown`: [`commit`](Self::commit) was called
-    /// before, and may have succeeded.
+    ///
+    /// Returns:
+    ///
+    /// - `Fenced` if another producer has taken over.
+    /// - `Aborted` if the coordinator did not confirm the abort. It aborts the transaction when the
+    ///   next one starts or when this one times out.
+    /// - `Unknown` if an earlier call to [`commit`](Self::commit) may have succeeded.
     pub async fn abort(&mut self) -> Result<(), TransactionError> {
         let ended = end_aborted(&self.producer).await;
         self.turn = None;
