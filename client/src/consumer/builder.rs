@@ -5,7 +5,7 @@ use super::types::{IsolationLevel, OffsetReset, Subscription, TopicPartition};
 use crate::{Client, StartPosition};
 use std::time::Duration;
 
-/// Builds a [`Consumer`](crate::Consumer): what it reads, and how.
+/// A builder for a [`Consumer`](crate::Consumer).
 #[must_use]
 pub struct ConsumerBuilder {
     pub(super) client: Client,
@@ -30,8 +30,8 @@ impl ConsumerBuilder {
         }
     }
 
-    /// Sets the group, whose committed offsets the consumer starts from and updates. If it
-    /// subscribes, it also shares the partitions with the group's other members.
+    /// Sets the consumer group. The consumer resumes from the group's committed offsets and commits
+    /// to it. If it subscribes to topics, it also shares their partitions with the other members.
     pub fn group(mut self, group: impl Into<String>) -> Self {
         self.group = Some(group.into());
         self
@@ -45,41 +45,42 @@ impl ConsumerBuilder {
         self
     }
 
-    /// Subscribes to all topics whose whole name matches this regular expression (RE2 syntax),
-    /// including future ones, but no internal topics.
+    /// Subscribes to all topics whose full name matches this regular expression (RE2 syntax),
+    /// including topics created later. Internal topics are excluded.
     pub fn subscribe_pattern(mut self, pattern: impl Into<String>) -> Self {
         self.subscription.get_or_insert_default().pattern = Some(pattern.into());
         self
     }
 
-    /// Reads these partitions, regardless of other readers. Starts at the group's committed
-    /// offsets if there is a group, or else as the reset policy says.
+    /// Assigns partitions manually, without coordinating with other consumers.
+    ///
+    /// Reading starts at the group's committed offsets, if any. Otherwise the reset policy applies.
     pub fn assign(mut self, partitions: impl IntoIterator<Item = TopicPartition>) -> Self {
         self.assigned.extend(partitions.into_iter().map(|partition| (partition, None)));
         self
     }
 
-    /// Reads this partition from the given position on.
+    /// Assigns a partition manually and starts reading at the given position.
     pub fn assign_at(mut self, partition: TopicPartition, at: StartPosition) -> Self {
         self.assigned.push((partition, Some(at)));
         self
     }
 
-    /// Where to start without a committed offset, or if that offset no longer exists. Default:
-    /// at the first existing record.
+    /// Sets where to start when there is no committed offset or it is out of range. Defaults to the
+    /// earliest available record.
     pub fn reset(mut self, reset: OffsetReset) -> Self {
         self.options.reset = reset;
         self
     }
 
-    /// Which records of transactions are read.
+    /// Sets the isolation level for transactional records. Defaults to `ReadUncommitted`.
     pub fn isolation(mut self, isolation: IsolationLevel) -> Self {
         self.options.isolation = isolation;
         self
     }
 
-    /// Interval at which processed records are committed. A record is processed when the
-    /// application asks for more. Default: one second.
+    /// Sets the interval at which processed records are committed. A record counts as processed
+    /// once the application requests more. Defaults to 1 second.
     pub fn auto_commit(mut self, every: Duration) -> Self {
         self.options.auto_commit = Some(every);
         self
@@ -91,20 +92,21 @@ impl ConsumerBuilder {
         self
     }
 
-    /// Makes this a static member: it gets its partitions back if it returns under this name
-    /// within its session.
+    /// Makes the consumer a static member. It keeps its partitions if it rejoins with the same
+    /// instance ID before its session expires.
     pub fn instance_id(mut self, name: impl Into<String>) -> Self {
         self.options.instance_id = Some(name.into());
         self
     }
 
-    /// Reads from in-sync followers in this rack if the leader is elsewhere.
+    /// Sets the consumer's rack. If a partition's leader is in another rack, the consumer reads
+    /// from an in-sync follower in this one.
     pub fn rack(mut self, rack: impl Into<String>) -> Self {
         self.options.rack = Some(rack.into());
         self
     }
 
-    /// Changes any other option.
+    /// Modifies the options directly, including those without a builder method.
     pub fn options(mut self, change: impl FnOnce(&mut ConsumerOptions)) -> Self {
         change(&mut self.options);
         self

@@ -22,17 +22,17 @@ use tokio::time::{Instant, timeout};
 /// How long a consumer may take to commit, release its partitions and leave.
 const CLOSE_PATIENCE: Duration = Duration::from_secs(15);
 
-/// Reads records of many partitions. Created by [`Consumer::builder`].
+/// Reads records from multiple partitions. Created with [`Consumer::builder`].
 ///
-/// Members of a group share the partitions, and each partition has one reader. Partitions that
-/// keep their owner are read without interruption. Dropping the consumer leaves the group
-/// without waiting; [`close`](Self::close) commits first.
+/// The members of a group share its partitions, with one member reading each. Partitions that keep
+/// their owner during a rebalance are read without interruption. Dropping the consumer leaves the
+/// group without waiting; [`close`](Self::close) commits first.
 ///
-/// All methods take `&self`, so an application can commit, pause and seek while it reads a
-/// stream of records.
+/// The methods for reading, committing, pausing and seeking take `&self`, so they can be called
+/// while a stream of records is in use.
 ///
-/// With manual commits, commit before partitions move to another member. [`next`](Self::next)
-/// reports that:
+/// With manual commits, commit before a partition moves to another member. [`next`](Self::next)
+/// signals this with a `Revoking` event:
 ///
 /// ```no_run
 /// # use ottla_client::{Consumer, ConsumerError, ConsumerEvent, Next};
@@ -55,12 +55,12 @@ pub struct Consumer {
 }
 
 impl ConsumerBuilder {
-    /// Starts the consumer. Returns before a group has assigned any partitions.
+    /// Starts the consumer. Does not wait for the group to assign partitions.
     ///
     /// # Errors
     ///
-    /// `Invalid`. For assigned partitions also `NoOffset`, or the coordinator could not be
-    /// reached.
+    /// Returns `Invalid` if the configuration is invalid. With manually assigned partitions, also
+    /// fails with `NoOffset`, or if the coordinator is unreachable.
     pub async fn build(self) -> Result<Consumer, ConsumerError> {
         let Self { client, options, group, subscription, assigned, clock } = self;
         options.check()?;
@@ -109,7 +109,7 @@ impl ConsumerBuilder {
 }
 
 impl Consumer {
-    /// Starts a builder, which sets what to read and how.
+    /// Returns a builder for configuring a consumer.
     pub fn builder(client: &Client) -> ConsumerBuilder {
         ConsumerBuilder::new(client)
     }
@@ -151,14 +151,19 @@ impl Consumer {
         Ok(())
     }
 
-    /// Waits for the next batch of records or event. `None` when the consumer is closed.
+    /// Waits for the next batch of records or the next event. Returns `None` once the consumer is
+    /// closed.
     ///
-    /// Records handed out earlier count as processed from this call on. The future may be
-    /// dropped and the call repeated. Meant for one caller at a time.
+    /// Calling this method marks all previously returned records as processed. It is intended for
+    /// one caller at a time.
     ///
     /// # Errors
     ///
-    /// See [`ConsumerError`]. After an error the next call continues.
+    /// See [`ConsumerError`]. The consumer remains usable after an error.
+    ///
+    /// # Cancel safety
+    ///
+    /// This method is cancel safe: the future can be dropped and the call repeated.
     pub async fn next(&self) -> Result<Option<Next>, ConsumerError> {
         let most = self.shared.options.max_batch_records;
         Ok(match self.wait(Wants::Events, most).await? {
@@ -169,20 +174,23 @@ impl Consumer {
         })
     }
 
-    /// Waits for the next records. Revoked partitions are released at once, without an event.
+    /// Waits for the next batch of records. Returns `None` once the consumer is closed.
+    ///
+    /// Unlike [`next`](Self::next), this returns no events and releases revoked partitions
+    /// immediately.
     ///
     /// # Errors
     ///
-    /// Those of [`next`](Self::next).
+    /// Fails like [`next`](Self::next).
     pub async fn next_batch(&self) -> Result<Option<ConsumedBatch>, ConsumerError> {
         self.records_of(self.shared.options.max_batch_records).await
     }
 
-    /// Waits for the next record.
+    /// Waits for the next record. Otherwise behaves like `next_batch`.
     ///
     /// # Errors
     ///
-    /// Those of [`next`](Self::next).
+    /// Fails like [`next`](Self::next).
     pub async fn next_record(&self) -> Result<Option<ConsumedRecord>, ConsumerError> {
         loop {
             let Some(batch) = self.records_of(1).await? else { return Ok(None) };
@@ -203,15 +211,16 @@ impl Consumer {
         }
     }
 
-    /// A stream of all batches until the consumer is closed.
+    /// Returns a stream of batches that ends when the consumer is closed.
     pub fn batches(&self) -> impl Stream<Item = Result<ConsumedBatch, ConsumerError>> + Send + '_ {
         stream::unfold(self, |consumer| async move {
             Some((consumer.next_batch().await.transpose()?, consumer))
         })
     }
 
-    /// A stream of all records until the consumer is closed. Each counts as processed when the
-    /// next one is requested.
+    /// Returns a stream of records that ends when the consumer is closed.
+    ///
+    /// Each record is marked as processed when the next one is requested.
     pub fn records(&self) -> impl Stream<Item = Result<ConsumedRecord, ConsumerError>> + Send + '_ {
         stream::unfold(self, |consumer| async move {
             Some((consumer.next_record().await.transpose()?, consumer))
@@ -242,28 +251,37 @@ impl Consumer {
         }
     }
 
-    /// Commits everything that was handed out, and waits for the result. If the future is
-    /// dropped after its first poll, the commit is still made, unless a thousand others wait.
+    /// Commits the offsets of all records returned so far, and waits for the result.
     ///
     /// # Errors
     ///
-    /// `NotAssigned` for partitions that this consumer no longer has; `Commit`.
+    /// Returns `NotAssigned` for partitions that this consumer no longer owns, `Commit` if the
+    /// commit fails, and `Invalid` if the consumer has no group.
+    ///
+    /// # Cancel safety
+    ///
+    /// If the future is dropped after its first poll, the commit still proceeds, unless 1,024
+    /// commits are already queued.
     pub async fn commit(&self) -> Result<(), ConsumerError> {
         self.commit_later().await
     }
 
-    /// Like [`commit`](Self::commit), but begins at once. The returned future gives the result
-    /// and may be dropped. Commits are made in the order of the calls.
+    /// Starts a commit immediately and returns a future for its result.
+    ///
+    /// The future may be dropped, and commits are applied in call order. The exception is when
+    /// 1,024 commits are already queued: the commit is then queued only when the future is awaited.
+    /// See also [`commit`](Self::commit).
     pub fn commit_later(&self) -> impl Future<Output = Result<(), ConsumerError>> + Send + 'static {
         let progress = self.shared.shelf.lock().handed_out();
         self.begin_commit(progress)
     }
 
-    /// Commits these offsets. Each is that of the next record to process in its partition.
+    /// Commits the given offsets. Each is the offset of the next record to process in its
+    /// partition.
     ///
     /// # Errors
     ///
-    /// Those of [`commit`](Self::commit).
+    /// Fails like [`commit`](Self::commit).
     pub async fn commit_offsets(
         &self,
         offsets: impl IntoIterator<Item = (TopicPartition, u64)>,
@@ -322,28 +340,29 @@ impl Consumer {
         }
     }
 
-    /// Commits what was processed (unless commits are manual), releases all partitions and
-    /// leaves the group. A static member keeps its partitions for a session.
+    /// Commits processed records (unless commits are manual), releases all partitions and leaves
+    /// the group. A static member keeps its partitions until its session expires.
     ///
-    /// The records handed out last count as processed only if more were requested, or if
-    /// [`commit`](Self::commit) was called.
+    /// The most recently returned records count as processed only if the application has since
+    /// requested more or called [`commit`](Self::commit).
     ///
     /// # Errors
     ///
-    /// Such as offsets that could not be committed. The member has left nevertheless, unless
-    /// the coordinator could not be reached in time.
+    /// Fails if the offsets could not be committed, or if closing takes more than 15 seconds. The
+    /// member leaves the group regardless, unless the coordinator could not be reached in time.
     pub async fn close(self) -> Result<(), ConsumerError> {
         let automatic = self.shared.options.auto_commit.is_some();
         self.leave(automatic).await
     }
 
-    /// Leaves the group like [`close`](Self::close), but commits nothing more: the next owner
-    /// begins at the last committed offsets. For an application that passes records on and
-    /// does not know their outcome.
+    /// Leaves the group like [`close`](Self::close), but without a final commit.
+    ///
+    /// The next owner resumes from the last committed offsets. Use this when the application has
+    /// forwarded records and does not know whether they were processed.
     ///
     /// # Errors
     ///
-    /// The coordinator could not be reached in time.
+    /// Fails if the coordinator could not be reached in time.
     pub async fn abandon(self) -> Result<(), ConsumerError> {
         self.shared.shelf.lock().forget();
         self.leave(false).await

@@ -8,19 +8,20 @@ use crate::StartPosition;
 use crate::consumer::shared::Command;
 
 impl Consumer {
-    /// The partitions currently being read.
+    /// Returns the partitions currently assigned to this consumer.
     #[must_use]
     pub fn assignment(&self) -> Vec<TopicPartition> {
         self.shared.shelf.lock().assignment()
     }
 
-    /// The offset of the next record to hand out, once known.
+    /// Returns the offset of the next record the consumer will return from a partition, or `None`
+    /// if it is not known yet or the partition is not assigned.
     #[must_use]
     pub fn position(&self, partition: &TopicPartition) -> Option<u64> {
         self.shared.shelf.lock().position(partition)
     }
 
-    /// Whether processed records are committed automatically.
+    /// Returns `true` if auto-commit is enabled.
     #[must_use]
     pub fn commits_by_itself(&self) -> bool {
         self.shared.options.auto_commit.is_some()
@@ -31,17 +32,18 @@ impl Consumer {
         self.shared.group.as_deref()
     }
 
-    /// The id of this consumer as a group member.
+    /// Returns this consumer's group member ID.
     #[must_use]
     pub fn member_id(&self) -> &str {
         &self.shared.member_id
     }
 
-    /// Continues at another position in a partition. Buffered records are dropped.
+    /// Moves the read position of a partition and discards its buffered records.
     ///
     /// # Errors
     ///
-    /// `NotAssigned`, or the offset of a timestamp could not be determined.
+    /// Returns `NotAssigned` if the partition is not assigned to this consumer. Also fails if `to`
+    /// cannot be resolved to an offset.
     pub async fn seek(
         &self,
         partition: &TopicPartition,
@@ -66,12 +68,12 @@ impl Consumer {
         }
     }
 
-    /// Stops handing out records of these partitions until they are resumed. They stay
-    /// assigned.
+    /// Stops returning records from these partitions until they are resumed. They remain assigned.
     ///
     /// # Errors
     ///
-    /// `NotAssigned`. The other partitions are paused nevertheless.
+    /// Returns `NotAssigned` with any partitions that are not assigned. The others are still
+    /// paused.
     pub fn pause<'a>(
         &self,
         partitions: impl IntoIterator<Item = &'a TopicPartition>,
@@ -83,7 +85,8 @@ impl Consumer {
     ///
     /// # Errors
     ///
-    /// `NotAssigned`. The other partitions are resumed nevertheless.
+    /// Returns `NotAssigned` with any partitions that are not assigned. The others are still
+    /// resumed.
     pub fn resume<'a>(
         &self,
         partitions: impl IntoIterator<Item = &'a TopicPartition>,
@@ -104,11 +107,12 @@ impl Consumer {
         if unknown.is_empty() { Ok(()) } else { Err(ConsumerError::NotAssigned(unknown)) }
     }
 
-    /// Replaces the subscribed topics. The group then changes the assignment.
+    /// Replaces the subscription. The group then updates the assignment.
     ///
     /// # Errors
     ///
-    /// `Invalid` if the consumer never subscribed, `Closed`.
+    /// Returns `Invalid` if the consumer was built without a subscription, and `Closed` if it is
+    /// closed.
     pub async fn subscribe<T: Into<String>>(
         &self,
         topics: impl IntoIterator<Item = T>,

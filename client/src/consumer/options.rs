@@ -20,36 +20,39 @@ const PREFETCH_RECORDS: u64 = 1024 * 1024;
 /// Least and most buffered records of one partition.
 const PARTITION_RECORDS: std::ops::RangeInclusive<u64> = 1024..=64 * 1024;
 
-/// Options of a [`Consumer`](super::Consumer); see
+/// Configuration for a [`Consumer`](super::Consumer). See
 /// [`ConsumerBuilder`](super::ConsumerBuilder).
 #[derive(Clone, Debug)]
 pub struct ConsumerOptions {
-    /// Where to start without a committed offset, or if that offset no longer exists.
+    /// Where to start when there is no committed offset or it is out of range. Defaults to
+    /// `Earliest`.
     pub reset: OffsetReset,
-    /// Which records of transactions are read.
+    /// The isolation level for transactional records. Defaults to `ReadUncommitted`.
     pub isolation: IsolationLevel,
-    /// Interval at which processed records are committed; `None` for manual commits only. A
-    /// record is processed when the application asks for more.
+    /// The interval at which processed records are committed, or `None` for manual commits only. A
+    /// record counts as processed once the application requests more. Defaults to 1 second.
     pub auto_commit: Option<Duration>,
-    /// Bytes buffered over all partitions. Each gets an equal share, at least 64 KiB and at
-    /// most 4 MiB.
+    /// The prefetch buffer size across all partitions, in bytes. Each partition gets an equal
+    /// share, clamped to between 64 KiB and 4 MiB. Defaults to 64 MiB.
     pub prefetch_bytes: u64,
-    /// Most records in one batch handed to the application.
+    /// Maximum number of records in a batch returned to the application. Must not be zero. Defaults
+    /// to 500.
     pub max_batch_records: usize,
-    /// A group member that asks for no records for this long releases its partitions until it
-    /// asks again. This is also the time limit for releasing a revoked partition.
+    /// Maximum time between requests for records. A group member that exceeds it releases its
+    /// partitions until its next request. This is also the time limit for releasing a revoked
+    /// partition. Defaults to 5 minutes.
     pub max_poll_interval: Duration,
-    /// Name of a static member, which gets its partitions back if it returns within its
-    /// session.
+    /// The instance ID of a static member, which keeps its partitions if it rejoins before its
+    /// session expires.
     pub instance_id: Option<String>,
-    /// Failure domain. The consumer reads from followers there, and is preferably assigned
-    /// partitions with replicas there.
+    /// The consumer's rack (failure domain). The consumer reads from followers in this rack, and
+    /// the group prefers to assign it partitions with replicas there.
     pub rack: Option<String>,
-    /// How the group assigns partitions, if its members agree: `uniform`, `sticky` or `range`.
-    /// `None` leaves it to the coordinator.
+    /// The assignment strategy: `uniform`, `sticky` or `range`. It applies if the group's members
+    /// agree on it. If `None`, the coordinator chooses.
     pub assignor: Option<String>,
-    /// Shown in `ottla group describe`. Defaults to the client's id
-    /// ([`ClientOptions::client_id`](crate::ClientOptions::client_id)), which also determines
+    /// The client ID shown in `ottla group describe`. The builder defaults it to
+    /// [`ClientOptions::client_id`](crate::ClientOptions::client_id), which is the ID used for
     /// quotas.
     pub client_id: String,
 }

@@ -6,7 +6,7 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
 
-/// All records of a consumer, as a stream that can be given to another task. Made by
+/// A stream of records that owns its consumer, so it can be moved to another task. Created by
 /// [`Consumer::into_records`].
 pub struct Records {
     consumer: Arc<Consumer>,
@@ -14,7 +14,9 @@ pub struct Records {
 }
 
 impl Consumer {
-    /// The same as [`records`](Self::records), but the stream has the consumer with it:
+    /// Converts the consumer into a stream of records.
+    ///
+    /// Unlike [`records`](Self::records), the stream owns the consumer:
     ///
     /// ```no_run
     /// use futures::StreamExt as _;
@@ -39,7 +41,7 @@ impl Consumer {
 }
 
 impl Records {
-    /// The consumer, to commit, pause and seek meanwhile.
+    /// Returns the consumer, for example to commit, pause or seek.
     #[must_use]
     pub fn consumer(&self) -> &Consumer {
         &self.consumer
@@ -49,7 +51,7 @@ impl Records {
     ///
     /// # Errors
     ///
-    /// Those of [`Consumer::close`].
+    /// Fails like [`Consumer::close`].
     pub async fn close(self) -> Result<(), ConsumerError> {
         let Self { consumer, stream } = self;
         drop(stream);

@@ -13,21 +13,20 @@ use v1::OffsetPosition as Position;
 /// A position in a partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum StartPosition {
-    /// The first existing record.
+    /// The earliest available record.
     Start,
-    /// After the last committed record, so that only new ones are read.
+    /// The position after the last committed record, so that only new records are read.
     End,
-    /// Exactly this offset.
+    /// A specific offset.
     Offset(u64),
-    /// The first record with this timestamp or a later one, in milliseconds since the Unix
-    /// epoch.
+    /// The first record at or after this timestamp, in milliseconds since the Unix epoch.
     Timestamp(i64),
 }
 
 impl FromStr for StartPosition {
     type Err = ClientError;
 
-    /// `start`, `end`, an offset, or `@MILLISECONDS` since the Unix epoch.
+    /// Parses `start`, `end`, an offset, or `@MILLISECONDS` since the Unix epoch.
     fn from_str(text: &str) -> Result<Self, Self::Err> {
         let bad = || {
             ClientError::InvalidArgument(format!(
@@ -60,12 +59,14 @@ impl fmt::Display for StartPosition {
 }
 
 impl Client {
-    /// The offset of a position in a partition. An offset is returned unchanged, without a
-    /// request. After a failover this waits until the new leader knows its high watermark.
+    /// Resolves a position in a partition to an offset.
+    ///
+    /// An explicit offset is returned unchanged, without a request. After a failover, the call
+    /// waits until the new leader knows its high watermark.
     ///
     /// # Errors
     ///
-    /// UNKNOWN_TOPIC, UNKNOWN_PARTITION, or no leader answered in time.
+    /// Fails with `UNKNOWN_TOPIC` or `UNKNOWN_PARTITION`, or if no leader responds in time.
     pub fn offset_of(
         &self,
         topic: &str,
@@ -75,11 +76,13 @@ impl Client {
         self.offset_seen(topic, partition, position, IsolationLevel::default())
     }
 
-    /// The same for a reader of this isolation, for which a partition may end earlier.
+    /// Resolves a position to an offset for a reader with the given isolation level.
+    ///
+    /// With `ReadCommitted`, the end of the partition may be below the high watermark.
     ///
     /// # Errors
     ///
-    /// As [`offset_of`](Self::offset_of).
+    /// Fails like [`offset_of`](Self::offset_of).
     pub async fn offset_seen(
         &self,
         topic: &str,

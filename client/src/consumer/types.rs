@@ -13,7 +13,7 @@ pub(super) struct Subscription {
     pub(super) pattern: Option<String>,
 }
 
-/// A partition, identified by the name of its topic and its index.
+/// A topic name and partition index.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub struct TopicPartition {
     /// Name of the topic.
@@ -59,28 +59,29 @@ pub struct ConsumedBatch {
     pub partition: TopicPartition,
     /// The records, at least one.
     pub records: Vec<Record>,
-    /// Offset at which reading continues after them.
+    /// The offset at which reading continues after this batch.
     pub next_offset: u64,
-    /// Records below this offset are committed. The distance from `next_offset` is the lag.
+    /// The partition's high watermark: records below this offset are committed. The lag is
+    /// `high_watermark - next_offset`.
     pub high_watermark: u64,
 }
 
-/// An event that a consumer reports beside records.
+/// An event that a consumer reports in addition to records.
 #[derive(Clone, Debug)]
 pub enum ConsumerEvent {
-    /// These partitions were assigned. Reading starts at the committed offset or as the reset
-    /// policy says, unless the application [seeks](crate::Consumer::seek) now.
+    /// These partitions were assigned. Reading starts at the committed offset, or according to the
+    /// reset policy, unless the application [seeks](crate::Consumer::seek) now.
     Assigned(Vec<TopicPartition>),
-    /// The group revokes these partitions, and no more of their records are handed out. They
-    /// are released with the next call for records. Until then processed records can be
-    /// committed.
+    /// The group is revoking these partitions, and no more of their records are returned. They are
+    /// released on the next request for records. Until then, the application can still commit their
+    /// offsets.
     Revoking(Vec<TopicPartition>),
-    /// The group has fenced this member, and others may own these partitions by now. Offsets
-    /// can no longer be committed, so their uncommitted records are delivered again, to
-    /// whichever member has the partition.
+    /// The group has fenced this member, and other members may already own these partitions. Their
+    /// offsets can no longer be committed, so uncommitted records are redelivered to the next
+    /// owner.
     Lost(Vec<TopicPartition>),
-    /// The requested offset is not in the log, and reading continues where the reset policy
-    /// says.
+    /// The requested offset is out of range, and the position was reset according to the reset
+    /// policy.
     Reset {
         /// The affected partition.
         partition: TopicPartition,
@@ -89,10 +90,12 @@ pub enum ConsumerEvent {
         /// The offset at which reading continues.
         to: u64,
     },
-    /// The topic or partition does not exist (any longer) and is skipped. Only without a
-    /// group: a member's partitions are [revoked](Self::Revoking) instead.
+    /// The topic or partition does not exist, or was deleted, and is skipped. Reported only for
+    /// manually assigned partitions; a group member's partitions are [revoked](Self::Revoking)
+    /// instead.
     Gone(TopicPartition),
-    /// No leader could be reached for some time. Reading continues as soon as one is.
+    /// The partition's leader has been unreachable for some time. Reading resumes as soon as a
+    /// leader is available.
     Delayed {
         /// The affected partition.
         partition: TopicPartition,
@@ -101,7 +104,7 @@ pub enum ConsumerEvent {
     },
 }
 
-/// Result of a call for records or events.
+/// A batch of records or an event, as returned by `Consumer::next`.
 #[derive(Clone, Debug)]
 pub enum Next {
     /// Records of one partition.
@@ -110,28 +113,28 @@ pub enum Next {
     Event(ConsumerEvent),
 }
 
-/// Where to start without a committed offset, or if that offset is not in the log any longer.
+/// Where to start reading when there is no committed offset or it is out of range.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum OffsetReset {
-    /// At the first existing record.
+    /// Start at the earliest available record.
     #[default]
     Earliest,
-    /// After the last record. A group commits this start offset at once, so that nothing is
-    /// skipped when another member takes over. Partitions added after the group was created
-    /// are read from their start.
+    /// Start after the last record. A group commits this offset immediately, so no records are
+    /// skipped if another member takes over. Partitions added after the group was created are read
+    /// from the beginning.
     Latest,
-    /// Report an error instead.
+    /// Return an error.
     Fail,
 }
 
-/// Which records of transactions are read.
+/// Controls which transactional records are visible to a reader.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum IsolationLevel {
-    /// All committed to the log, whatever became of their transaction.
+    /// Read all records below the high watermark, including those of open and aborted transactions.
     #[default]
     ReadUncommitted,
-    /// Only those of committed transactions, and all that belong to none. The reader waits behind
-    /// an open transaction.
+    /// Read only non-transactional records and those of committed transactions. The reader does not
+    /// advance past an open transaction.
     ReadCommitted,
 }
 
@@ -144,18 +147,18 @@ impl IsolationLevel {
     }
 }
 
-/// The consumer's errors, distinguished by what the application can do.
+/// An error returned by a consumer. The variant determines how the application should recover.
 #[derive(Clone, Debug, thiserror::Error)]
 pub enum ConsumerError {
-    /// The request is invalid or unsupported. Nothing was done.
+    /// The request is invalid or unsupported, and had no effect.
     #[error("{0}")]
     Invalid(String),
-    /// There is no offset to start at, and the policy is [`OffsetReset::Fail`]. The
-    /// application has to seek.
+    /// There is no committed offset, and the reset policy is [`OffsetReset::Fail`]. The application
+    /// must seek.
     #[error("nothing was committed for {0}")]
     NoOffset(TopicPartition),
-    /// The requested offset is not in the log, and the policy is [`OffsetReset::Fail`]. The
-    /// application has to seek.
+    /// The requested offset is out of range, and the reset policy is [`OffsetReset::Fail`]. The
+    /// application must seek.
     #[error("offset {offset} of {partition} is not in the log: {error}")]
     OutOfRange {
         /// The affected partition.
@@ -165,31 +168,31 @@ pub enum ConsumerError {
         /// The node's error.
         error: ClientError,
     },
-    /// A partition cannot be read, and waiting does not help. It is retried nevertheless.
+    /// Reading a partition failed with a non-retriable error. The consumer keeps trying anyway.
     #[error("{partition} cannot be read: {error}")]
     Partition {
         /// The affected partition.
         partition: TopicPartition,
-        /// The reason.
+        /// The underlying error.
         error: ClientError,
     },
-    /// This assigned partition does not exist (any longer), and no other is left to read.
-    /// Reported only to callers that do not take events ([`ConsumerEvent::Gone`]).
+    /// This manually assigned partition does not exist, or was deleted, and no other partition
+    /// remains. Returned only by methods that do not report events ([`ConsumerEvent::Gone`]).
     #[error("{0} does not exist, and nothing else is assigned")]
     NothingLeft(TopicPartition),
-    /// The group refuses this member permanently.
+    /// The group permanently rejected this member.
     #[error("group {group}: {error}")]
     Group {
         /// Name of the group.
         group: String,
-        /// The coordinator's reason.
+        /// The coordinator's error.
         error: ClientError,
     },
-    /// These partitions are not, or no longer, assigned to this consumer, and nothing was
-    /// committed for them. Their current owner decides, and their records are delivered again.
+    /// These partitions are not, or are no longer, assigned to this consumer, so their offsets were
+    /// not committed. Their uncommitted records are redelivered to the current owner.
     #[error("not assigned to this consumer: {}", listed(.0))]
     NotAssigned(Vec<TopicPartition>),
-    /// The group's coordinator refused the commit, or was not reached in time.
+    /// The group coordinator rejected the commit or could not be reached in time.
     #[error("offsets were not committed: {0}")]
     Commit(ClientError),
     /// A request to a node failed.
@@ -201,7 +204,7 @@ pub enum ConsumerError {
 }
 
 impl ConsumerError {
-    /// The underlying client error, if there is one.
+    /// Returns the underlying client error, if any.
     #[must_use]
     pub fn client(&self) -> Option<&ClientError> {
         match self {

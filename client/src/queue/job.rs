@@ -9,13 +9,15 @@ use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::Duration;
 use tokio::sync::oneshot;
 
-/// A record that this worker alone works on. Others get it if this and all its clones are dropped
-/// before anything was said of it.
+/// A record leased exclusively to this worker.
+///
+/// Acknowledge it with [`accept`](Self::accept), `fail`, `release` or `reject`. If the job and all
+/// its clones are dropped first, it is released for redelivery.
 #[derive(Clone, Debug)]
 pub struct Job {
-    /// The partition that the record is from.
+    /// The partition the record was read from.
     pub partition: TopicPartition,
-    /// How often it was delivered, this time included.
+    /// The delivery count, including this delivery.
     pub deliveries: u32,
     /// The record with its offset.
     pub record: Record,
@@ -42,43 +44,42 @@ impl Job {
         Arc::clone(&self.lease)
     }
 
-    /// The job is done. Returns once that will not be forgotten.
+    /// Marks the job as done, and waits until the acknowledgement is durable.
     ///
     /// # Errors
     ///
-    /// JOB_NOT_LEASED: the lease was over, and another worker does the job again. So it is if
-    /// anything was said of the job before. After an
-    /// [indefinite](ClientError::is_indefinite) one the job may be done or come again: a node died
-    /// before it answered.
+    /// Fails with `JOB_NOT_LEASED` if the lease has expired, in which case the job is redelivered,
+    /// or if the job was already acknowledged. An [indefinite](ClientError::is_indefinite) error
+    /// means that a node failed before responding: the job is either done or will be redelivered.
     pub async fn accept(&self) -> Result<(), ClientError> {
         self.lease.accept().within().await
     }
 
-    /// The job failed, and is tried again after a pause that grows with each delivery. The cause
-    /// stands in its dead letter, should it come to that.
+    /// Marks the job as failed. It is retried after a backoff that grows with each delivery. If it
+    /// becomes a dead letter, `cause` is recorded with it.
     ///
     /// # Errors
     ///
-    /// As [`accept`](Self::accept).
+    /// Fails like [`accept`](Self::accept).
     pub async fn fail(&self, cause: &str) -> Result<(), ClientError> {
         self.lease.fail(cause).within().await
     }
 
-    /// Somebody is to try the job again, after this time.
+    /// Releases the job for redelivery after the given delay.
     ///
     /// # Errors
     ///
-    /// As [`accept`](Self::accept).
+    /// Fails like [`accept`](Self::accept).
     pub async fn release(&self, after: Duration) -> Result<(), ClientError> {
         let pause_ms = u64::try_from(after.as_millis()).unwrap_or(u64::MAX);
         self.lease.settle(Verdict::Release, Some(pause_ms), "").within().await
     }
 
-    /// Nobody can do this job: it becomes a dead letter with this cause.
+    /// Rejects the job permanently. It becomes a dead letter with the given cause.
     ///
     /// # Errors
     ///
-    /// As [`accept`](Self::accept).
+    /// Fails like [`accept`](Self::accept).
     pub async fn reject(&self, cause: &str) -> Result<(), ClientError> {
         self.lease.settle(Verdict::Reject, None, cause).within().await
     }

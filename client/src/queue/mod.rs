@@ -23,7 +23,13 @@ use tokio::sync::mpsc;
 /// Jobs that one worker has at the same time, unless it says otherwise.
 const AT_ONCE: usize = 10;
 
-/// Workers for the jobs of a topic. Made by [`Client::work_queue`].
+/// A worker that processes a topic's records as jobs. Created by [`Client::work_queue`].
+///
+/// Any number of workers can share a topic, even more than it has partitions. Each job is leased to
+/// one worker at a time, and is redelivered if it fails or the worker dies. By default, a job moves
+/// to the dead-letter topic `<topic>-dead` after five failed deliveries. Use
+/// [`Admin::alter_share_group`](crate::Admin::alter_share_group) to configure retries, leases and
+/// ordering.
 #[derive(Clone, Debug)]
 pub struct WorkQueue {
     client: Client,
@@ -33,15 +39,15 @@ pub struct WorkQueue {
 }
 
 impl Client {
-    /// Takes the records of a topic as jobs, each for one worker. The records of a topic that does
-    /// not exist yet come once it does.
+    /// Creates a worker that processes a topic's records as jobs, each leased to one worker at a
+    /// time. The topic does not need to exist yet.
     ///
     /// ```no_run
     /// # async fn work() -> Result<(), Box<dyn std::error::Error>> {
     /// let client = ottla_client::connect("localhost:7401").await?;
     /// let send = async |mail: ottla_client::Job| {
     ///     println!("to {}: {}", mail.key_str(), mail.value_str());
-    ///     Ok::<_, String>(()) // An error: try it again later.
+    ///     Ok::<_, String>(()) // Return an error to retry the job later.
     /// };
     /// client.work_queue("mails").run(send).await?;
     /// # Ok(())
@@ -56,29 +62,29 @@ impl Client {
 }
 
 impl WorkQueue {
-    /// The group that shares the jobs; by default it has the topic's name. Each group does every
-    /// job.
+    /// Sets the share group. Defaults to the topic name. Every group receives every job, and
+    /// distributes the jobs among its workers.
     #[must_use]
     pub fn group(mut self, name: impl Into<String>) -> Self {
         self.group = name.into();
         self
     }
 
-    /// Takes the jobs of another topic as well.
+    /// Adds another topic to take jobs from.
     #[must_use]
     pub fn and_topic(mut self, name: impl Into<String>) -> Self {
         self.topics.push(name.into());
         self
     }
 
-    /// How many jobs this worker has at the same time; 10 by default.
+    /// Sets the maximum number of jobs this worker holds concurrently. Defaults to 10.
     #[must_use]
     pub fn at_once(mut self, jobs: usize) -> Self {
         self.at_once = jobs.max(1);
         self
     }
 
-    /// Begins to take jobs.
+    /// Starts receiving jobs, for use in a custom processing loop.
     #[must_use]
     pub fn open(&self) -> Jobs {
         let (sender, jobs) = mpsc::channel(self.at_once);
@@ -87,15 +93,20 @@ impl WorkQueue {
         Jobs(jobs)
     }
 
-    /// Does jobs, several at the same time. One whose handler returns an error is tried again
-    /// after a pause; the error's text stands in its dead letter. A handler may take as long as it
-    /// needs: its lease goes on meanwhile.
+    /// Runs `handle` on each job, processing several jobs concurrently.
     ///
-    /// Ends only with an error. If this is dropped, others get the jobs that are not done.
+    /// If the handler returns an error, the job is retried after a backoff. The error message is
+    /// recorded if the job becomes a dead letter. A handler can run for any length of time, because
+    /// the lease is renewed automatically.
     ///
     /// # Errors
     ///
-    /// Such as ACCESS_DENIED. While no node can be reached, it waits for one.
+    /// Returns only on a non-retriable error, such as `ACCESS_DENIED`. While no node is reachable,
+    /// the worker keeps trying to reconnect.
+    ///
+    /// # Cancel safety
+    ///
+    /// If the future is dropped, unfinished jobs are released to other workers.
     pub async fn run<E, F>(&self, handle: impl Fn(Job) -> F) -> Result<(), ClientError>
     where
         E: Display,
@@ -123,7 +134,7 @@ impl WorkQueue {
     }
 }
 
-/// The jobs of one worker, for a loop of one's own.
+/// Receives the jobs leased to one worker, for use in a custom processing loop.
 ///
 /// ```no_run
 /// # async fn work(client: ottla_client::Client) -> Result<(), ottla_client::ClientError> {
@@ -139,11 +150,12 @@ impl WorkQueue {
 pub struct Jobs(mpsc::Receiver<Result<Job, ClientError>>);
 
 impl Jobs {
-    /// The next job, once there is one. A job that is dropped goes to another worker.
+    /// Waits for the next job. A job that is dropped without being acknowledged is released for
+    /// redelivery.
     ///
     /// # Errors
     ///
-    /// Such as ACCESS_DENIED. After that there are no more jobs: `None`.
+    /// Fails with a non-retriable error such as `ACCESS_DENIED`. Later calls return `None`.
     pub async fn next(&mut self) -> Result<Option<Job>, ClientError> {
         self.0.recv().await.transpose()
     }

@@ -10,7 +10,7 @@ use ottla_proto::v1;
 pub struct ReadBatch {
     /// Index of the partition.
     pub partition: u32,
-    /// The records. May be empty, if the answer only updated the high watermark.
+    /// The records. May be empty if the response only updated the high watermark.
     pub records: Vec<Record>,
     /// Offset at which to continue reading.
     pub next_offset: u64,

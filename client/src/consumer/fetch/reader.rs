@@ -26,23 +26,24 @@ const STABLE_AFTER: Duration = Duration::from_secs(5);
 /// its failure should be over, and such rare switches cost little.
 const FOLLOWER_AGAIN: Duration = Duration::from_secs(30);
 
-/// Options of a [`PartitionReader`].
+/// Configuration for a [`PartitionReader`].
 #[derive(Clone, Debug)]
 pub struct ReaderOptions {
-    /// Most records that the node may send ahead of the caller.
+    /// Maximum number of records the node may send ahead of the caller. Defaults to 65,536.
     pub window_records: u64,
-    /// Most bytes that the node may send ahead of the caller. A larger batch is still sent,
-    /// but alone.
+    /// Maximum number of bytes the node may send ahead of the caller. A batch that exceeds the
+    /// limit is sent on its own. Defaults to 4 MiB.
     pub window_bytes: u64,
-    /// How long to look for a working leader after the last one was lost, before giving up.
+    /// How long to search for a working leader after losing the previous one. Defaults to 30
+    /// seconds.
     pub recovery_timeout: Duration,
-    /// The reader's failure domain. If set, an in-sync follower there is preferred to a leader
-    /// elsewhere. It has the same records, perhaps a moment later.
+    /// The reader's rack (failure domain). If set, the reader prefers an in-sync follower in this
+    /// rack to a leader in another. Followers serve the same records, possibly slightly later.
     pub rack: Option<String>,
-    /// Id of the topic to read. A later topic with the same name is not read. By default the
-    /// topic that has the name when reading begins.
+    /// The ID of the topic to read. The reader does not switch to a re-created topic with the same
+    /// name. Defaults to the ID the topic has when the reader is opened.
     pub topic_id: Option<TopicId>,
-    /// Which records of transactions are read.
+    /// The isolation level for transactional records. Defaults to `ReadUncommitted`.
     pub isolation: IsolationLevel,
 }
 
@@ -84,7 +85,7 @@ impl PartitionReader {
     ///
     /// # Errors
     ///
-    /// UNKNOWN_TOPIC, UNKNOWN_PARTITION, or no leader answered in time.
+    /// Fails with `UNKNOWN_TOPIC` or `UNKNOWN_PARTITION`, or if no leader responds in time.
     pub async fn open(
         client: &Client,
         topic: &str,
@@ -112,14 +113,14 @@ impl PartitionReader {
         })
     }
 
-    /// Makes the reader end before this offset.
+    /// Makes the reader stop at `offset`, exclusive.
     #[must_use]
     pub fn read_until(mut self, offset: u64) -> Self {
         self.until = Some(offset);
         self
     }
 
-    /// Id of the topic being read, if known.
+    /// Returns the ID of the topic being read, if known.
     #[must_use]
     pub fn topic_id(&self) -> Option<TopicId> {
         self.options.topic_id
@@ -130,19 +131,23 @@ impl PartitionReader {
         self.has_begun
     }
 
-    /// Offset of the next record to read.
+    /// Returns the offset of the next record to read.
     #[must_use]
     pub fn position(&self) -> u64 {
         self.position
     }
 
-    /// Waits for the next records. `None` at the end set by [`Self::read_until`]. Follows the
-    /// leader if it changes. The future may be dropped and the call repeated.
+    /// Waits for the next batch of records, following leader changes. Returns `None` at the offset
+    /// set by [`Self::read_until`].
     ///
     /// # Errors
     ///
-    /// Such as OFFSET_OUT_OF_RANGE, or no leader was reached for `recovery_timeout`. The
-    /// position is kept, so another call continues there.
+    /// Fails with an error such as `OFFSET_OUT_OF_RANGE`, or if no leader is reachable within
+    /// `recovery_timeout`. The position is preserved, so the next call resumes from it.
+    ///
+    /// # Cancel safety
+    ///
+    /// This method is cancel safe: the future can be dropped and the call repeated.
     pub async fn next_batch(&mut self) -> Result<Option<ReadBatch>, ClientError> {
         Ok(self.next_kept().await?.map(|(batch, credit)| {
             self.give_back(credit);
@@ -223,14 +228,14 @@ impl PartitionReader {
         }
     }
 
-    /// A stream of the partition's batches. Ends after the first error.
+    /// Converts the reader into a stream of batches. The stream ends after the first error.
     pub fn into_batches(self) -> impl Stream<Item = Result<ReadBatch, ClientError>> + Send {
         stream::try_unfold(self, |mut reader| async move {
             Ok(reader.next_batch().await?.map(|batch| (batch, reader)))
         })
     }
 
-    /// A stream of the partition's records. Ends after the first error.
+    /// Converts the reader into a stream of records. The stream ends after the first error.
     pub fn into_records(self) -> impl Stream<Item = Result<Record, ClientError>> + Send {
         self.into_batches()
             .map_ok(|batch| stream::iter(batch.records.into_iter().map(Ok)))
@@ -346,12 +351,12 @@ struct Trouble {
 }
 
 impl Client {
-    /// Reads once: committed records from `offset` on, about `max_bytes` of them. Waits up to
-    /// `max_wait` for the first.
+    /// Fetches one batch of committed records, starting at `offset` and limited to roughly
+    /// `max_bytes`. Waits up to `max_wait` for the first record.
     ///
     /// # Errors
     ///
-    /// Such as OFFSET_OUT_OF_RANGE.
+    /// Fails with an error such as `OFFSET_OUT_OF_RANGE`.
     pub async fn fetch(
         &self,
         topic: &str,
