@@ -7,14 +7,14 @@ use crate::client::Asked;
 use ottla_access::scram::{DEFAULT_ITERATIONS, Mechanism, SALT_BYTES};
 use ottla_proto::v1;
 
-/// A change of a user.
+/// A change to a user account.
 #[derive(Clone, Default)]
 pub struct UserChange {
-    /// Whether there must be such a user, or must not.
+    /// Whether the user must already exist, or must not exist.
     pub expected: v1::UserExpectation,
-    /// A new password. Only salted hashes of it leave this process.
+    /// A new password. Only salted hashes of it are sent to the cluster.
     pub password: Option<String>,
-    /// Whether it may do everything, whatever the ACLs say. `None`: as before.
+    /// Whether the user is a superuser, who bypasses ACLs. `None` leaves the setting unchanged.
     pub superuser: Option<bool>,
 }
 
@@ -42,7 +42,8 @@ fn salted(password: &str) -> Vec<v1::ScramPassword> {
 }
 
 impl UserChange {
-    /// The request that makes this change, for a cluster that is not there yet.
+    /// Builds the request for this change without sending it, for example to create the first user
+    /// of a cluster that is not running yet.
     #[must_use]
     pub fn request(&self, name: &str) -> v1::AlterUserRequest {
         v1::AlterUserRequest {
@@ -57,11 +58,11 @@ impl UserChange {
 }
 
 impl Admin {
-    /// Creates a user or changes it. Returns it as it is now.
+    /// Creates or updates a user, and returns the result.
     ///
     /// # Errors
     ///
-    /// Such as USER_ALREADY_EXISTS, UNKNOWN_USER and ACCESS_DENIED.
+    /// Fails with an error such as `USER_ALREADY_EXISTS`, `UNKNOWN_USER` or `ACCESS_DENIED`.
     pub async fn alter_user(
         &self,
         name: &str,
@@ -73,33 +74,34 @@ impl Admin {
         answer.user.ok_or_else(|| missing("user"))
     }
 
-    /// Deletes a user. Its ACLs stay.
+    /// Deletes a user. The user's ACLs are kept.
     ///
     /// # Errors
     ///
-    /// Such as UNKNOWN_USER.
+    /// Fails with an error such as `UNKNOWN_USER`.
     pub async fn delete_user(&self, name: &str) -> Result<(), ClientError> {
         let request = v1::DeleteUserRequest { name: name.to_owned(), request_id: request_id() };
         let call = async |to: Connection, request| to.access().delete_user(request).await;
         self.ask("deleting the user", Asked::ToChange, request, call).await.map(drop)
     }
 
-    /// All users with a password or with all rights, by name.
+    /// Lists all users that have a password or are superusers, sorted by name.
     ///
     /// # Errors
     ///
-    /// Such as ACCESS_DENIED, or no node answers.
+    /// Fails with an error such as `ACCESS_DENIED`, or if no node responds.
     pub async fn list_users(&self) -> Result<Vec<v1::User>, ClientError> {
         let call = async |to: Connection, request| to.access().list_users(request).await;
         let request = v1::ListUsersRequest {};
         Ok(self.ask("listing users", Asked::ToTell, request, call).await?.users)
     }
 
-    /// Adds ACLs and removes others. Returns how many were not there before, and how many were.
+    /// Adds and removes ACLs. Returns the number added and the number removed, not counting entries
+    /// that were already present or already absent.
     ///
     /// # Errors
     ///
-    /// Such as INVALID_REQUEST. Nothing is changed then.
+    /// Fails with an error such as `INVALID_REQUEST`. A rejected request changes nothing.
     pub async fn alter_acls(
         &self,
         add: Vec<v1::Acl>,
@@ -111,21 +113,22 @@ impl Admin {
         Ok((answer.added, answer.removed))
     }
 
-    /// All ACLs, by resource.
+    /// Lists all ACLs, sorted by resource.
     ///
     /// # Errors
     ///
-    /// Such as ACCESS_DENIED, or no node answers.
+    /// Fails with an error such as `ACCESS_DENIED`, or if no node responds.
     pub async fn list_acls(&self) -> Result<Vec<v1::Acl>, ClientError> {
         let call = async |to: Connection, request| to.access().list_acls(request).await;
         Ok(self.ask("listing ACLs", Asked::ToTell, v1::ListAclsRequest {}, call).await?.acls)
     }
 
-    /// Whether a user may do something, and why.
+    /// Checks whether a user is authorized for an operation, and returns the reason for the
+    /// decision.
     ///
     /// # Errors
     ///
-    /// Such as ACCESS_DENIED, or no node answers.
+    /// Fails with an error such as `ACCESS_DENIED`, or if no node responds.
     pub async fn check_access(
         &self,
         request: v1::CheckAccessRequest,

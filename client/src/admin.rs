@@ -16,11 +16,11 @@ const PROBE_TIMEOUT: Duration = Duration::from_secs(1);
 /// A topic to create.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct NewTopic {
-    /// Its name: 1 to 249 of `[A-Za-z0-9._-]`.
+    /// The topic name: 1 to 249 characters from `[A-Za-z0-9._-]`.
     pub name: String,
     /// Number of partitions; 0 means the cluster's default.
     pub partitions: u32,
-    /// Replicas of each partition; 0 means the cluster's default.
+    /// Number of replicas per partition; 0 means the cluster's default.
     pub replication_factor: u32,
     /// Topic options such as `min.insync.replicas`.
     pub configs: HashMap<String, String>,
@@ -29,13 +29,14 @@ pub struct NewTopic {
 }
 
 impl NewTopic {
-    /// A topic with so many partitions, and everything else as the cluster has it by default.
+    /// Describes a topic with the given number of partitions and the cluster's defaults for
+    /// everything else.
     pub fn new(name: impl Into<String>, partitions: u32) -> Self {
         Self { name: name.into(), partitions, ..Self::default() }
     }
 }
 
-/// A change of a topic's options.
+/// A change to a topic's options.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct TopicChange {
     /// Options to set, such as `retention.ms`.
@@ -46,13 +47,13 @@ pub struct TopicChange {
     pub validate_only: bool,
 }
 
-/// A topic after partitions were added.
+/// The result of adding partitions to a topic.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Grown {
-    /// The topic with all its partitions: the actual ones, or those it would have if the
-    /// request was only validated.
+    /// The topic with all its partitions. With `validate_only`, the partitions it would have.
     pub topic: v1::TopicMetadata,
-    /// Number of new partitions, which are the last ones. 0 if the topic already had as many.
+    /// Number of partitions added; they have the highest indexes. Zero if the topic already had the
+    /// requested number.
     pub added: u32,
 }
 
@@ -65,30 +66,31 @@ pub struct TopicDescription {
     pub options: Vec<v1::TopicOption>,
 }
 
-/// Which replicas may lead after a manual election.
+/// The type of a manual leader election.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Election {
-    /// The first replica of the assignment, if it is in the ISR.
+    /// Elect the preferred replica, the first in the assignment, if it is in the ISR.
     Preferred,
-    /// Any live replica if there is no leader. Acknowledged records that it lacks are lost.
+    /// Elect any live replica if the partition has no leader. Acknowledged records that the replica
+    /// does not have are lost.
     Unclean,
 }
 
-/// A partition after a manual election.
+/// The result of a manual leader election.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Elected {
     /// The partition's current state.
     pub partition: v1::PartitionMetadata,
-    /// Whether the leader changed. False if the right replica was leading already.
+    /// Whether the leader changed. `false` if the requested replica was already the leader.
     pub changed: bool,
 }
 
-/// A node of the cluster, and whether it answers this client.
+/// The result of probing one node from this client.
 #[derive(Clone, Debug)]
 pub struct Probe {
-    /// The node, as the rest of the cluster knows it.
+    /// The node as registered in the cluster.
     pub node: v1::ClusterNode,
-    /// The node's answer, or the reason why there is none.
+    /// The node's response, or the error if the probe failed.
     pub answer: Result<v1::GetClusterInfoResponse, ClientError>,
 }
 
@@ -103,15 +105,17 @@ pub(crate) fn missing(field: &str) -> ClientError {
     ClientError::UnexpectedAnswer(format!("no {field} in it"))
 }
 
-/// Administration of topics and the cluster. Every call takes at most
-/// `ClientOptions::request_timeout`.
+/// Manages topics, groups, users and nodes.
+///
+/// Requests are retried for up to `ClientOptions::request_timeout`. Methods that make several
+/// requests, such as `delete_records` and `reassignments`, apply the timeout to each one.
 #[derive(Clone, Debug)]
 pub struct Admin {
     client: Client,
 }
 
 impl Client {
-    /// Administration of topics and the cluster.
+    /// Returns a handle for admin operations.
     #[must_use]
     pub fn admin(&self) -> Admin {
         Admin { client: self.clone() }
@@ -119,12 +123,12 @@ impl Client {
 }
 
 impl Admin {
-    /// Creates a topic. Returns once the node that took the call has applied it.
+    /// Creates a topic. Returns once the node that handled the request has applied the change.
     ///
     /// # Errors
     ///
-    /// Such as TOPIC_ALREADY_EXISTS. After an indefinite error the topic may have been
-    /// created; the client has retried until the timeout.
+    /// Fails with an error such as `TOPIC_ALREADY_EXISTS`. An indefinite error means that the
+    /// client retried until the timeout, and the topic may have been created.
     pub async fn create_topic(&self, topic: NewTopic) -> Result<v1::TopicMetadata, ClientError> {
         let request = v1::CreateTopicRequest {
             name: topic.name,
@@ -144,19 +148,19 @@ impl Admin {
     ///
     /// # Errors
     ///
-    /// Such as UNKNOWN_TOPIC.
+    /// Fails with an error such as `UNKNOWN_TOPIC`.
     pub async fn delete_topic(&self, name: &str) -> Result<(), ClientError> {
         let request = v1::DeleteTopicRequest { name: name.to_owned(), request_id: request_id() };
         let call = async |to: Connection, request| to.topics().delete_topic(request).await;
         self.ask("deleting the topic", Asked::ToChange, request, call).await.map(drop)
     }
 
-    /// Sets some options of a topic and resets others to their defaults. Returns the changed
-    /// topic.
+    /// Sets or resets options of a topic, and returns the updated topic.
     ///
     /// # Errors
     ///
-    /// Such as UNKNOWN_TOPIC or INVALID_CONFIG. Nothing is changed then.
+    /// Fails with an error such as `UNKNOWN_TOPIC` or `INVALID_CONFIG`. A rejected request changes
+    /// nothing.
     pub async fn alter_topic(
         &self,
         name: &str,
@@ -174,14 +178,16 @@ impl Admin {
         answer.topic.ok_or_else(|| missing("topic"))
     }
 
-    /// Adds partitions to a topic, up to `partitions` in all. Running producers and
-    /// whole-topic readers find them by themselves. Keys may move to other partitions, because
-    /// the partition of a key depends on the number of partitions.
+    /// Increases a topic's partition count to `partitions`.
+    ///
+    /// Running producers and consumers of the whole topic discover the new partitions
+    /// automatically. Keys may map to different partitions afterwards, because the mapping depends
+    /// on the partition count.
     ///
     /// # Errors
     ///
-    /// Such as UNKNOWN_TOPIC, or INVALID_PARTITIONS if the topic has more already. Nothing is
-    /// changed then.
+    /// Fails with an error such as `UNKNOWN_TOPIC`, or `INVALID_PARTITIONS` if the topic already
+    /// has more partitions. A rejected request changes nothing.
     pub async fn create_partitions(
         &self,
         name: &str,
@@ -203,12 +209,13 @@ impl Admin {
         Ok(Grown { topic, added: answer.added })
     }
 
-    /// Makes a partition's preferred replica its leader, or, in an unclean election, any live
-    /// replica if there is no leader.
+    /// Elects a partition's preferred replica as leader. An unclean election instead elects any
+    /// live replica if the partition has no leader.
     ///
     /// # Errors
     ///
-    /// Such as UNKNOWN_PARTITION, or LEADER_NOT_AVAILABLE if no such replica can lead now.
+    /// Fails with an error such as `UNKNOWN_PARTITION`, or `LEADER_NOT_AVAILABLE` if no eligible
+    /// replica is available.
     pub async fn elect_leader(
         &self,
         topic: &str,
@@ -228,12 +235,13 @@ impl Admin {
         Ok(Elected { partition, changed: answer.changed })
     }
 
-    /// Deletes a partition's records below an offset, or all committed ones (`None`). Returns
-    /// the log start offset that every in-sync replica has reached.
+    /// Deletes a partition's records below the offset `before`, or all committed records if it is
+    /// `None`. Returns the log start offset that every in-sync replica has reached.
     ///
     /// # Errors
     ///
-    /// Such as UNKNOWN_TOPIC, or OFFSET_OUT_OF_RANGE above the high watermark.
+    /// Fails with an error such as `UNKNOWN_TOPIC`, or `OFFSET_OUT_OF_RANGE` if `before` is above
+    /// the high watermark.
     pub async fn delete_records(
         &self,
         topic: &str,
@@ -243,20 +251,20 @@ impl Admin {
         self.client.delete_records(topic, partition, before).await
     }
 
-    /// All topics, by name.
+    /// Lists all topics, sorted by name.
     ///
     /// # Errors
     ///
-    /// No node answers.
+    /// Fails if no node can serve the request in time.
     pub async fn list_topics(&self) -> Result<Vec<v1::TopicSummary>, ClientError> {
         self.topics(v1::ListTopicsRequest { local: false }).await
     }
 
-    /// All topics as known to the first node that answers, so possibly stale.
+    /// Lists the topics known to the first node that responds. The result may be stale.
     ///
     /// # Errors
     ///
-    /// No node answers.
+    /// Fails if no node responds.
     pub async fn local_topics(&self) -> Result<Vec<v1::TopicSummary>, ClientError> {
         self.topics(v1::ListTopicsRequest { local: true }).await
     }
@@ -271,19 +279,20 @@ impl Admin {
         Ok(topics)
     }
 
-    /// One topic with its partitions and options.
+    /// Returns a topic's partitions and options.
     ///
     /// # Errors
-    /// UNKNOWN_TOPIC.
+    ///
+    /// Fails with `UNKNOWN_TOPIC` if the topic does not exist.
     pub async fn describe_topic(&self, name: &str) -> Result<TopicDescription, ClientError> {
         self.topic(v1::DescribeTopicRequest { name: name.to_owned(), local: false }).await
     }
 
-    /// One topic as known to the first node that answers, so possibly stale.
+    /// Describes a topic as known to the first node that responds. The result may be stale.
     ///
     /// # Errors
     ///
-    /// UNKNOWN_TOPIC.
+    /// Fails with `UNKNOWN_TOPIC` if that node does not know the topic.
     pub async fn local_topic(&self, name: &str) -> Result<TopicDescription, ClientError> {
         self.topic(v1::DescribeTopicRequest { name: name.to_owned(), local: true }).await
     }
@@ -298,11 +307,12 @@ impl Admin {
         Ok(TopicDescription { topic, options: answer.options })
     }
 
-    /// The nodes, and the named topics with their leaders. All topics if none is named.
+    /// Returns the cluster's nodes and the given topics with their leaders. Returns all topics if
+    /// `topics` is empty.
     ///
     /// # Errors
     ///
-    /// No node answers.
+    /// Fails if no node responds.
     pub async fn metadata(&self, topics: &[String]) -> Result<v1::ClusterMetadata, ClientError> {
         let request = v1::GetMetadataRequest { topics: topics.to_vec() };
         let call = async |to: Connection, request| to.metadata().get_metadata(request).await;
@@ -310,20 +320,21 @@ impl Admin {
         answer.metadata.ok_or_else(|| missing("metadata"))
     }
 
-    /// The state of the cluster. This read is linearizable.
+    /// Returns the state of the cluster. This read is linearizable.
     ///
     /// # Errors
     ///
-    /// No node answers that reaches a majority of the metadata quorum.
+    /// Fails if no responding node can reach a majority of the metadata quorum.
     pub async fn cluster_info(&self) -> Result<v1::GetClusterInfoResponse, ClientError> {
         self.info(v1::GetClusterInfoRequest { local: false }).await
     }
 
-    /// The cluster as seen by the first node that answers, so possibly stale.
+    /// Returns the state of the cluster as known to the first node that responds. The result may be
+    /// stale.
     ///
     /// # Errors
     ///
-    /// No node answers.
+    /// Fails if no node responds.
     pub async fn local_cluster_info(&self) -> Result<v1::GetClusterInfoResponse, ClientError> {
         self.info(v1::GetClusterInfoRequest { local: true }).await
     }
@@ -336,47 +347,49 @@ impl Admin {
         self.ask("reading the state of the cluster", Asked::ToTell, request, call).await
     }
 
-    /// The cluster's current problems.
+    /// Returns the cluster's current health problems.
     ///
     /// # Errors
     ///
-    /// No node answers that reaches a majority of the metadata quorum.
+    /// Fails if no responding node can reach a majority of the metadata quorum.
     pub async fn cluster_health(&self) -> Result<v1::GetClusterHealthResponse, ClientError> {
         let call = async |to: Connection, request| to.cluster().get_cluster_health(request).await;
         let request = v1::GetClusterHealthRequest {};
         self.ask("reading the health of the cluster", Asked::ToTell, request, call).await
     }
 
-    /// The metadata quorum as its leader sees it.
+    /// Returns the state of the metadata quorum as reported by its leader.
     ///
     /// # Errors
     ///
-    /// The quorum has no leader.
+    /// Fails if the quorum has no leader.
     pub async fn describe_quorum(&self) -> Result<v1::DescribeQuorumResponse, ClientError> {
         let call = async |to: Connection, request| to.cluster().describe_quorum(request).await;
         let request = v1::DescribeQuorumRequest {};
         self.ask("reading the quorum", Asked::ToTell, request, call).await
     }
 
-    /// Gives a learner of the metadata quorum a vote.
+    /// Promotes a learner in the metadata quorum to a voter.
     ///
     /// # Errors
     ///
-    /// Such as UNKNOWN_NODE. LEARNER_BEHIND, TOO_FEW_VOTERS and MEMBERSHIP_CHANGE_RUNNING only
-    /// if they lasted until the timeout.
+    /// Fails with an error such as `UNKNOWN_NODE`. `LEARNER_BEHIND`, `TOO_FEW_VOTERS` and
+    /// `MEMBERSHIP_CHANGE_RUNNING` are retried, and returned only if they persist until the
+    /// timeout.
     pub async fn add_voter(&self, node_id: u64) -> Result<v1::AddVoterResponse, ClientError> {
         let call = async |to: Connection, request| to.cluster().add_voter(request).await;
         // Idempotent, so it needs no request id.
         self.ask("adding the voter", Asked::ToChange, v1::AddVoterRequest { node_id }, call).await
     }
 
-    /// Removes a node from the cluster for good. With `force`, a dead node that still has
-    /// replicas loses its vote and its disk at once, and stays registered until they are
-    /// moved.
+    /// Permanently removes a node from the cluster.
+    ///
+    /// With `force`, a dead node that still has replicas loses its vote and has its disk retired
+    /// immediately. It stays registered until the replicas have moved.
     ///
     /// # Errors
     ///
-    /// Such as NODE_IN_USE while it has replicas.
+    /// Fails with an error such as `NODE_IN_USE` if the node still has replicas.
     pub async fn remove_node(
         &self,
         node_id: u64,
@@ -388,11 +401,11 @@ impl Admin {
         self.ask("removing the node", Asked::ToChange, request, call).await
     }
 
-    /// Retires the data directory of a stopped node, so that it can return with a blank one.
+    /// Retires the data directory of a stopped node, so that the node can rejoin with an empty one.
     ///
     /// # Errors
     ///
-    /// Such as NODE_IN_USE while it runs.
+    /// Fails with an error such as `NODE_IN_USE` if the node is running.
     pub async fn replace_disk(&self, node_id: u64) -> Result<v1::ReplaceDiskResponse, ClientError> {
         let call = async |to: Connection, request| to.cluster().replace_disk(request).await;
         // Idempotent, so it needs no request id.
@@ -400,12 +413,14 @@ impl Admin {
         self.ask("giving up the disk", Asked::ToChange, request, call).await
     }
 
-    /// Starts moving all replicas away from a node, or stops that with `cancel`. Returns once
-    /// it has begun; [`Self::cluster_info`] shows how many replicas are left.
+    /// Starts moving all replicas off a node, or stops doing so if `cancel` is set.
+    ///
+    /// Returns once the drain has started. [`Self::cluster_info`] reports how many replicas remain.
     ///
     /// # Errors
     ///
-    /// Such as UNKNOWN_NODE, or INVALID_REPLICATION_FACTOR if too few nodes would be left.
+    /// Fails with an error such as `UNKNOWN_NODE`, or `INVALID_REPLICATION_FACTOR` if too few nodes
+    /// would remain.
     pub async fn drain_node(
         &self,
         node_id: u64,
@@ -416,12 +431,13 @@ impl Admin {
         self.ask("draining the node", Asked::ToChange, request, call).await
     }
 
-    /// Raises the cluster's feature level, by default (`None`) to the newest that the
+    /// Raises the cluster's feature level. If `level` is `None`, uses the highest level that the
     /// controller's release supports.
     ///
     /// # Errors
     ///
-    /// UNSUPPORTED_FEATURE_LEVEL, with the nodes whose release does not support it.
+    /// Fails with `UNSUPPORTED_FEATURE_LEVEL`, listing the nodes whose release does not support the
+    /// level.
     pub async fn upgrade_features(
         &self,
         level: Option<u32>,
@@ -432,7 +448,7 @@ impl Admin {
         self.ask("raising the feature level", Asked::ToChange, request, call).await
     }
 
-    /// Asks all these nodes in parallel whether they are up.
+    /// Checks concurrently whether each of the given nodes responds to this client.
     pub async fn probe(&self, nodes: Vec<v1::ClusterNode>) -> Vec<Probe> {
         join_all(nodes.into_iter().map(|node| async {
             let endpoint = node.endpoint.as_ref().and_then(HostPort::from_wire);

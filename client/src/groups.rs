@@ -13,35 +13,36 @@ use tonic::{Response, Status};
 /// How long one node may take to list what it coordinates.
 const LIST_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// How far a reader lags behind in a partition.
+/// A reader's lag in one partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Lag {
-    /// End of the partition: all records below this offset are committed.
+    /// The high watermark: all records below this offset are committed.
     pub end: u64,
-    /// Offsets from the next record to the end, or 0 if there is no next record. The reader's
-    /// position may still be below `end`, because compaction or retention removed the records
-    /// in between.
+    /// Number of offsets from the next record to `end`, or 0 if there is no next record. The
+    /// reader's position can be below `end` even then, if compaction or retention removed the
+    /// records in between.
     pub records: u64,
-    /// When the next record was written, in milliseconds since the Unix epoch, according to
-    /// its batch. `None` if there is none.
+    /// When the next record was written according to its batch, in milliseconds since the Unix
+    /// epoch. `None` if there is no next record.
     pub oldest_ms: Option<i64>,
 }
 
-/// What those nodes say that can be reached.
+/// A possibly partial listing, collected from the nodes that responded.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Reached<T> {
-    /// By name.
+    /// The entries, sorted by name.
     pub found: Vec<T>,
-    /// Nodes without an answer: what they coordinate is missing.
+    /// The nodes whose request failed or timed out. The groups they coordinate are missing from
+    /// `found`.
     pub silent: Vec<HostPort>,
 }
 
 impl Client {
-    /// The lag of a reader whose next offset is `offset`.
+    /// Returns the lag of a reader whose next offset is `offset`.
     ///
     /// # Errors
     ///
-    /// UNKNOWN_TOPIC, UNKNOWN_PARTITION, or no leader answered in time.
+    /// Fails with `UNKNOWN_TOPIC` or `UNKNOWN_PARTITION`, or if no leader responds in time.
     pub async fn lag(&self, topic: &str, partition: u32, offset: u64) -> Result<Lag, ClientError> {
         let request = v1::ListOffsetsRequest {
             topic: topic.to_owned(),
@@ -85,22 +86,23 @@ fn by_name(groups: impl Iterator<Item = v1::ListedGroup>) -> Vec<v1::ListedGroup
 }
 
 impl Admin {
-    /// All groups, by name.
+    /// Lists all consumer groups, sorted by name.
     ///
     /// # Errors
     ///
-    /// A node that is not fenced cannot be reached, so its groups are unknown. Fenced nodes
-    /// coordinate no groups and are not asked.
+    /// Fails if any unfenced node is unreachable, because the list would be incomplete. Fenced
+    /// nodes coordinate no groups and are not queried.
     pub async fn list_groups(&self) -> Result<Vec<v1::ListedGroup>, ClientError> {
         let answers = self.groups_by_node().await?;
         Ok(by_name(whole(answers)?.into_iter().flat_map(|answer| answer.groups)))
     }
 
-    /// The groups of those nodes that can be reached, for whoever looks during an outage.
+    /// Lists the consumer groups on reachable nodes. Use this to get a partial list during an
+    /// outage.
     ///
     /// # Errors
     ///
-    /// No node answers.
+    /// Fails if no node responds.
     pub async fn reachable_groups(&self) -> Result<Reached<v1::ListedGroup>, ClientError> {
         let (answers, silent) = reached(self.groups_by_node().await?);
         let found = by_name(answers.into_iter().flat_map(|answer| answer.groups));
@@ -140,11 +142,11 @@ impl Admin {
         Ok(join_all(endpoints.into_iter().map(ask)).await)
     }
 
-    /// A group with its members, their assignments and committed offsets.
+    /// Returns a group's members, their assignments and the committed offsets.
     ///
     /// # Errors
     ///
-    /// Such as UNKNOWN_GROUP.
+    /// Fails with an error such as `UNKNOWN_GROUP`.
     pub async fn describe_group(
         &self,
         group: &str,
@@ -154,12 +156,12 @@ impl Admin {
         self.ask("describing the group", Asked::ToTell, request, call).await
     }
 
-    /// Sets committed offsets of a group without members, all or none. The group is created if
-    /// it does not exist.
+    /// Atomically sets committed offsets for a group that has no members. Creates the group if it
+    /// does not exist.
     ///
     /// # Errors
     ///
-    /// Such as GROUP_NOT_EMPTY, UNKNOWN_PARTITION.
+    /// Fails with an error such as `GROUP_NOT_EMPTY` or `UNKNOWN_PARTITION`.
     pub async fn commit_offsets(
         &self,
         group: &str,
@@ -172,11 +174,11 @@ impl Admin {
         self.ask("committing offsets", Asked::ToChange, request, call).await.map(drop)
     }
 
-    /// Deletes a group that has no members, with its offsets.
+    /// Deletes a group and its offsets. The group must have no members.
     ///
     /// # Errors
     ///
-    /// Such as UNKNOWN_GROUP, GROUP_NOT_EMPTY.
+    /// Fails with an error such as `UNKNOWN_GROUP` or `GROUP_NOT_EMPTY`.
     pub async fn delete_group(&self, group: &str) -> Result<(), ClientError> {
         let request = v1::DeleteGroupRequest { group: group.to_owned() };
         let call = async |to: Connection, request| to.groups().delete_group(request).await;

@@ -7,24 +7,26 @@ use ottla_proto::v1;
 use std::time::Duration;
 use v1::OffsetPosition as Position;
 
-/// What a partition holds.
+/// The offset range and size of a partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Extent {
     /// Offset of the first record.
     pub start: u64,
-    /// All records below this offset are committed.
+    /// The high watermark: all records below this offset are committed.
     pub end: u64,
-    /// What the log takes on the leader's disk.
+    /// Size of the log on the leader's disk, in bytes.
     pub log_bytes: u64,
 }
 
 impl Client {
-    /// What a partition holds. Compaction and transactions leave offsets without a record, so that
-    /// there may be fewer than `end - start`.
+    /// Returns the offset range and size of a partition.
+    ///
+    /// Compaction and transactions leave offsets without a record, so the partition may contain
+    /// fewer than `end - start` records.
     ///
     /// # Errors
     ///
-    /// UNKNOWN_TOPIC, UNKNOWN_PARTITION, or no leader answered in time.
+    /// Fails with `UNKNOWN_TOPIC` or `UNKNOWN_PARTITION`, or if no leader responds in time.
     pub async fn extent(&self, topic: &str, partition: u32) -> Result<Extent, ClientError> {
         let at = async |position: Position| {
             let (topic, position) = (topic.to_owned(), position.into());

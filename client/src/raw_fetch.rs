@@ -8,11 +8,13 @@ use ottla_proto::v1;
 use std::time::Duration;
 
 impl Client {
-    /// Sends a fetch request to the partition's leader, and returns the response as it is.
+    /// Sends a fetch request to the partition's leader and returns the response without decoding
+    /// its records.
     ///
     /// # Errors
     ///
-    /// Such as OFFSET_OUT_OF_RANGE, or no leader responded within the request timeout.
+    /// Fails with an error such as `OFFSET_OUT_OF_RANGE`, or if no leader responds within the
+    /// request timeout.
     pub async fn fetch_raw(
         &self,
         request: &v1::FetchRequest,

@@ -16,21 +16,23 @@ const PROGRESS_TIMEOUT: Duration = Duration::from_secs(2);
 /// The result of starting or cancelling reassignments.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Reassigned {
-    /// The topic with all its partitions: their current state, or what it would be if the
-    /// request was only validated.
+    /// The topic with all its partitions. With `validate_only`, the state they would have.
     pub topic: v1::TopicMetadata,
     /// Indexes of the partitions whose reassignment changed.
     pub changed: Vec<u32>,
 }
 
 impl Admin {
-    /// Starts moving partitions of a topic to other nodes. Each gets a list of nodes, the
-    /// preferred leader first. Returns once that has begun. The partitions stay available;
-    /// [`Self::reassignments`] shows the progress.
+    /// Starts moving partitions of a topic to other nodes.
+    ///
+    /// `partitions` maps each partition to its new replicas, with the preferred leader first. The
+    /// call returns once the reassignment has started, and the partitions stay available
+    /// throughout. [`Self::reassignments`] reports the progress.
     ///
     /// # Errors
     ///
-    /// Such as UNKNOWN_TOPIC or INVALID_REPLICA_ASSIGNMENT. Nothing has begun then.
+    /// Fails with an error such as `UNKNOWN_TOPIC` or `INVALID_REPLICA_ASSIGNMENT`. A rejected
+    /// request starts no reassignment.
     pub async fn reassign(
         &self,
         topic: &str,
@@ -52,13 +54,13 @@ impl Admin {
         Ok(Reassigned { topic, changed: answer.changed })
     }
 
-    /// Moves partitions whose reassignment is in progress back to their earlier nodes. All of
-    /// the topic, if none is named.
+    /// Cancels reassignments in progress and restores the previous replicas. If `partitions` is
+    /// empty, cancels all of the topic's reassignments.
     ///
     /// # Errors
     ///
-    /// Such as UNKNOWN_TOPIC, or INVALID_REPLICA_ASSIGNMENT if a new replica is already
-    /// needed. None is moved back then.
+    /// Fails with an error such as `UNKNOWN_TOPIC`, or `INVALID_REPLICA_ASSIGNMENT` if a partition
+    /// already depends on a new replica. A rejected request cancels nothing.
     pub async fn cancel_reassignments(
         &self,
         topic: &str,
@@ -72,12 +74,14 @@ impl Admin {
         Ok(Reassigned { topic, changed: answer.cancelled })
     }
 
-    /// The reassignments in progress, of one topic or of all. Each leader is asked for the
-    /// progress of the new replicas, which is omitted if it does not answer in time.
+    /// Lists the reassignments in progress for one topic, or for all topics if `topic` is `None`.
+    ///
+    /// Each leader is queried for the progress of the new replicas. Progress is omitted if the
+    /// leader does not respond in time.
     ///
     /// # Errors
     ///
-    /// Such as UNKNOWN_TOPIC, or no node answers.
+    /// Fails with an error such as `UNKNOWN_TOPIC`, or if no node responds.
     pub async fn reassignments(
         &self,
         topic: Option<&str>,

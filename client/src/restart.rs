@@ -11,12 +11,13 @@ use ottla_proto::v1::{self, ErrorReason};
 const CONCURRENT_TOPICS: usize = 16;
 
 impl Admin {
-    /// Checks what stopping a node would interrupt, and whether it has recovered from a restart.
-    /// It also works with nodes of older releases.
+    /// Checks what stopping a node would interrupt, and whether the node has recovered from a
+    /// restart. Also works with nodes that run older releases.
     ///
     /// # Errors
     ///
-    /// UNKNOWN_NODE, or no responding node reaches a majority of the metadata quorum.
+    /// Fails with `UNKNOWN_NODE`, or if no responding node can reach a majority of the metadata
+    /// quorum.
     pub async fn check_restart(
         &self,
         node_id: u64,

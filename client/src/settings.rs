@@ -13,7 +13,7 @@ use tonic::Response;
 /// omitted.
 const NODE_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// A change of the options of the cluster or of a node.
+/// A change to the configuration of the cluster or of one node.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ConfigChange {
     /// The node, or `None` for the cluster-wide defaults of all nodes and topics.
@@ -22,18 +22,19 @@ pub struct ConfigChange {
     pub set: HashMap<String, String>,
     /// Options to remove, so that their defaults apply.
     pub unset: Vec<String>,
-    /// Check everything, change nothing.
+    /// Check the request without changing anything.
     pub validate_only: bool,
 }
 
 impl Admin {
-    /// The options of the cluster or of a node, with effective values and their sources. The
-    /// node itself is asked. If it does not answer, another one is, which omits the values
-    /// that only the node knows.
+    /// Returns the options of the cluster or of one node, with their effective values and sources.
+    ///
+    /// A node's options are requested from that node. If it does not respond, another node serves
+    /// the request and omits the values that only the first one knows.
     ///
     /// # Errors
     ///
-    /// Such as UNKNOWN_NODE, or no node answers.
+    /// Fails with an error such as `UNKNOWN_NODE`, or if no node responds.
     pub async fn describe_config(
         &self,
         node: Option<u64>,
@@ -67,12 +68,13 @@ impl Admin {
         Ok(answer.ok().map(|answer| answer.options))
     }
 
-    /// Sets some options of the cluster or of a node, and removes others. Running nodes apply
-    /// them at once. Returns the options that are then set there.
+    /// Sets or removes options of the cluster or of one node. Running nodes apply the change
+    /// immediately. Returns the options now set at that level.
     ///
     /// # Errors
     ///
-    /// Such as UNKNOWN_NODE or INVALID_CONFIG. Nothing is changed then.
+    /// Fails with an error such as `UNKNOWN_NODE` or `INVALID_CONFIG`. A rejected request changes
+    /// nothing.
     pub async fn alter_config(
         &self,
         change: ConfigChange,

@@ -35,21 +35,21 @@ async fn fenced<Q: Clone, A, F: Future<Output = Result<A, Status>>>(
 }
 
 impl Admin {
-    /// All share groups, by name.
+    /// Lists all share groups, sorted by name.
     ///
     /// # Errors
     ///
-    /// A node that is not fenced cannot be reached, so those that it coordinates are unknown.
+    /// Fails if any unfenced node is unreachable, because the list would be incomplete.
     pub async fn list_share_groups(&self) -> Result<Vec<v1::ListedShareGroup>, ClientError> {
         let answers = self.share_groups_by_node().await?;
         Ok(by_name(whole(answers)?.into_iter().flat_map(|answer| answer.groups)))
     }
 
-    /// The share groups of those nodes that can be reached, for whoever looks during an outage.
+    /// Lists the share groups on reachable nodes. Use this to get a partial list during an outage.
     ///
     /// # Errors
     ///
-    /// No node answers.
+    /// Fails if no node responds.
     pub async fn reachable_share_groups(
         &self,
     ) -> Result<Reached<v1::ListedShareGroup>, ClientError> {
@@ -65,11 +65,11 @@ impl Admin {
         self.ask_every_node(v1::ListShareGroupsRequest {}, call).await
     }
 
-    /// A share group with its options, its workers, and how far it is in each partition.
+    /// Returns a share group's options, workers and progress in each partition.
     ///
     /// # Errors
     ///
-    /// Such as UNKNOWN_GROUP.
+    /// Fails with an error such as `UNKNOWN_GROUP`.
     pub async fn describe_share_group(
         &self,
         group: &str,
@@ -79,12 +79,14 @@ impl Admin {
         self.ask("describing the share group", Asked::ToTell, request, call).await
     }
 
-    /// Sets how a share group treats its jobs; options that are `None` stay as they are, or get
-    /// their defaults if all are to be replaced. The group is created if it does not exist.
+    /// Sets a share group's options. Creates the group if it does not exist.
+    ///
+    /// Options that are `None` keep their current values or, if `replace` is set, revert to their
+    /// defaults.
     ///
     /// # Errors
     ///
-    /// Such as INVALID_CONFIG.
+    /// Fails with an error such as `INVALID_CONFIG`.
     pub async fn alter_share_group(
         &self,
         group: &str,
@@ -96,13 +98,14 @@ impl Admin {
         self.alter_shares(request).await
     }
 
-    /// Makes the records of topics jobs of a share group before a worker asks for them: they are
-    /// counted, can be cancelled, and are kept from retention. The group is created if it does not
-    /// exist.
+    /// Subscribes a share group to topics before any worker connects. Creates the group if it does
+    /// not exist.
+    ///
+    /// The topics' records then count as jobs, can be cancelled, and are protected from retention.
     ///
     /// # Errors
     ///
-    /// Such as UNKNOWN_TOPIC.
+    /// Fails with an error such as `UNKNOWN_TOPIC`.
     pub async fn subscribe_share_group(
         &self,
         group: &str,
@@ -123,12 +126,14 @@ impl Admin {
         self.ask("changing the share group", Asked::ToChange, request, call).await.map(drop)
     }
 
-    /// Takes a job from a share group, or all of a topic that are there now, unless somebody works
-    /// on them. Returns how many there were.
+    /// Cancels jobs in a share group and returns the number cancelled.
+    ///
+    /// `one` selects a single job by partition and offset. If it is `None`, all jobs currently in
+    /// the topic are cancelled. Jobs that are leased to a worker are not affected.
     ///
     /// # Errors
     ///
-    /// Such as UNKNOWN_GROUP, UNKNOWN_TOPIC.
+    /// Fails with an error such as `UNKNOWN_GROUP` or `UNKNOWN_TOPIC`.
     pub async fn cancel_jobs(
         &self,
         group: &str,
@@ -185,11 +190,11 @@ impl Admin {
         }
     }
 
-    /// Deletes a share group that has no workers, and forgets what it has done.
+    /// Deletes a share group and its progress. The group must have no workers.
     ///
     /// # Errors
     ///
-    /// Such as UNKNOWN_GROUP, GROUP_NOT_EMPTY.
+    /// Fails with an error such as `UNKNOWN_GROUP` or `GROUP_NOT_EMPTY`.
     pub async fn delete_share_group(&self, group: &str) -> Result<(), ClientError> {
         let request = v1::DeleteShareGroupRequest { group: group.to_owned(), fencing_token: None };
         let call = |connection: Connection, request: Request<v1::DeleteShareGroupRequest>| {

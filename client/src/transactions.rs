@@ -8,11 +8,11 @@ use ottla_proto::v1;
 use std::time::Duration;
 
 impl Admin {
-    /// All transactional ids that are known, by name.
+    /// Lists all known transactional IDs in sorted order.
     ///
     /// # Errors
     ///
-    /// A node that is not fenced cannot be reached, so those that it coordinates are unknown.
+    /// Fails if any unfenced node is unreachable, because the list would be incomplete.
     pub async fn list_transactions(&self) -> Result<Vec<v1::ListedTransaction>, ClientError> {
         let call =
             async |to: Connection, request| to.transactions().list_transactions(request).await;
@@ -22,12 +22,16 @@ impl Admin {
         Ok(all)
     }
 
-    /// Delays the end of all transactions for `pause`, at most 5 s; zero resumes them. Returns each
-    /// node's response: `TransactionService.PauseCommits` describes what they prove.
+    /// Delays the completion of all transactions for `pause`, at most 5 seconds. A zero duration
+    /// resumes them.
+    ///
+    /// Returns each node's response. See `TransactionService.PauseCommits` for what the responses
+    /// guarantee.
     ///
     /// # Errors
     ///
-    /// A node that is not fenced cannot be reached, or rejects the request. The others have paused.
+    /// Fails if any unfenced node is unreachable or rejects the request. The other nodes still
+    /// pause.
     pub async fn pause_commits(
         &self,
         pause: Duration,
@@ -37,11 +41,11 @@ impl Admin {
         whole(self.ask_every_node(v1::PauseCommitsRequest { pause_ms }, call).await?)
     }
 
-    /// A transactional id with its producer and its last transaction.
+    /// Returns the producer and the latest transaction of a transactional ID.
     ///
     /// # Errors
     ///
-    /// Such as UNKNOWN_TRANSACTIONAL_ID.
+    /// Fails with an error such as `UNKNOWN_TRANSACTIONAL_ID`.
     pub async fn describe_transaction(
         &self,
         transactional_id: &str,
@@ -53,11 +57,11 @@ impl Admin {
         self.ask("describing the transaction", Asked::ToTell, request, call).await
     }
 
-    /// Aborts the open transaction of an id, if there is one, and fences its producer.
+    /// Aborts the open transaction of a transactional ID, if any, and fences its producer.
     ///
     /// # Errors
     ///
-    /// Such as UNKNOWN_TRANSACTIONAL_ID.
+    /// Fails with an error such as `UNKNOWN_TRANSACTIONAL_ID`.
     pub async fn abort_transaction(&self, transactional_id: &str) -> Result<(), ClientError> {
         let transactional_id = transactional_id.to_owned();
         let request = v1::AbortTransactionRequest { transactional_id };
