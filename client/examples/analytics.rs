@@ -1,7 +1,6 @@
-//! Page views counted in windows of ten seconds, by the time at which they happened. A
-//! window is told once all partitions have come past it, and late views are told apart. Open
-//! windows are in memory only: a program that is restarted would begin where its snapshot was
-//! taken, as in `event_sourcing`.
+//! Counts page views in ten-second event-time windows. A window is emitted once every partition has
+//! advanced past it, and late views are counted separately. Open windows are kept only in memory;
+//! to survive a restart, an application would resume from a snapshot, as in `event_sourcing`.
 //!
 //!     ottla dev                      # in another terminal
 //!     cargo run -p ottla-client --example analytics

@@ -1,6 +1,6 @@
-//! Accounts whose state is what has happened to them: a balance is never written, it is
-//! computed from all events, again and again with the same result. A snapshot says up to
-//! where it was computed, so that only the rest has to be read.
+//! Event-sourced accounts. Balances are never written to the log; they are computed by replaying
+//! events, always with the same result. A snapshot records the offsets it covers, so only later
+//! events need to be read.
 //!
 //!     ottla dev                      # in another terminal
 //!     cargo run -p ottla-client --example event_sourcing

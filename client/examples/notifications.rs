@@ -1,7 +1,7 @@
-//! Notifications that cannot always be sent, as jobs of a work queue: whoever is free takes the next
-//! one, one that fails is tried again after a pause, and after a few failures it is laid down as a
-//! dead letter with the cause. Once the cause is gone the dead letters go back to the queue. A status
-//! service answers requests meanwhile.
+//! Sends notifications through a work queue. Any idle worker takes the next job. A failed job is
+//! retried after a backoff, and after several failures becomes a dead letter with the cause
+//! attached. Once the cause is fixed, the dead letters are replayed to the queue. A status service
+//! handles requests concurrently.
 //!
 //!     ottla dev                      # in another terminal
 //!     cargo run -p ottla-client --example notifications

@@ -1,6 +1,6 @@
-//! Orders that several groups read, each for its own purpose and in its own time: billing,
-//! two members of which share the partitions, and shipping, which keeps the orders of one
-//! customer in order and works on many customers at once.
+//! Two consumer groups read the same orders independently. Billing has two members that share the
+//! partitions. Shipping processes many customers concurrently while keeping each customer's orders
+//! in sequence.
 //!
 //!     ottla dev                      # in another terminal
 //!     cargo run -p ottla-client --example order_processing

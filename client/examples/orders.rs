@@ -1,5 +1,5 @@
-//! Writes orders with their customer as the key, so that those of one customer stay in
-//! order, and handles what can go wrong.
+//! Writes orders keyed by customer, so that each customer's orders stay in sequence, and handles
+//! delivery errors.
 //!
 //!     ottla dev                      # in another terminal
 //!     ottla topic create orders --partitions 3 --replication-factor 3

@@ -1,4 +1,4 @@
-//! What the examples have in common: each has topics of its own.
+//! Helpers shared by the examples. Each run creates its own topics.
 
 #![allow(dead_code)] // each uses a part
 

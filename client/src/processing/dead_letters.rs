@@ -29,12 +29,13 @@ const MAX_CAUSE_BYTES: usize = 4 * 1024;
 /// characters, numbers, and the headers' own names.
 pub(super) const HEADERS_BYTES: usize = 1024;
 
-/// The topics for records that could not be processed. They must exist.
+/// The retry and dead-letter topics for failed records. The topics must already exist.
 #[derive(Clone, Debug, Default)]
 pub struct FailureTopics {
-    /// Topics from which a record comes again after a delay, used one after the other.
+    /// The retry topics and their delays, in the order they are used.
     pub retries: Vec<(String, Duration)>,
-    /// The topic for records that failed for good. `None`: the first of them ends processing.
+    /// The topic for records that have exhausted their retries. If `None`, the first such record
+    /// stops processing.
     pub dead_letters: Option<String>,
 }
 
@@ -79,25 +80,26 @@ impl FailureTopics {
     }
 }
 
-/// A record's failure, as its headers describe it.
+/// The failure history stored in the headers of a retried or dead-lettered record.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Failure {
-    /// The partition it was first written to.
+    /// The record's original partition.
     pub partition: TopicPartition,
-    /// Its offset there.
+    /// The record's original offset.
     pub offset: u64,
-    /// Its first timestamp, in milliseconds since the Unix epoch.
+    /// The record's original timestamp, in milliseconds since the Unix epoch.
     pub timestamp_ms: i64,
     /// The handler's last error.
     pub cause: String,
-    /// Number of retry topics and dead-letter topics it was sent to.
+    /// Number of times the record has been sent to a retry or dead-letter topic.
     pub rounds: u32,
     /// Earliest time of the next attempt, in milliseconds since the Unix epoch.
     pub not_before_ms: u64,
 }
 
 impl Failure {
-    /// Reads a record's headers; `None` if it has not failed before.
+    /// Parses a record's failure headers. Returns `None` if they are missing or malformed, as for a
+    /// record that has never failed.
     #[must_use]
     pub fn of(record: &Record) -> Option<Self> {
         let text = |name| text(record, name);
@@ -173,9 +175,11 @@ fn header(name: &'static str, value: String) -> RecordHeader {
     RecordHeader { name: Bytes::from_static(name.as_bytes()), value: Some(value.into()) }
 }
 
-/// The group that a dead letter was replayed for. [`Processor`](super::Processor) and
-/// [`Parallel`](super::Parallel) skip records replayed for another group. An application that
-/// reads without them should do the same, if it must not process a record twice.
+/// Returns the group that a dead letter was replayed for, if any.
+///
+/// [`Processor`](super::Processor) and [`Parallel`](super::Parallel) skip records replayed for
+/// another group. Applications that use a consumer directly should do the same if they must not
+/// process a record twice.
 #[must_use]
 pub fn replayed_for(record: &Record) -> Option<String> {
     text(record, REPLAYED_FOR)
@@ -228,23 +232,25 @@ impl Origin {
     }
 }
 
-/// Sends dead letters back to the topics they came from ([`replay_dead_letters_to`] sends them
-/// elsewhere), up to the end of the dead-letter
-/// topic at the start of the call, and only those that are `wanted`. The others stay in the
-/// topic and are skipped. The offsets are committed for `group`, which has no members. Returns
-/// the number of records sent.
+/// Sends dead letters back to their original topics, and returns the number sent.
 ///
-/// Only the group that failed to process a record processes it again: other groups skip it if
-/// they use this module, or check [`replayed_for`].
+/// Reads `topic` up to its current end and sends the records for which `wanted` returns `true`. The
+/// others are skipped and stay in the topic. Progress is committed under `group`, which must have
+/// no members. To choose a different destination, use [`replay_dead_letters_to`].
 ///
-/// The origin is read from headers, which a record's producer can set. If that producer has
-/// fewer rights than the caller, check [`Failure::partition`] in `wanted`.
+/// A replayed record is intended only for the group that failed to process it. Other groups skip it
+/// if they use `Processor` or `Parallel`, or check [`replayed_for`].
 ///
-/// A record so old that its topic would soon delete it (`retention.ms`) gets the current time.
+/// The original topic is read from headers, which the record's producer can forge. If that producer
+/// has fewer permissions than the caller, validate [`Failure::partition`] in `wanted`.
+///
+/// A record keeps its original timestamp unless the destination's `retention.ms` would soon delete
+/// it. In that case it gets the current time.
 ///
 /// # Errors
-/// A record that could not be sent is not committed, and the next call begins with it. If its
-/// topic no longer exists, that repeats until the record is not `wanted`.
+///
+/// If a record cannot be sent, its offset is not committed and the next call starts with it. If its
+/// topic no longer exists, every call fails until `wanted` excludes the record.
 pub async fn replay_dead_letters(
     client: &Client,
     producer: &Producer,
@@ -255,12 +261,15 @@ pub async fn replay_dead_letters(
     replay_dead_letters_to(None, client, producer, group, topic, wanted).await
 }
 
-/// The same, but all of them go to the topic `to`, if there is one: to one that only the group that
-/// failed reads, such as its retry topic, where other programs read the first one without
-/// [`replayed_for`].
+/// Replays dead letters like [`replay_dead_letters`], but sends them all to the topic `to`, if
+/// given.
+///
+/// Use this when other applications read the original topic without checking [`replayed_for`].
+/// Choose a topic that only the failed group reads, such as its retry topic.
 ///
 /// # Errors
-/// Those of `replay_dead_letters`.
+///
+/// Fails like [`replay_dead_letters`].
 pub async fn replay_dead_letters_to(
     to: Option<&str>,
     client: &Client,
@@ -275,18 +284,23 @@ pub async fn replay_dead_letters_to(
     replay(client, producer, group, topic, "", route).await
 }
 
-/// Sends the dead letters that a [work queue](crate::WorkQueue) has in `topic` back, if their cause
-/// contains a text; an empty one is in all. Each goes back once, and the others can follow later.
-/// Returns how many were sent.
+/// Sends a [work queue](crate::WorkQueue)'s dead letters in `topic` back to the queue, and returns
+/// the number sent.
 ///
-/// Letters go only to the queue's own topics. One whose origin is not among them is skipped with
-/// a warning.
+/// Only dead letters whose cause contains `cause` are sent; an empty string matches all. The others
+/// can be redriven by a later call. Each is sent once, except that a failover or an interrupted
+/// call can duplicate the one in flight.
 ///
-/// A node does the work (`RedriveDeadLetters`), with the permissions of `client`. `producer` is used
-/// only if that node's release predates the call.
+/// Dead letters are sent only to the queue's own topics. Any that originate from another topic are
+/// skipped with a warning.
+///
+/// A node performs the redrive (`RedriveDeadLetters`) with the permissions of `client`. `producer`
+/// is used only if that node's release predates the RPC.
 ///
 /// # Errors
-/// Those of [`replay_dead_letters`] and of describing the queue, and a text of several lines.
+///
+/// Fails if `cause` has more than one line or the queue cannot be described, or with any error of
+/// [`replay_dead_letters`].
 pub async fn redrive(
     client: &Client,
     producer: &Producer,

@@ -8,16 +8,20 @@ use ottla_proto::v1::ErrorReason as R;
 use std::fmt::Display;
 use tokio::time::sleep;
 
-/// Processes each record exactly once, until the consumer is closed: what the handler sends with
-/// the producer counts together with the batch as processed, or neither does. Readers of the results
-/// need [`IsolationLevel::ReadCommitted`](crate::IsolationLevel::ReadCommitted).
+/// Processes each record exactly once, until the consumer is closed.
 ///
-/// The producer needs a transactional id of its own, which stays the same over restarts; the
-/// consumer a group, and [`manual_commit`](crate::ConsumerBuilder::manual_commit).
+/// Each batch runs in a transaction, which atomically commits the batch's offsets and the records
+/// that the handler sends with `producer`. The handler runs again if the transaction aborts, so
+/// side effects outside it can repeat. Consumers of the results must use
+/// [`IsolationLevel::ReadCommitted`](crate::IsolationLevel::ReadCommitted).
+///
+/// The producer needs a unique transactional ID that is stable across restarts. The consumer needs
+/// a group and [`manual_commit`](crate::ConsumerBuilder::manual_commit).
 ///
 /// # Errors
-/// See [`ProcessingError`]. The next run begins with the batch that failed. `Producer` with
-/// PRODUCER_FENCED: another program with the same transactional id has taken over.
+///
+/// See [`ProcessingError`]. The next run starts with the batch that failed. A `Producer` error with
+/// `PRODUCER_FENCED` means that another instance with the same transactional ID has taken over.
 pub async fn exactly_once<E, F>(
     consumer: &Consumer,
     producer: &Producer,

@@ -1,15 +1,15 @@
-//! Patterns of processing, on top of [`Consumer`](crate::Consumer) and
-//! [`Producer`](crate::Producer):
+//! Common processing patterns built on [`Consumer`](crate::Consumer) and
+//! [`Producer`](crate::Producer).
 //!
-//! - retries at once ([`RetryPolicy`]), then through retry topics, then dead letters
-//!   ([`Processor`], [`replay_dead_letters`]);
-//! - keys in parallel ([`Parallel`]);
-//! - request and reply ([`Requester`], [`respond`]);
-//! - results that are written exactly once, in transactions ([`exactly_once`]).
+//! - [`Processor`] retries a failed record in place ([`RetryPolicy`]), then through retry topics,
+//!   and finally sends it to a dead-letter topic. [`replay_dead_letters`] sends it back.
+//! - [`Parallel`] processes different keys concurrently.
+//! - [`Requester`] and [`respond`] implement request/reply.
+//! - [`exactly_once`] uses transactions to write results exactly once.
 //!
-//! All others process a record at least once, so processing it twice must do no harm. They may be
-//! dropped at any moment, and started again on the same consumer: records that were not processed
-//! are delivered again.
+//! The other patterns process each record at least once, so their handlers must be idempotent.
+//! Their futures can be dropped at any time and restarted on the same consumer; unprocessed records
+//! are then redelivered.
 //!
 //! ```no_run
 //! use ottla_client::processing::{Processor, RetryPolicy};
@@ -21,11 +21,11 @@
 //! }
 //!
 //! # async fn work(client: Client) -> Result<(), Box<dyn std::error::Error>> {
-//! // The retry topic is read, too.
+//! // The consumer must also subscribe to the retry topic.
 //! let topics = ["orders", "orders-retry"];
 //! let consumer = Consumer::builder(&client).group("billing").subscribe(topics).build().await?;
 //! let producer = Producer::new(&client, ProducerOptions::default());
-//! // Three times at once, once more after a minute, then for people to look at.
+//! // Try three times, and three more after a minute, then send to the dead-letter topic.
 //! let mut processor = Processor::new(&consumer, &producer)
 //!     .retry(RetryPolicy::default())
 //!     .retry_topic("orders-retry", Duration::from_secs(60))
@@ -64,16 +64,16 @@ use crate::{ClientError, ConsumerError};
 use std::time::SystemTime;
 use std::time::UNIX_EPOCH;
 
-/// Why processing ended before the consumer was closed.
+/// An error that stopped processing or failed a request.
 #[derive(Clone, Debug, thiserror::Error)]
 pub enum ProcessingError {
-    /// Records could not be read, or offsets not committed.
+    /// Reading records or committing offsets failed.
     #[error(transparent)]
     Consumer(#[from] ConsumerError),
-    /// A record could not be written: to a retry topic, as a dead letter or as a reply.
+    /// Writing a record failed, such as a retry, a dead letter or a reply.
     #[error("not written: {0}")]
     Producer(#[from] ClientError),
-    /// The application's handler failed, and no topic is set for such records.
+    /// The handler failed, and no retry or dead-letter topic is configured to take the record.
     #[error("record {offset} of {partition}: {cause}")]
     Handler {
         /// The record's partition.
@@ -83,8 +83,8 @@ pub enum ProcessingError {
         /// The handler's error.
         cause: String,
     },
-    /// A record that cannot be processed does not fit, with headers that say why, into the
-    /// topic for failures. It comes again until `max.message.bytes` of that topic is raised.
+    /// A failed record, with its failure headers added, is too large for the retry or dead-letter
+    /// topic. It is redelivered until that topic's `max.message.bytes` is raised.
     #[error(
         "record {offset} of {partition} cannot be processed, and does not fit into {topic} with \
          headers that say so: set max.message.bytes of {topic} to that of {} and {} more, and \
@@ -95,12 +95,12 @@ pub enum ProcessingError {
         partition: crate::TopicPartition,
         /// The record's offset.
         offset: u64,
-        /// The topic for failures.
+        /// The retry or dead-letter topic.
         topic: String,
-        /// That topic's refusal.
+        /// The error that the write failed with.
         error: ClientError,
     },
-    /// No reply came in time. The request may have been carried out.
+    /// No reply arrived in time. The request may still have been processed.
     #[error("no reply within {0:?}")]
     NoReply(std::time::Duration),
 }

@@ -34,8 +34,9 @@ enum Lane {
 
 type Done = (Lane, TopicPartition, u64, Result<(), ProcessingError>);
 
-/// Processes records of different keys at the same time. Needs a consumer with
-/// [`manual_commit`](crate::ConsumerBuilder::manual_commit).
+/// Processes records concurrently, preserving the order of each key within a partition.
+///
+/// Requires a consumer with [`manual_commit`](crate::ConsumerBuilder::manual_commit).
 pub struct Parallel<'a> {
     consumer: &'a Consumer,
     at_once: usize,
@@ -53,7 +54,7 @@ pub struct Parallel<'a> {
 }
 
 impl<'a> Parallel<'a> {
-    /// Processes at most `at_once` records at the same time.
+    /// Creates a processor that handles at most `at_once` records concurrently.
     #[must_use]
     pub fn new(consumer: &'a Consumer, at_once: usize) -> Self {
         Self {
@@ -69,15 +70,17 @@ impl<'a> Parallel<'a> {
         }
     }
 
-    /// How often a record is tried, by default once. Records behind it with the same key wait.
+    /// Sets the retry policy. By default each record is tried once. Later records with the same key
+    /// wait during retries.
     #[must_use]
     pub fn retry(mut self, policy: RetryPolicy) -> Self {
         self.policy = policy;
         self
     }
 
-    /// The topic for records that still fail, with the cause in their headers, as for
-    /// [`Processor`](super::Processor). Processing goes on behind them.
+    /// Sets the dead-letter topic for records that have exhausted their retries. As with
+    /// [`Processor`](super::Processor), the cause is stored in their headers and processing
+    /// continues.
     #[must_use]
     pub fn dead_letters(mut self, producer: &'a Producer, topic: impl Into<String>) -> Self {
         let dead_letters = Some(topic.into());
@@ -86,13 +89,15 @@ impl<'a> Parallel<'a> {
         self
     }
 
-    /// Processes until the consumer is closed or a record fails without a topic for
-    /// [dead letters](Self::dead_letters). Then it finishes and commits what is running.
+    /// Runs `handle` on each record until the consumer is closed, or until a record fails and no
+    /// [dead-letter topic](Self::dead_letters) is set. Before returning, waits for running handlers
+    /// and commits their progress.
     ///
-    /// The next reader of this consumer begins with the first record that is not done, so some
-    /// finished ones come again.
+    /// The consumer then resumes from the first unfinished record, so some finished records may be
+    /// redelivered.
     ///
     /// # Errors
+    ///
     /// See [`ProcessingError`].
     pub async fn run<E, F>(
         mut self,
@@ -289,7 +294,7 @@ impl<'a> Parallel<'a> {
 }
 
 impl Drop for Parallel<'_> {
-    /// Records that are not done are delivered again.
+    /// Rewinds the consumer so that unfinished records are redelivered.
     fn drop(&mut self) {
         for (partition, progress) in &self.progress {
             if let Some(offset) = progress.first_open() {

@@ -16,16 +16,19 @@ use std::fmt::Display;
 use std::time::Duration;
 use tokio::time::{Instant, sleep_until};
 
-/// Processes records. One that fails is retried at once a few times, then sent through retry
-/// topics, then to the dead letters, with the cause in its headers. It counts as processed
-/// when its copy is acknowledged with acks=all.
+/// Processes records sequentially, with retries and dead-lettering.
 ///
-/// The consumer must read the retry topics, too. Records from them come out of order, with
-/// their first timestamp. Do not use retry topics if the order within a key matters.
+/// A failed record is retried in place, then sent through the retry topics, and finally to the
+/// dead-letter topic, with the cause in its headers. It counts as processed once the copy is
+/// acknowledged. The copy is written with the producer's `acks` setting, so keep the default
+/// `Acks::All` to avoid losing records.
 ///
-/// Headers make a record larger. If records are nearly as large as their topic allows, give
-/// the topics for failures a `max.message.bytes` that is 1 KiB larger. A record that does not
-/// fit there ends the processing ([`ProcessingError::TooLarge`]).
+/// The consumer must also subscribe to the retry topics. Retried records arrive out of order, with
+/// their original timestamp. Do not use retry topics if per-key ordering matters.
+///
+/// Failure headers make a record larger. If records are close to their topic's size limit, set
+/// `max.message.bytes` 1 KiB higher on the retry and dead-letter topics. A record that does not fit
+/// stops processing with [`ProcessingError::TooLarge`].
 pub struct Processor<'a> {
     consumer: &'a Consumer,
     producer: &'a Producer,
@@ -38,7 +41,7 @@ pub struct Processor<'a> {
 }
 
 impl<'a> Processor<'a> {
-    /// Tries each record three times, and ends if it still fails.
+    /// Creates a processor that tries each record three times and stops if it still fails.
     #[must_use]
     pub fn new(consumer: &'a Consumer, producer: &'a Producer) -> Self {
         let (policy, topics) = (RetryPolicy::default(), FailureTopics::default());
@@ -46,33 +49,36 @@ impl<'a> Processor<'a> {
         Self { consumer, producer, policy, topics, waiting, ahead }
     }
 
-    /// How often a record is tried at once. Nothing else is processed meanwhile.
+    /// Sets the policy for in-place retries. No other record is processed while one is being
+    /// retried.
     #[must_use]
     pub fn retry(mut self, policy: RetryPolicy) -> Self {
         self.policy = policy;
         self
     }
 
-    /// Adds a retry topic: records that still fail go there, and are tried again after
-    /// `delay`. The topic must keep them for longer (`retention.ms`). With several topics, a
-    /// record goes through one after the other.
+    /// Adds a retry topic. Records that still fail are sent there and retried after `delay`.
+    ///
+    /// The topic's `retention.ms` must be longer than `delay`. Multiple retry topics are used in
+    /// the order they were added.
     #[must_use]
     pub fn retry_topic(mut self, topic: impl Into<String>, delay: Duration) -> Self {
         self.topics.retries.push((topic.into(), delay));
         self
     }
 
-    /// The topic for records that still fail after that.
+    /// Sets the dead-letter topic for records that have exhausted all retries.
     #[must_use]
     pub fn dead_letters(mut self, topic: impl Into<String>) -> Self {
         self.topics.dead_letters = Some(topic.into());
         self
     }
 
-    /// Processes until the consumer is closed.
+    /// Runs `handle` on each record until the consumer is closed.
     ///
     /// # Errors
-    /// See [`ProcessingError`]. The next run begins with the record that failed. To skip it,
+    ///
+    /// See [`ProcessingError`]. The next run starts with the record that failed. To skip it,
     /// [seek](Consumer::seek) past it.
     pub async fn run<E, F>(
         &mut self,

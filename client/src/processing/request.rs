@@ -24,7 +24,7 @@ use tokio::time::timeout;
 /// Header that matches a reply with its request.
 pub const CORRELATION_ID: &str = "correlation-id";
 
-/// Header with the topic for the reply.
+/// Header that names the topic to send the reply to.
 pub const REPLY_TO: &str = "reply-to";
 
 type Waiting = Arc<Mutex<HashMap<Bytes, oneshot::Sender<Record>>>>;
@@ -38,10 +38,12 @@ pub struct Requester {
 }
 
 impl Requester {
-    /// Requests go to one topic, replies come in another. Several requesters may share both.
+    /// Starts a requester that sends to the topic `requests` and reads replies from the topic
+    /// `replies`. Multiple requesters can share both topics.
     ///
     /// # Errors
-    /// Such as UNKNOWN_TOPIC.
+    ///
+    /// Fails with an error such as `UNKNOWN_TOPIC`.
     pub async fn start(
         client: &Client,
         producer: &Producer,
@@ -70,10 +72,12 @@ impl Requester {
         Ok(Self { requests, reply_to: replies.to_owned(), waiting, listener })
     }
 
-    /// Sends a request and waits for the reply.
+    /// Sends a request and waits up to `within` for the reply.
     ///
     /// # Errors
-    /// `NoReply`: the request may have been carried out, or may still be.
+    ///
+    /// Returns `NoReply` on timeout. The request may have been processed, or may be processed
+    /// later. Returns `Producer` if writing the request fails.
     pub async fn request(
         &self,
         mut record: ProducerRecord,
@@ -175,13 +179,15 @@ async fn read(consumer: Consumer, waiting: Waiting) {
     }
 }
 
-/// Answers requests, one after the other, until the consumer is closed. A record that asks for
-/// no reply is handled, too. A reply that is refused for good, for example because its topic
-/// does not exist, is dropped.
+/// Handles requests sequentially and sends the replies, until the consumer is closed.
+///
+/// Records that do not request a reply are also passed to the handler. A reply that is permanently
+/// rejected, for example because its topic does not exist, is dropped.
 ///
 /// # Errors
-/// The handler's error, or a reply that could not be written now. The next call begins with
-/// that request. To skip it, [seek](Consumer::seek) past it.
+///
+/// Fails if the handler returns an error, or if a reply cannot be written for another reason. The
+/// next call starts with the same request. To skip it, [seek](Consumer::seek) past it.
 pub async fn respond<E, F>(
     consumer: &Consumer,
     producer: &Producer,

@@ -3,14 +3,15 @@
 use std::time::Duration;
 use tokio::time::sleep;
 
-/// How often something is tried, and how long the pauses are.
+/// A retry policy with exponential backoff and jitter.
 #[derive(Clone, Copy, Debug)]
 pub struct RetryPolicy {
-    /// Number of attempts; at least one is made.
+    /// Maximum number of attempts, including the first. At least one is always made. Defaults to 3.
     pub attempts: u32,
-    /// Longest pause after the first attempt. It doubles with each further one.
+    /// Maximum backoff after the first attempt. It doubles after each further attempt. Defaults to
+    /// 100 ms.
     pub first: Duration,
-    /// Longest of all pauses.
+    /// Upper limit for the backoff. Defaults to 5 seconds.
     pub limit: Duration,
 }
 
@@ -21,7 +22,7 @@ impl Default for RetryPolicy {
 }
 
 impl RetryPolicy {
-    /// A single attempt.
+    /// Returns a policy that makes a single attempt.
     #[must_use]
     pub fn never() -> Self {
         Self { attempts: 1, ..Self::default() }
@@ -33,11 +34,14 @@ impl RetryPolicy {
         self.first.saturating_mul(factor).min(self.limit)
     }
 
-    /// Tries until an attempt succeeds, or all have failed. Each pause is a random time
-    /// between half and the whole of its longest, so that many callers do not retry in step.
+    /// Calls `attempt` until it succeeds or the attempts are exhausted.
+    ///
+    /// Each backoff is a random duration between 50% and 100% of its maximum, so that concurrent
+    /// callers do not retry in lockstep.
     ///
     /// # Errors
-    /// That of the last attempt.
+    ///
+    /// Returns the error of the last attempt.
     pub async fn run<T, E, F>(&self, mut attempt: impl FnMut() -> F) -> Result<T, E>
     where
         F: Future<Output = Result<T, E>>,
