@@ -1,11 +1,12 @@
 #!/usr/bin/env python3
-"""The test suites of Kafka's clients, each against a cluster of its own.
+"""Runs the test suites of Kafka clients, each against a new cluster.
 
     run_suites.py [SUITE]...
 
-Tests that do not pass are listed, with the reason, in docs/kafka-clients.md. Any other one that
-fails, and a listed one that passes, make this command fail. So does a suite that cannot be
-fetched or built. Builds `ottla` unless OTTLA names a binary.
+suite_exceptions.toml lists the tests that are skipped or expected to fail, with the reasons. The
+run fails if any other test fails, if an expected failure passes, or if a suite cannot be fetched
+or built. Builds `ottla` unless OTTLA names a binary. Once built, all suites take about 7 minutes
+on two 2 GHz cores.
 """
 
 from __future__ import annotations
@@ -23,37 +24,38 @@ import subprocess
 import sys
 import threading
 import time
+import tomllib
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass
 
 ROOT = pathlib.Path(__file__).resolve().parents[4]
 TARGET = pathlib.Path(os.environ.get("CARGO_TARGET_DIR", ROOT / "target")).resolve()
 SUITES = TARGET / "kafka-clients" / "suites"
-LIST = ROOT / "docs" / "kafka-clients.md"
+EXCEPTIONS = pathlib.Path(__file__).with_name("suite_exceptions.toml")
 
 FRANZ_GO = "v1.22.3"
 KAFKA_PYTHON = "3.0.13"
 RDKAFKA, RDKAFKA_SYS = "0.39.0", "4.11.1"
 
-# What kafka-python takes us for, by the requests that we answer. It chooses its tests by that.
+# The broker version that kafka-python infers from ApiVersions. It selects its tests by version.
 KAFKA_VERSION = "3.8"
 
-# How long fetching and building a suite may take, in seconds.
+# Timeout for fetching and building a suite, in seconds.
 BUILD = 1_200
 
-# librdkafka's tests mostly wait. Each is a process, and so many run at the same time.
+# Concurrent librdkafka test processes. They mostly wait.
 AT_ONCE = 4
 
 Command = list[str | pathlib.Path]
 
-# Whether a test passed, by its name. One that was skipped is not there.
+# Whether each test passed, by name. Skipped tests are omitted.
 Outcomes = dict[str, bool]
 
 
 @dataclass(frozen=True)
 class Suite:
-    """`run` gets the addresses of a cluster, and names of tests (or patterns) to leave out.
-    `partitions` is how many it wants in topics that it creates by use."""
+    """`run` takes the cluster's addresses and the test names or patterns to skip. `partitions` is
+    the partition count that the suite expects of automatically created topics."""
 
     name: str
     partitions: int
@@ -63,7 +65,7 @@ class Suite:
 
 @dataclass(frozen=True)
 class Listed:
-    """A test, or a pattern for several, that is known not to pass."""
+    """A test name or pattern that is expected to fail, or is skipped if `is_run` is false."""
 
     test: str
     is_run: bool
@@ -76,8 +78,7 @@ def said(
     cwd: pathlib.Path | None = None,
     env: dict[str, str] | None = None,
 ) -> str:
-    """What a command says, which is in the log as well. When its time is over it is ended, with all
-    that it started."""
+    """Runs a command, and logs and returns its output. Kills its process group on timeout."""
     with open(log, "w") as output:
         process = subprocess.Popen(
             command,
@@ -90,7 +91,7 @@ def said(
         try:
             process.wait(seconds)
         except subprocess.TimeoutExpired:
-            print(f"{log.stem} was ended after {seconds:.0f} s", flush=True)
+            print(f"{log.stem} timed out after {seconds:.0f} s", flush=True)
         finally:
             with contextlib.suppress(ProcessLookupError):
                 os.killpg(process.pid, signal.SIGKILL)
@@ -110,7 +111,7 @@ def build(*command: str | pathlib.Path, cwd: pathlib.Path = SUITES) -> str:
 
 
 def copy_once(source: pathlib.Path, folder: pathlib.Path) -> None:
-    """Copies what a registry gave us, which must stay as it is."""
+    """Copies downloaded sources, so that the package cache stays unmodified."""
     if not folder.exists():
         unfinished = SUITES / "unfinished"
         shutil.rmtree(unfinished, ignore_errors=True)
@@ -122,7 +123,7 @@ def copy_once(source: pathlib.Path, folder: pathlib.Path) -> None:
 
 
 def go_test(*options: str) -> Command:
-    """Tests franz-go's client where Go keeps its source: some tests read that."""
+    """Builds the command that tests franz-go in Go's module cache: some tests read the source."""
     module = f"github.com/twmb/franz-go@{FRANZ_GO}"
     source = json.loads(build("go", "mod", "download", "-json", module))["Dir"]
     return ["go", "-C", source, "test", "-count=1", *options, "./pkg/kgo"]
@@ -144,7 +145,7 @@ def run_franz_go(kafka: str, left_out: list[str]) -> Outcomes:
 
 # kafka-python
 
-# The source package lacks this module, which starts servers. Ours runs already.
+# The source package lacks this module, which starts servers. The cluster is already running.
 SERVICE = """\
 class ExternalService:
     def __init__(self, host, port=9092):
@@ -175,14 +176,14 @@ def prepare_kafka_python() -> None:
     build(*pip, "download", "--no-deps", "--no-binary=kafka-python", package)
     build("tar", "xf", f"kafka_python-{KAFKA_PYTHON}.tar.gz")
     tests = SUITES / f"kafka_python-{KAFKA_PYTHON}" / "test"
-    # The tests are to use the package that is installed.
+    # Make the tests use the installed package.
     shutil.rmtree(tests.parent / "kafka")
     (tests / "__init__.py").touch()
     (tests / "service.py").write_text(SERVICE)
 
 
 def run_kafka_python(kafka: str, left_out: list[str]) -> Outcomes:
-    # It takes one address.
+    # The suite accepts only one address.
     env = {"KAFKA_URI": f"kafka://{kafka.split(',')[0]}", "KAFKA_VERSION": KAFKA_VERSION}
     python = SUITES / "kafka-python-venv" / "bin" / "python"
     options = ["--timeout=120", "--timeout-method=signal", "--show-capture=no", "-rA"]
@@ -205,7 +206,7 @@ RUST_RDKAFKA = SUITES / f"rust-rdkafka-{RDKAFKA}"
 
 
 def crates() -> dict[str, pathlib.Path]:
-    """Where the sources of both are, once Cargo has fetched them."""
+    """Fetches both crates, and returns their source directories."""
     folder = SUITES / "crates"
     (folder / "src").mkdir(parents=True, exist_ok=True)
     (folder / "src" / "lib.rs").touch()
@@ -227,8 +228,8 @@ def prepare_librdkafka() -> None:
 
 
 def librdkafka_runs() -> list[tuple[dict[str, str], list[str]]]:
-    """The tests that need a broker: each run's environment, and the tests that it chooses. Those of
-    one number run together; the many parts of the administrative one do not."""
+    """Returns the environment and tests of each run that needs a broker. Tests with the same number
+    run together; each subtest of the admin test runs separately."""
     folder = LIBRDKAFKA / "tests"
     numbers: dict[str, list[str]] = {}
     table = r"^    _TEST\((\w+),\s*([\w |]+)"
@@ -277,7 +278,7 @@ def prepare_rust_rdkafka() -> None:
     copy_once(crates()["rdkafka"], RUST_RDKAFKA)
     manifest = RUST_RDKAFKA / "Cargo.toml"
     if "[workspace]" not in manifest.read_text():
-        # It is below ours, and no part of it.
+        # Keep Cargo from treating it as a member of the enclosing workspace.
         with open(manifest, "a") as file:
             file.write("\n[workspace]\n")
     build(*cargo_test(), "--no-run", cwd=RUST_RDKAFKA)
@@ -301,7 +302,7 @@ def run_rust_rdkafka(kafka: str, left_out: list[str]) -> Outcomes:
     started = re.findall(r"^running \d+ tests?$", output, re.MULTILINE)
     if len(started) != len(re.findall(r"^test result: ", output, re.MULTILINE)):
         found.append(("an unfinished test binary", "FAILED"))
-    # Several of its programs have tests of the same name.
+    # Several test binaries have tests with the same name.
     return {test: (test, "FAILED") not in found for test, _ in found}
 
 
@@ -318,15 +319,13 @@ def is_in(test: str, patterns: list[str]) -> bool:
 
 
 def listed(suite: str) -> list[Listed]:
-    """The suite's rows in the table of the documentation: suite, tests, and why."""
-    _, _, section = LIST.read_text().partition("\n## Tests that do not pass\n")
-    section, _, _ = section.partition("\n## ")
-    rows = re.findall(r"^\| ([\w-]+) \| (.*?) \| (.*) \|$", section, re.MULTILINE)
+    """Returns the suite's entries in suite_exceptions.toml."""
+    entries = tomllib.loads(EXCEPTIONS.read_text()).get(suite, {})
     return [
-        Listed(test, is_run=not why.startswith("not run"))
-        for of, tests, why in rows
-        for test in re.findall(r"`([^`]+)`", tests)
-        if of == suite
+        Listed(test, is_run={"skip": False, "fail": True}[kind])
+        for kind, groups in entries.items()
+        for group in groups
+        for test in group["tests"]
     ]
 
 
@@ -341,7 +340,7 @@ def surprises(outcomes: Outcomes, known: list[Listed]) -> list[str]:
 
 @contextlib.contextmanager
 def cluster(ottla: str, folder: pathlib.Path, partitions: int) -> Iterator[str]:
-    """Three new nodes. Gives their addresses for Kafka's clients."""
+    """Starts three new nodes, and yields their Kafka addresses."""
     shutil.rmtree(folder, ignore_errors=True)
     options = ["--any-port", "--restart", "--dir", str(folder), "--format", "json"]
     command = [ottla, "dev", *options]
@@ -360,7 +359,7 @@ def cluster(ottla: str, folder: pathlib.Path, partitions: int) -> Iterator[str]:
                 break
         else:
             raise RuntimeError(f"the nodes in {folder} did not start")
-        # It goes on telling what becomes of its nodes.
+        # Drain further events, so that the pipe never fills.
         threading.Thread(target=process.stdout.read, daemon=True).start()
         yield ",".join(kafka)
     finally:
@@ -381,8 +380,8 @@ def main() -> None:
     unknown = set(names) - {suite.name for suite in ALL}
     if unknown:
         sys.exit(f"no suite {', '.join(unknown)}; there are {', '.join(s.name for s in ALL)}")
-    # So that what was started is ended in any case.
-    signal.signal(signal.SIGTERM, lambda *_: sys.exit("ended from outside"))
+    # Exit through the cleanup handlers, which stop the child processes.
+    signal.signal(signal.SIGTERM, lambda *_: sys.exit("terminated"))
     SUITES.mkdir(parents=True, exist_ok=True)
     ottla = binary()
     is_good = True
@@ -406,7 +405,7 @@ def main() -> None:
         for line in wrong:
             print(f"  {line}", flush=True)
     if not is_good:
-        sys.exit(f"what was said is in {SUITES}")
+        sys.exit(f"the logs are in {SUITES}")
 
 
 if __name__ == "__main__":
