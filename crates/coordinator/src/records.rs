@@ -11,10 +11,10 @@ pub type EncodedRecord = (Vec<u8>, Option<Vec<u8>>);
 #[derive(Debug, thiserror::Error)]
 pub enum UnreadableRecord {
     /// Not the expected protobuf.
-    #[error("not the expected record: {0}")]
+    #[error("unexpected record: {0}")]
     Malformed(#[from] prost::DecodeError),
     /// An unknown kind of record, written by a newer release.
-    #[error("a kind of record that this release does not know")]
+    #[error("a record type that this release does not support")]
     Unknown,
     /// A topic id that is not 16 bytes long.
     #[error("a topic id of {0} bytes, expected 16")]

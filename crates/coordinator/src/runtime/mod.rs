@@ -153,7 +153,7 @@ impl<S: Shard> Runtime<S> {
 /// Returns the error that names the coordinator, if another node is known to be it.
 fn not_coordinator(replicas: &Replicas, id: PartitionId) -> ApiError {
     let Some(leader) = replicas.leader_elsewhere(id) else {
-        return not_available("there is no coordinator at the moment");
+        return not_available("no coordinator is available");
     };
     let message = format!("node {} is the coordinator", leader.node_id);
     ApiError::new(R::NotCoordinator, message).with_leader(Some(leader))

@@ -97,7 +97,7 @@ impl PartitionWriter {
             }
         }
         if next == from {
-            return Err(unreadable(format!("nothing at offset {from}, which is committed")));
+            return Err(unreadable(format!("no record at committed offset {from}")));
         }
         Ok(next)
     }

@@ -180,7 +180,10 @@ impl Shard for ShareShard {
         batch: &mut WriteBatch,
     ) -> Result<(), Reload> {
         if self.clock.was_set() {
-            tracing::info!(partition = %self.partition, "the clock was set: leases restart");
+            tracing::info!(
+                partition = %self.partition,
+                "the system clock changed; restarting leases"
+            );
             return Err(Reload);
         }
         for (group, job) in event.undelivered {

@@ -255,8 +255,9 @@ pub fn read_verdict(verdict: i32, pause_ms: Option<u64>) -> Result<Verdict> {
         Ok(v1::Verdict::Extend) => Ok(Verdict::Extend),
         Ok(v1::Verdict::Return) => Ok(Verdict::Return),
         Err(_) => {
-            let what =
-                format!("verdict {verdict} is unknown: accept, release, reject, extend or return");
+            let what = format!(
+                "unknown verdict {verdict}; expected accept, release, reject, extend or return"
+            );
             Err(ApiError::invalid(what))
         }
     }

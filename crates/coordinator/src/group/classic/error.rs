@@ -4,21 +4,21 @@
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ClassicError {
     /// Join again under this id.
-    #[error("join again as member {0}")]
+    #[error("rejoin the group as member {0}")]
     MemberIdRequired(String),
-    #[error("the group does not know this member: join again without an id")]
+    #[error("unknown member id; rejoin the group without an id")]
     UnknownMember,
-    #[error("the group is at another generation: join again")]
+    #[error("the generation does not match the group's; rejoin the group")]
     IllegalGeneration,
-    #[error("the group rebalances: join again")]
+    #[error("the group is rebalancing; rejoin the group")]
     RebalanceInProgress,
-    #[error("the group's other members have none of these protocols")]
+    #[error("none of these protocols is supported by the group's other members")]
     InconsistentProtocol,
     /// Another member has its instance id, so this one must end.
     #[error("another member has taken over this instance id")]
     FencedInstance,
-    #[error("a session timeout is 1 to 1800000 ms, not {0}")]
+    #[error("the session timeout must be 1 to 1800000 ms, got {0}")]
     InvalidSessionTimeout(u32),
-    #[error("the group has as many members, or as large ones, as it may")]
+    #[error("the group has reached its limit on the number or size of members")]
     Full,
 }

@@ -9,19 +9,19 @@ pub enum GroupError {
     #[error("{0}")]
     Invalid(String),
     /// The subscription's pattern is not a valid one.
-    #[error("not a pattern: {why}")]
+    #[error("invalid pattern: {why}")]
     InvalidPattern {
         /// What the parser says.
         why: String,
     },
     /// No group of this name has members or offsets.
-    #[error("there is no group of this name")]
+    #[error("the group does not exist")]
     UnknownGroup,
     /// It never joined, has left, or was silent for too long: join again, with epoch 0.
-    #[error("the group does not know member {0}: join again, with epoch 0")]
+    #[error("unknown member {0}; rejoin the group with epoch 0")]
     UnknownMember(MemberId),
     /// The member's epoch is another: give everything up and join again.
-    #[error("the member is at epoch {expected}, and the request says {got}: join again")]
+    #[error("the member epoch is {expected}, but the request has {got}; rejoin the group")]
     FencedMemberEpoch {
         /// The epoch that the group has for it.
         expected: u32,
@@ -29,7 +29,7 @@ pub enum GroupError {
         got: u32,
     },
     /// The heartbeat arrived after a later one.
-    #[error("heartbeat {got} of the member came after {last}")]
+    #[error("the member's heartbeat {got} arrived after heartbeat {last}")]
     Overtaken {
         /// Number of the later one.
         last: u64,
@@ -37,7 +37,7 @@ pub enum GroupError {
         got: u64,
     },
     /// A commit under an earlier epoch: send a heartbeat first.
-    #[error("the member is at epoch {expected}, and the commit is of {got}")]
+    #[error("the member epoch is {expected}, but the commit has {got}")]
     StaleMemberEpoch {
         /// The member's epoch.
         expected: u32,
@@ -45,7 +45,7 @@ pub enum GroupError {
         got: u32,
     },
     /// Another live member has this instance id.
-    #[error("instance {instance_id} is member {member}, which has not left")]
+    #[error("instance {instance_id} is in use by member {member}, which has not left")]
     UnreleasedInstance {
         /// The name both use.
         instance_id: String,
@@ -53,7 +53,7 @@ pub enum GroupError {
         member: MemberId,
     },
     /// Another member has taken over this instance id.
-    #[error("instance {instance_id} is another member now")]
+    #[error("instance {instance_id} now belongs to another member")]
     FencedInstance {
         /// The name both use.
         instance_id: String,
@@ -65,13 +65,13 @@ pub enum GroupError {
         members: usize,
     },
     /// The group has as many members as it may.
-    #[error("the group has {limit} members, which is as many as it may have")]
+    #[error("the group has reached its limit of {limit} members")]
     Full {
         /// Most members of a group.
         limit: usize,
     },
     /// There is no such partition.
-    #[error("there is no partition {partition} of topic {topic}")]
+    #[error("partition {partition} of topic {topic} does not exist")]
     UnknownPartition {
         /// The topic's name in the request.
         topic: String,
@@ -79,7 +79,7 @@ pub enum GroupError {
         partition: u32,
     },
     /// Too much metadata for one offset, or for all of a commit.
-    #[error("metadata of {got} bytes, at most {limit} may come with {with}")]
+    #[error("metadata of {got} bytes exceeds the limit of {limit} for {with}")]
     MetadataTooLarge {
         /// Its length in bytes.
         got: usize,
@@ -90,8 +90,8 @@ pub enum GroupError {
     },
     /// More records than can be written at once.
     #[error(
-        "this would change {got} bytes of what is remembered of the group, at most {limit} \
-         can change at once: fewer members, or fewer topics"
+        "this would change {got} bytes of group state, but the limit for one write is {limit}; \
+         use fewer members or fewer topics"
     )]
     TooLarge {
         /// Their length in bytes.

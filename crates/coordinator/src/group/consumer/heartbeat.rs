@@ -168,11 +168,11 @@ impl Groups {
         known: Known<'_>,
     ) -> Result<MemberRecord, GroupError> {
         if beat.subscription.is_none() {
-            let what = "a member that joins says what it subscribes to";
+            let what = "a joining member must specify its subscription";
             return Err(GroupError::Invalid(what.to_owned()));
         }
         if beat.owned.as_ref().is_some_and(|owned| !owned.is_empty()) {
-            let what = "a member that joins owns nothing yet";
+            let what = "a joining member must not own partitions";
             return Err(GroupError::Invalid(what.to_owned()));
         }
         let limit = self.options.max_members;
@@ -208,7 +208,8 @@ impl Groups {
             return Ok(self.without(&beat.group, std::slice::from_ref(&beat.member), topics, now));
         }
         if member.record.instance_id.is_none() {
-            let what = "only a member with an instance id can be back later: leave instead";
+            let what =
+                "only a member with an instance id can leave temporarily; leave the group instead";
             return Err(GroupError::Invalid(what.to_owned()));
         }
         let sequence = beat.sequence.max(member.current.sequence);

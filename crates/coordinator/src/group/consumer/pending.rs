@@ -50,7 +50,8 @@ impl Groups {
         pending.coordinator_epoch = pending.coordinator_epoch.max(of.coordinator_epoch);
         pending.offsets.extend(commits.into_iter().map(|commit| offset_record(group, commit, now)));
         if pending.offsets.len() > MAX_PENDING {
-            let message = format!("a transaction commits at most {MAX_PENDING} offsets of a group");
+            let message =
+                format!("a transaction can commit at most {MAX_PENDING} offsets per group");
             return Err(GroupError::Invalid(message));
         }
         Ok(vec![Record::Pending(id.clone(), of.producer_id, Some(pending))])

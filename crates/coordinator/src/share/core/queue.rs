@@ -56,8 +56,8 @@ pub enum Verdict {
 
 /// The lease is over, or never was.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("delivery {} of the job at offset {} is over: it took longer than its lease, or another \
-         worker has it", .0.deliveries, .0.offset)]
+#[error("delivery {} of the job at offset {} has ended: its lease expired, or another worker \
+         acquired the job", .0.deliveries, .0.offset)]
 pub struct NotLeased(pub Leased);
 
 #[derive(Clone, Copy, Debug)]

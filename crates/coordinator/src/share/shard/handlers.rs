@@ -121,5 +121,5 @@ impl ShareShard {
 }
 
 pub(super) fn unknown_group(id: &GroupId) -> ApiError {
-    ApiError::new(R::UnknownGroup, format!("there is no share group `{id}`"))
+    ApiError::new(R::UnknownGroup, format!("share group `{id}` does not exist"))
 }

@@ -12,7 +12,7 @@ pub enum TransactionError {
     #[error("{0}")]
     Invalid(String),
     /// A transaction may not take so long.
-    #[error("a transaction timeout of {got} ms, expected 1 to {most}")]
+    #[error("the transaction timeout is {got} ms, expected 1 to {most}")]
     InvalidTimeout {
         /// What was asked for.
         got: u32,
@@ -20,26 +20,26 @@ pub enum TransactionError {
         most: u32,
     },
     /// Nobody has begun with this id, or it was forgotten.
-    #[error("nobody has this transactional id")]
+    #[error("unknown transactional id")]
     UnknownId,
     /// This coordinator knows as many as it may.
-    #[error("{limit} transactional ids are known already: those that nobody uses are forgotten")]
+    #[error("the limit of {limit} transactional ids is reached; unused ids expire")]
     Full {
         /// Most transactional ids of a partition.
         limit: usize,
     },
     /// Nobody has begun with this id, or it was forgotten, or it has another producer id: begin
     /// again.
-    #[error("the transactional id has no producer of this producer id")]
+    #[error("the producer id does not match the transactional id")]
     UnknownProducer,
     /// Another producer has begun with the same id. This one has to stop.
     #[error("another producer has taken over the transactional id")]
     Fenced,
     /// Begin again, and repeat the transaction.
-    #[error("the transaction took longer than its timeout, and was aborted")]
+    #[error("the transaction timed out and was aborted")]
     TimedOut,
     /// Ask again.
-    #[error("the transaction before is not complete yet")]
+    #[error("the previous transaction is still completing")]
     Concurrent,
     /// There is nothing to commit, or it has ended in the other way.
     #[error("there is no open transaction to {0}")]
@@ -83,6 +83,6 @@ pub(super) fn check_id(id: &TransactionalId) -> Result<(), TransactionError> {
         return Ok(());
     }
     let got = id.len();
-    let message = format!("a transactional id of {got} bytes, expected 1 to {MAX_ID_BYTES}");
+    let message = format!("the transactional id has {got} bytes, expected 1 to {MAX_ID_BYTES}");
     Err(TransactionError::Invalid(message))
 }
