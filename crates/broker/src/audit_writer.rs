@@ -32,7 +32,7 @@ pub(crate) async fn run(partitions: Partitions, mut events: EventQueue) {
         }
         while let Err(error) = write(&partitions, records.clone()).await {
             if !error.is_retriable() && !error.is_indefinite() {
-                tracing::warn!("events are not in `{AUDIT_TOPIC}`: {error}");
+                tracing::warn!("failed to write events to `{AUDIT_TOPIC}`: {error}");
                 break;
             }
             tokio::time::sleep(RETRY_BACKOFF).await;

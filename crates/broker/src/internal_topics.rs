@@ -39,7 +39,7 @@ pub(crate) async fn ensure_with(
     }
     let image = metadata.current_image(deadline).boxed().await?;
     if image.topic_by_name(name).is_none() {
-        let message = format!("`{name}` was created, and is not there");
+        let message = format!("`{name}` was created but is not in the metadata");
         return Err(ApiError::new(R::CoordinatorNotAvailable, message));
     }
     Ok(image)

@@ -208,7 +208,8 @@ impl QuotaAccount {
         let id = self.with_ledger(|_, payer, _| payer.to_owned()).unwrap_or_default();
         let quota = quota.as_str();
         let message = format!(
-            "client id {id:?} did not wait when it was above its {quota} of {per_second} on this node"
+            "client id {id:?} ignored throttling after exceeding its {quota} of {per_second} on \
+             this node"
         );
         ApiError::new(ErrorReason::Overloaded, message)
             .with("quota", quota)

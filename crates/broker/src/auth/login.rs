@@ -221,7 +221,7 @@ fn failed(message: impl Into<String>) -> ApiError {
 /// The same error for every cause, so that it does not reveal which users exist.
 #[must_use]
 pub fn invalid_credentials() -> ApiError {
-    failed("the user or the password is wrong")
+    failed("invalid username or password")
 }
 
 /// A SCRAM login in progress.

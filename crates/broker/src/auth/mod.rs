@@ -233,7 +233,7 @@ impl Authorizer {
         self.check_joined()?;
         let (action, name) = (format!("{operation} {on}"), principal.name());
         let message = match principal.is_anonymous() {
-            true => format!("without a login nobody may {action}"),
+            true => format!("anonymous clients may not {action}"),
             false => format!("user `{name}` may not {action}"),
         };
         let error = ApiError::new(ErrorReason::AccessDenied, message)

@@ -67,8 +67,7 @@ impl Tokens {
             if self.cache.lock().keys.is_some() {
                 return ApiError::new(ErrorReason::AuthenticationFailed, error.to_string());
             }
-            let message =
-                "tokens cannot be checked: the identity provider's keys are not known yet";
+            let message = "cannot verify tokens: the identity provider's keys are not loaded yet";
             ApiError::new(ErrorReason::RequestTimedOut, message)
                 .with_retry_after(MIN_REFRESH_INTERVAL)
         })
@@ -100,7 +99,7 @@ impl Tokens {
                 cache.published = keys.fingerprints().map(kept).collect();
                 cache.keys = Some(Arc::new(keys));
             }
-            Err(error) => tracing::warn!("keys of the identity provider: {error:#}"),
+            Err(error) => tracing::warn!("failed to load the identity provider's keys: {error:#}"),
         }
     }
 }

@@ -52,7 +52,7 @@ impl LimitedListener {
                     return Poll::Ready((ClientStream { stream, connection }, from));
                 }
                 Err(error) => {
-                    tracing::warn!(%error, "a connection was not accepted");
+                    tracing::warn!(%error, "failed to accept a connection");
                     self.backoff = Some(Box::pin(tokio::time::sleep(ACCEPT_BACKOFF)));
                 }
             }

@@ -37,9 +37,8 @@ impl Operation for FindCoordinator {
         let found = id.and_then(|id| {
             Some((Arc::clone(catalog.leader(id)?), catalog.partition(id)?.leader_epoch))
         });
-        found.ok_or_else(|| {
-            ApiError::new(R::CoordinatorNotAvailable, "there is no coordinator at the moment")
-        })
+        found
+            .ok_or_else(|| ApiError::new(R::CoordinatorNotAvailable, "no coordinator is available"))
     }
 }
 

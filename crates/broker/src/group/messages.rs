@@ -48,7 +48,7 @@ pub(super) fn heartbeat(
     let assignor = |name: String| {
         Assignor::from_name(&name).ok_or_else(|| {
             let known = Assignor::ALL.map(Assignor::name).join(", ");
-            ApiError::invalid(format!("there is no assignor `{name}`, expected one of {known}"))
+            ApiError::invalid(format!("unknown assignor `{name}`, expected one of {known}"))
         })
     };
     Ok(Heartbeat {
@@ -81,7 +81,7 @@ fn subscription(
     let pattern = requested.pattern.filter(|pattern| !pattern.is_empty());
     if requested.topics.is_empty() && pattern.is_none() {
         return Err(ApiError::invalid(
-            "a subscription names topics, or a pattern, or both".to_owned(),
+            "a subscription must specify topics, a pattern, or both".to_owned(),
         ));
     }
     for name in &requested.topics {
@@ -114,7 +114,7 @@ pub fn topic_id(bytes: &[u8]) -> Result<Option<TopicId>, ApiError> {
         return Ok(None);
     }
     let wrong_length =
-        || ApiError::invalid(format!("a topic id has 16 bytes, not {}", bytes.len()));
+        || ApiError::invalid(format!("a topic id must be 16 bytes, got {}", bytes.len()));
     TopicId::from_wire(bytes).map(Some).ok_or_else(wrong_length)
 }
 
@@ -123,7 +123,7 @@ pub(super) fn partition_ids(
 ) -> Result<BTreeSet<PartitionId>, ApiError> {
     let mut all = BTreeSet::new();
     for listed in topics {
-        let missing = || ApiError::invalid("a topic id has 16 bytes, not 0".to_owned());
+        let missing = || ApiError::invalid("a topic id must be 16 bytes, got 0".to_owned());
         let topic = topic_id(&listed.topic_id)?.ok_or_else(missing)?;
         all.extend(listed.partitions.iter().map(|index| PartitionId { topic, index: *index }));
     }

@@ -39,7 +39,7 @@ pub(crate) async fn offsets_partition(
     check_group(group)?;
     let image = internal_topics::ensure(&call.broker.metadata, GROUPS_TOPIC, call.deadline).await?;
     GroupCoordinator::partition_of(&image, group)
-        .ok_or_else(|| ApiError::new(R::CoordinatorNotAvailable, "there are no groups yet"))
+        .ok_or_else(|| ApiError::new(R::CoordinatorNotAvailable, "no groups exist yet"))
 }
 
 /// Awaits a request to this node's coordinator of a group, until the deadline.

@@ -28,7 +28,7 @@ impl Decompression {
         work: impl FnOnce() -> T + Send + 'static,
     ) -> Result<T, ApiError> {
         let internal = |error: &dyn std::fmt::Display| {
-            ApiError::new(ErrorReason::Internal, format!("records were not unpacked: {error}"))
+            ApiError::new(ErrorReason::Internal, format!("failed to decompress records: {error}"))
         };
         let _permit = self.0.acquire().await.map_err(|closed| internal(&closed))?;
         ottla_host::blocking(work).await.map_err(|error| internal(&error))

@@ -183,7 +183,7 @@ async fn fetch(
 }
 
 fn not_reading() -> ApiError {
-    let message = "this connection has not read the responses that wait for it";
+    let message = "this connection has too many unread responses";
     ApiError::new(ErrorReason::Overloaded, message).with_retry_after(BUDGET_BACKOFF)
 }
 

@@ -33,7 +33,7 @@ use std::cmp::Ordering;
 
 fn check_not_internal(topic: &str) -> Result<(), ApiError> {
     if is_internal_topic(topic) {
-        let message = format!("`{topic}` is internal: only nodes change what is in it");
+        let message = format!("`{topic}` is internal: only nodes can modify its records");
         return Err(ApiError::new(ErrorReason::InvalidTopicName, message));
     }
     Ok(())

@@ -131,7 +131,7 @@ impl Partitions {
         match self.replicas.images().borrow().topic_by_name(topic) {
             Some(found) if found.id != expected => {
                 let message =
-                    format!("topic {topic:?} was deleted, and is another one now than was read");
+                    format!("topic {topic:?} was deleted and recreated since it was read");
                 Err(ApiError::new(R::UnknownTopic, message).with("topic_id_now", found.id))
             }
             _ => Ok(()),

@@ -23,7 +23,7 @@ impl Format {
         match PayloadFormat::try_from(number) {
             Ok(PayloadFormat::Unspecified | PayloadFormat::Records) => Ok(Self::Records),
             Ok(PayloadFormat::RecordBatches) => Ok(Self::Batches),
-            Err(_) => Err(ApiError::invalid(format!("payload format {number} is unknown"))),
+            Err(_) => Err(ApiError::invalid(format!("unknown payload format {number}"))),
         }
     }
 }
@@ -51,7 +51,8 @@ pub(crate) fn batch(
     };
     let batch = ValidBatch::new(bytes, MAX_BATCH_BYTES).map_err(format_error)?;
     if batch.header().is_transactional() != in_transaction {
-        let message = "a batch of a transaction comes with its transactional id, and no other does";
+        let message =
+            "a transactional id is required for transactional batches and not allowed for others";
         return Err(ApiError::invalid(message));
     }
     Ok(batch)
@@ -64,8 +65,8 @@ fn producer_sequence(given: v1::ProducerPlace) -> Result<ProducerSequence, ApiEr
             Ok(ProducerSequence { id, epoch, base_sequence })
         }
         _ => {
-            let message = "a producer's id, epoch and sequence are not negative, its epoch at most \
-                        32767";
+            let message = "producer id, epoch and sequence must not be negative, and the epoch \
+                           must be at most 32767";
             Err(ApiError::invalid(message))
         }
     }

@@ -61,7 +61,7 @@ impl Operation for Produce {
             Ok(v1::Acks::Leader) => (Acks::Leader, true),
             Ok(v1::Acks::None) => (Acks::Leader, false),
             Err(_) => {
-                let message = format!("acks {acks} is unknown: none, leader or all");
+                let message = format!("unknown acks {acks}; expected none, leader or all");
                 return Err(ApiError::new(ErrorReason::InvalidAcks, message));
             }
         };

@@ -134,7 +134,8 @@ impl Operation for v1::CancelJobsRequest {
                 (ranges.map(|(partition, range)| (partition, range.end)).collect(), true)
             }
             _ => {
-                let message = "partition and offset name one job: give both, or none for all";
+                let message =
+                    "set both partition and offset to select one job, or neither to select all";
                 return Err(ApiError::invalid(message));
             }
         };
@@ -244,7 +245,7 @@ fn check_no_cycle(
         Some(topic) => Err(ApiError::new(
             R::InvalidConfig,
             format!(
-                "dead letters in {topic:?} would be this queue's jobs again: use another topic"
+                "dead letters in {topic:?} would become this queue's jobs again; use another topic"
             ),
         )),
         None => Ok(()),

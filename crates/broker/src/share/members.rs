@@ -132,7 +132,7 @@ pub(super) async fn acknowledge(
     match send(call, &key.group, request).await {
         Ok(response) => {
             let lost = partitions.into_iter().zip(response.held).filter(|(_, held)| !held);
-            lost.map(|(id, _)| (id, ApiError::new(R::JobNotLeased, "the lease has ended")))
+            lost.map(|(id, _)| (id, ApiError::new(R::JobNotLeased, "the lease has expired")))
                 .collect()
         }
         Err(error) => partitions.into_iter().map(|id| (id, error.clone())).collect(),

@@ -36,7 +36,7 @@ pub(crate) struct Shares {
 }
 
 fn partition_of(image: &Image, topic: &str, index: u32) -> Result<PartitionId, ApiError> {
-    let unknown = || ApiError::new(R::UnknownTopic, format!("there is no topic {topic:?}"));
+    let unknown = || ApiError::new(R::UnknownTopic, format!("topic {topic:?} does not exist"));
     let topic = image.topic_by_name(topic).ok_or_else(unknown)?;
     if index >= topic.partitions {
         let (name, count) = (&topic.name, topic.partitions);

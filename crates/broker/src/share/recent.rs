@@ -52,7 +52,7 @@ impl Recent {
         }
         let Records { records, next, .. } = read.await?;
         if next <= offset {
-            return Err(ApiError::new(R::OffsetNotAvailable, "the record is not there yet"));
+            return Err(ApiError::new(R::OffsetNotAvailable, "the record is not available yet"));
         }
         self.insert(id, offset..next, records);
         Ok(self.find(id, offset).flatten())

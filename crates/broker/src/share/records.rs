@@ -71,7 +71,7 @@ impl JobLog for JobRecords {
                 let Err(error) = this.write(&letter).await else { return true };
                 let DeadLetter { group, partition, lease, .. } = &letter;
                 let offset = lease.offset;
-                tracing::warn!(%group, %partition, offset, %error, "a dead letter is not written");
+                tracing::warn!(%group, %partition, offset, %error, "failed to write a dead letter");
                 sleep(backoff).await;
             }
             false

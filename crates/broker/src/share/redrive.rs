@@ -186,7 +186,7 @@ impl Redrive<'_> {
 
     /// Writes the job of a letter, marked so that only this queue takes it.
     async fn write(&self, name: &str, letter: v1::ConsumedRecord) -> Result<(), ApiError> {
-        let unknown = || ApiError::new(R::UnknownTopic, format!("there is no topic {name:?}"));
+        let unknown = || ApiError::new(R::UnknownTopic, format!("topic {name:?} does not exist"));
         let topic = self.image.topic_by_name(name).ok_or_else(unknown)?;
         let retention_ms = u64::try_from(topic.config.retention_ms).ok();
         let retention_ms = retention_ms.filter(|_| topic.config.cleanup_policy.deletes());

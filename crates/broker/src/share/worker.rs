@@ -264,11 +264,11 @@ impl Worker {
         let lost = || match in_doubt {
             false => ApiError::new(
                 R::JobNotLeased,
-                "its lease is over: the job took longer, or another worker has it",
+                "the lease has ended: it expired, or another worker acquired the job",
             ),
             true => ApiError::new(
                 R::LeadershipLost,
-                "the coordinator was lost before it answered: the job may be done",
+                "the coordinator was lost before it responded; the job may have been acknowledged",
             ),
         };
         (acquired.held.iter().map(|held| (!held).then(lost)).collect(), acquired.deliveries)
@@ -300,7 +300,12 @@ impl Worker {
         loop {
             match self.broker.shares.records.one(partition, offset).await {
                 Ok(None) => {
-                    tracing::warn!(group = %self.group, %partition, offset, "a job is deleted");
+                    tracing::warn!(
+                        group = %self.group,
+                        %partition,
+                        offset,
+                        "the job's record was deleted"
+                    );
                     let (mut errors, _) =
                         self.acknowledge(vec![acknowledgement(acquired, Verdict::Accept)], 0).await;
                     return errors.pop().flatten().map_or(Ok(None), Err);

@@ -82,7 +82,7 @@ impl Operation for v1::PauseCommitsRequest {
     async fn execute(self, call: Call<'_>) -> Result<Self::Response, ApiError> {
         let Self { pause_ms } = self;
         if pause_ms > MAX_PAUSE_MS {
-            let message = format!("a pause of {pause_ms} ms, expected at most {MAX_PAUSE_MS}");
+            let message = format!("the pause is {pause_ms} ms, expected at most {MAX_PAUSE_MS}");
             return Err(ApiError::invalid(message));
         }
         let until = Instant::now() + Duration::from_millis(pause_ms.into());

@@ -73,7 +73,7 @@ impl Transactions {
         deadline: Instant,
     ) -> Result<ValidBatch, ApiError> {
         let Some(producer) = batch.header().producer() else {
-            let message = "a batch in a transaction has a producer id";
+            let message = "a transactional batch must have a producer id";
             return Err(ApiError::invalid(message));
         };
         let producer = Producer { id: producer.id, epoch: producer.epoch };

@@ -116,7 +116,7 @@ impl Markers {
     ) -> BTreeSet<PartitionId> {
         let written = partitions.into_iter().map(|id| async move {
             let written = timeout(TIMEOUT, self.write_to(marker, id)).await;
-            let late = || ApiError::new(R::RequestTimedOut, "it takes long");
+            let late = || ApiError::new(R::RequestTimedOut, "writing the marker timed out");
             let error = written.unwrap_or_else(|_| Err(late())).err()?;
             tracing::debug!(partition = %id, %error, "a marker is not written yet");
             Some(id)
@@ -126,14 +126,15 @@ impl Markers {
 
     async fn write_to(&self, marker: Marker, id: PartitionId) -> Result<(), ApiError> {
         let image = self.metadata.image();
-        let unknown = || ApiError::new(R::UnknownPartition, "this node does not know it");
+        let unknown =
+            || ApiError::new(R::UnknownPartition, "the partition is unknown to this node");
         let topic = &image.topics.get(&id.topic).ok_or_else(unknown)?.name;
         if topic == GROUPS_TOPIC {
             return self.groups.end_transaction(id, marker).await;
         }
         let status = self.replicas.status(id);
         let leading = status.as_ref().and_then(LocalPartition::leading);
-        let not_leader = || ApiError::new(R::NotLeader, "this node does not lead it");
+        let not_leader = || ApiError::new(R::NotLeader, "this node does not lead the partition");
         let leader_epoch = Some(leading.ok_or_else(not_leader)?.leader_epoch);
         let deadline = Instant::now() + TIMEOUT;
         let options = ProduceOptions { leader_epoch, ..ProduceOptions::new(Acks::All, deadline) };

@@ -78,7 +78,7 @@ impl Operation for AddPartitions {
         let (catalog, mut ids) = (call.broker.catalog(), BTreeSet::new());
         let mut resolve = |(topic, index): &(String, u32)| {
             call.context.authorize(&Permission::topic(Write, topic))?;
-            let message = || format!("there is no partition {topic}-{index}");
+            let message = || format!("partition {topic}-{index} does not exist");
             let unknown = || ApiError::new(ErrorReason::UnknownPartition, message());
             Ok(ids.insert(catalog.partition_id(topic, *index).ok_or_else(unknown)?))
         };

@@ -43,6 +43,6 @@ impl ProducerIdSource for ProducerIds {
 }
 
 fn timed_out() -> ApiError {
-    let message = "the controller gave this node no producer ids in time";
+    let message = "timed out waiting for producer ids from the controller";
     ApiError::new(ErrorReason::ControllerNotAvailable, message)
 }
