@@ -61,7 +61,7 @@ fn init(request: v1::InitTransactionsRequest) -> Result<InitTransactions, ApiErr
 }
 
 fn end(request: v1::EndTransactionRequest) -> Result<EndTransaction, ApiError> {
-    let missing = || ApiError::invalid("the request names no producer");
+    let missing = || ApiError::invalid("the request does not specify a producer");
     let end = |identity| End { producer: producer(identity), commit: request.commit, bumps: true };
     let end = request.producer.map(end).ok_or_else(missing);
     Ok(EndTransaction { id: request.transactional_id.into(), end, routing: Routing::Forward })

@@ -40,7 +40,7 @@ pub(crate) fn with_reservation<T>(
 pub(crate) struct Limited<S>(pub(crate) S);
 
 fn too_many_requests(most: usize) -> Status {
-    let message = format!("{most} requests of this connection are open already");
+    let message = format!("this connection has reached its limit of {most} open requests");
     ApiError::new(ErrorReason::Overloaded, message)
         .with("max_requests_per_connection", most)
         .with_retry_after(RETRY_BACKOFF)

@@ -124,8 +124,9 @@ fn list_offset(request: v1::ListOffsetsRequest) -> Result<ListOffset, ApiError> 
         Ok(v1::OffsetPosition::Offset) => OffsetPosition::Offset(request.offset),
         Ok(v1::OffsetPosition::Unspecified) | Err(_) => {
             let position = request.position;
-            let message =
-                format!("position {position} is unknown: earliest, latest, timestamp or offset");
+            let message = format!(
+                "unknown position {position}; expected earliest, latest, timestamp or offset"
+            );
             return Err(ApiError::invalid(message));
         }
     };
@@ -144,7 +145,7 @@ fn isolation(level: i32) -> Result<Isolation, ApiError> {
         }
         Ok(v1::IsolationLevel::ReadCommitted) => Ok(Isolation::ReadCommitted),
         Err(_) => {
-            let message = format!("isolation level {level} is unknown");
+            let message = format!("unknown isolation level {level}");
             Err(ApiError::invalid(message))
         }
     }

@@ -98,12 +98,12 @@ async fn reject(
     responses: &Sender,
 ) -> Result<(), Status> {
     broker.metrics().failed(RequestKind::Produce, &error);
-    let gone = |_| Status::cancelled("the caller is gone");
+    let gone = |_| Status::cancelled("the client disconnected");
     responses.send(Ok(response(id, Err(error)))).await.map_err(gone)
 }
 
 fn too_many() -> ApiError {
-    let message = format!("{MAX_IN_FLIGHT} requests of this stream wait for their answer");
+    let message = format!("this stream already has {MAX_IN_FLIGHT} requests in flight");
     ApiError::new(ErrorReason::Overloaded, message).with_retry_after(RETRY_BACKOFF)
 }
 
