@@ -80,7 +80,7 @@ fn validate(filter: &AclsFilter) -> Result<(), ApiError> {
         || !is_known(filter.permission_type, Permission::of_code(filter.permission_type).is_some())
         || !matches!(filter.pattern_type, ANY..=4)
     {
-        let message = "the filter has a number that is not known here";
+        let message = "the filter contains an unknown enum value";
         return Err(ApiError::invalid(message));
     }
     Ok(())
@@ -108,7 +108,7 @@ fn matches_filter(filter: &AclsFilter, acl: &Acl) -> bool {
 }
 
 fn created(creation: AclCreation) -> Result<Acl, ApiError> {
-    let unknown = |what: &str| ApiError::invalid(format!("{what} is not known here"));
+    let unknown = |what: &str| ApiError::invalid(format!("{what} is not supported"));
     let user = creation.principal.strip_prefix(USER);
     let acl = Acl {
         kind: ResourceKind::of_code(creation.resource_type).ok_or_else(|| unknown("the type"))?,

@@ -194,7 +194,7 @@ fn target(kind: i8, name: &str) -> Result<ConfigTarget, ApiError> {
 
 /// `None` for the whole cluster.
 fn node(name: &str) -> Result<Option<NodeId>, ApiError> {
-    let wrong = || ApiError::invalid(format!("a broker has a number, not `{name}`"));
+    let wrong = || ApiError::invalid(format!("a broker id must be a number, got `{name}`"));
     let number = (!name.is_empty()).then(|| name.parse().map_err(|_| wrong()));
     Ok(number.transpose()?.map(NodeId))
 }
@@ -247,7 +247,7 @@ fn edits(
             (APPEND, Some(item)) => ConfigEdit::Append(item),
             (SUBTRACT, Some(item)) => ConfigEdit::Subtract(item),
             (operation, _) => {
-                let message = format!("operation {operation} on {name} without a value");
+                let message = format!("operation {operation} on {name} is unknown or has no value");
                 return Err(ApiError::invalid(message));
             }
         };

@@ -45,15 +45,15 @@ const MAX_ANONYMOUS_REQUEST_BYTES: usize = 512 * 1024;
 enum CloseReason {
     #[error("{0}")]
     Io(#[from] io::Error),
-    #[error("not Kafka's protocol: {0}")]
+    #[error("malformed Kafka request: {0}")]
     Malformed(#[from] Malformed),
-    #[error("a request of {0} bytes, which is too large")]
+    #[error("a request of {0} bytes is too large")]
     TooLarge(i32),
-    #[error("a write that waits for no answer was refused")]
+    #[error("a produce request with acks=0 was rejected")]
     ProduceRejected,
-    #[error("an answer that is too long")]
+    #[error("the response is too large")]
     ResponseTooLarge,
-    #[error("a login is missing, has failed or has ended")]
+    #[error("authentication is missing, failed or expired")]
     Unauthenticated,
 }
 

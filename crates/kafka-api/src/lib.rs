@@ -129,7 +129,7 @@ fn split_duplicates<T, N: Ord + Clone>(
 
 /// The error for a duplicated name.
 fn repeated() -> ApiError {
-    ApiError::invalid("the request names it more than once")
+    ApiError::invalid("duplicate entry in the request")
 }
 
 /// Converts a request's timeout to a deadline.

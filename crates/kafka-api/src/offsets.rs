@@ -56,7 +56,7 @@ impl Handler {
             MAX_TIMESTAMP => OffsetPosition::MaxTimestamp,
             0.. => OffsetPosition::Timestamp(requested.timestamp),
             other => {
-                let message = format!("offsets are not found by {other}");
+                let message = format!("offset lookup by timestamp {other} is not supported");
                 return Err(ApiError::new(R::FeatureLevelTooLow, message));
             }
         };

@@ -47,7 +47,9 @@ impl Handler {
             -1 => Ok(v1::Acks::All),
             0 => Ok(v1::Acks::None),
             1 => Ok(v1::Acks::Leader),
-            acks => Err(ApiError::new(R::InvalidAcks, format!("acks are -1, 0 or 1, not {acks}"))),
+            acks => {
+                Err(ApiError::new(R::InvalidAcks, format!("acks must be -1, 0 or 1, got {acks}")))
+            }
         };
         let transactional_id = request.transactional_id.unwrap_or_default();
         let mut pending = Vec::new();

@@ -65,26 +65,26 @@ impl Handler {
     ) -> Result<(), ApiError> {
         let invalid = |message: String| ApiError::invalid(message);
         let [QuotaEntity { entity_type, name }] = entity else {
-            return Err(invalid("a quota is for one client id or one user".to_owned()));
+            return Err(invalid("a quota must apply to one client id or one user".to_owned()));
         };
         let id = match (&**entity_type, name) {
             (CLIENT_ID, Some(id)) if !id.starts_with(ClientQuotas::USER) => id.clone(),
             (CLIENT_ID, None) => ClientQuotas::OTHERS.to_owned(),
             (USER, Some(user)) => format!("{}{user}", ClientQuotas::USER),
-            _ => return Err(invalid(format!("there are no quotas for this {entity_type}"))),
+            _ => return Err(invalid(format!("quotas are not supported for this {entity_type}"))),
         };
         let mut changes = Vec::new();
         for QuotaOperation { key, value: Double(value), remove } in ops {
             let quota = Quota::ALL.into_iter().find(|quota| quota.as_str() == key);
             let quota = quota.ok_or_else(|| {
                 let known = Quota::ALL.map(Quota::as_str).join(", ");
-                invalid(format!("there is no quota `{key}`, expected one of {known}"))
+                invalid(format!("unknown quota `{key}`, expected one of {known}"))
             })?;
             let number = match value {
                 _ if *remove => None,
                 value if *value >= UNLIMITED => Some(0),
                 value if *value >= 1.0 => Some(*value as u64),
-                _ => return Err(invalid(format!("a {key} of {value}, expected more than 0"))),
+                _ => return Err(invalid(format!("{key} is {value}, expected more than 0"))),
             };
             changes.push((quota, number));
         }

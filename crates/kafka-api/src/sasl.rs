@@ -66,7 +66,7 @@ impl Sasl {
     ) -> Result<Step, ApiError> {
         match (self.chosen, self.scram_login.take()) {
             (None, _) => {
-                let message = "a login begins with the choice of a mechanism";
+                let message = "authentication must start with a SASL handshake";
                 Err(ApiError::invalid(message))
             }
             (Some(Mechanism::Plain), _) => {

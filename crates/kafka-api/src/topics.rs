@@ -37,7 +37,7 @@ impl Handler {
     ) -> Result<CreatedTopic, ApiError> {
         let has_assignments = !topic.assignments.is_empty();
         if has_assignments && (topic.num_partitions, topic.replication_factor) != (-1, -1) {
-            let message = "the assignments say how many partitions and replicas there are";
+            let message = "with assignments, the partition count and replication factor must be -1";
             return Err(ApiError::invalid(message));
         }
         let assignment =

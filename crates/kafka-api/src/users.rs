@@ -27,8 +27,10 @@ impl Handler {
             requested.extend(known.keys().map(|name| (name.clone(), 1)));
         }
         let describe = |(user, times): (String, usize)| match (known.get(&user), times) {
-            (_, 2..) => rejected(user, ErrorCode::DuplicateResource, "it is asked for twice"),
-            (None, _) => rejected(user, ErrorCode::ResourceNotFound, "it has no password"),
+            (_, 2..) => {
+                rejected(user, ErrorCode::DuplicateResource, "duplicate user in the request")
+            }
+            (None, _) => rejected(user, ErrorCode::ResourceNotFound, "the user has no password"),
             (Some(found), _) => {
                 DescribedUser { credential_infos: found.clone(), user, ..Default::default() }
             }
@@ -68,11 +70,11 @@ impl Handler {
         let mut mechanisms: Vec<i8> = set.iter().map(|one| one.mechanism).collect();
         mechanisms.extend(&forget);
         if mechanisms.iter().any(|code| Mechanism::of_code(*code).is_none()) {
-            return fail(ErrorCode::UnsupportedSaslMechanism, "the mechanism is not known here");
+            return fail(ErrorCode::UnsupportedSaslMechanism, "unknown SCRAM mechanism");
         }
         mechanisms.sort_unstable();
         if mechanisms.windows(2).any(|two| two[0] == two[1]) {
-            return fail(ErrorCode::DuplicateResource, "a mechanism is changed twice");
+            return fail(ErrorCode::DuplicateResource, "the request changes a mechanism twice");
         }
         let iterations = MIN_ITERATIONS as i32..=MAX_ITERATIONS as i32;
         if set.iter().any(|one| !iterations.contains(&one.iterations)) {
@@ -83,7 +85,7 @@ impl Handler {
         if !forget.is_empty() {
             let known = self.credentials().await.map_err(failed)?.remove(name).unwrap_or_default();
             if !forget.iter().all(|mechanism| known.iter().any(|one| one.mechanism == *mechanism)) {
-                return fail(ErrorCode::ResourceNotFound, "there is no such password to delete");
+                return fail(ErrorCode::ResourceNotFound, "the password to delete does not exist");
             }
         }
         let password = |one: ScramCredentialUpsertion| v1::ScramPassword {

@@ -92,7 +92,7 @@ impl Handler {
             (None, Some(known)) if member_epoch > 0 => known.topics.clone(),
             (None, _) => {
                 self.call(CheckShareGroup(key.group, BTreeSet::new())).await?;
-                return Err(ApiError::new(R::UnknownMember, "join the group again"));
+                return Err(ApiError::new(R::UnknownMember, "rejoin the group"));
             }
         };
         let assignment = self.call(JoinShareGroup(key.clone(), topics.clone())).await?;
