@@ -22,7 +22,7 @@ const MAX_NAME_BYTES: usize = 255;
 
 /// A word that is none of those that are known.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("`{word}` is none of {known}")]
+#[error("`{word}` is not one of {known}")]
 pub struct Unknown {
     word: String,
     known: String,
@@ -205,7 +205,7 @@ impl Acl {
         let is_all = *pattern == Pattern::Literal && name == ANYBODY;
         let is_legal = |c: char| c.is_ascii_alphanumeric() || matches!(c, '.' | '_' | '-');
         Err(if [name, user, host].iter().any(|one| !(1..=MAX_NAME_BYTES).contains(&one.len())) {
-            format!("an ACL has names of 1 to {MAX_NAME_BYTES} bytes, or `*`")
+            format!("names in an ACL must be 1 to {MAX_NAME_BYTES} bytes, or `*`")
         } else if host != ANYBODY && Hosts::parse(host).is_none() {
             format!("host {host:?}: expected an IP address, a range such as 10.0.0.0/8, or `*`")
         } else if let Some(bare) = user.strip_prefix("User:") {
@@ -213,7 +213,8 @@ impl Acl {
         } else if is_all {
             return Ok(());
         } else if name == ANYBODY {
-            "no name begins with `*`: for all of a kind the pattern is literal".to_owned()
+            "`*` cannot be a prefix; to match all resources of a type, use a literal pattern"
+                .to_owned()
         } else if *kind == ResourceKind::Topic && !name.chars().all(is_legal) {
             format!("no topic can be named {name:?}: to match several, use a prefixed pattern")
         } else if *kind == ResourceKind::Cluster && !self.is_about(Resource::CLUSTER) {

@@ -180,10 +180,10 @@ pub fn decoy(key: &[u8], mechanism: Mechanism, user: &str) -> Credential {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Refused {
     /// The message is not one of SCRAM's, or not the next one.
-    #[error("not a message of SCRAM that fits here")]
+    #[error("malformed or unexpected SCRAM message")]
     Malformed,
     /// The name or the password is wrong.
-    #[error("the user or the password is wrong")]
+    #[error("invalid username or password")]
     Wrong,
 }
 

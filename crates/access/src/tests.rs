@@ -71,7 +71,7 @@ fn words_are_read_as_they_are_written() {
         assert_eq!(Operation::of_code(one.code()), Some(*one));
     }
     let unknown = "Drop".parse::<Permission>().expect_err("no permission");
-    assert_eq!(unknown.to_string(), "`Drop` is none of Deny, Allow");
+    assert_eq!(unknown.to_string(), "`Drop` is not one of Deny, Allow");
 }
 
 /// Few names that have much to do with each other.

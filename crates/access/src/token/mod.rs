@@ -59,9 +59,9 @@ pub struct Holder {
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 pub enum Refused {
     /// The provider may have a key by now that it did not have when its keys were read.
-    #[error("no key of the identity provider fits the token")]
+    #[error("no key of the identity provider matches the token")]
     UnknownKey,
-    #[error("the token is refused: {0}")]
+    #[error("the token was rejected: {0}")]
     Wrong(String),
 }
 
@@ -175,13 +175,13 @@ fn holder(
     let ends = match time("exp") {
         Some(Ok(ends)) if ends > now => ends,
         Some(Ok(_)) => return refuse("it has expired".to_owned()),
-        _ => return refuse("`exp` is not a time".to_owned()),
+        _ => return refuse("`exp` is not a timestamp".to_owned()),
     };
     match time("nbf") {
         None => {}
         Some(Ok(begins)) if begins <= now + CLOCK_SKEW_S => {}
         Some(Ok(_)) => return refuse("it is not valid yet".to_owned()),
-        Some(Err(_)) => return refuse("`nbf` is not a time".to_owned()),
+        Some(Err(_)) => return refuse("`nbf` is not a timestamp".to_owned()),
     }
     let claim = &expected.user_claim;
     let Some(Value::String(user)) = claims.get(claim) else {
@@ -199,8 +199,8 @@ fn unsupported_algorithm() -> Refused {
 
 fn wrong(error: jsonwebtoken::errors::Error) -> Refused {
     Refused::Wrong(match error.kind() {
-        ErrorKind::InvalidSignature => "its signature is wrong".to_owned(),
-        ErrorKind::InvalidAudience => "it was made for somebody else (`aud`)".to_owned(),
+        ErrorKind::InvalidSignature => "its signature is invalid".to_owned(),
+        ErrorKind::InvalidAudience => "its audience (`aud`) does not match".to_owned(),
         ErrorKind::InvalidIssuer => "its issuer (`iss`) is not `oauth_issuer` or, without that option, the issuer of its key".to_owned(),
         ErrorKind::Json(error) if error.to_string().contains("unknown variant") => {
             return unsupported_algorithm();

@@ -134,7 +134,7 @@ fn only_signatures_of_the_provider_count() {
     let (provider, stranger) = (Provider::new(), Provider::new());
     let check = |token: &str| provider.keys().check(token, &expected(), NOW_MS);
     let header = json!({"alg": "ES256", "kid": "curve"});
-    let wrong = Refused::Wrong("its signature is wrong".to_owned());
+    let wrong = Refused::Wrong("its signature is invalid".to_owned());
     assert_eq!(check(&stranger.token(&header, &claims())), Err(wrong.clone()));
     let good = provider.token(&header, &claims());
     let (_, signature) = good.rsplit_once('.').expect("three parts");
