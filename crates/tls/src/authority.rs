@@ -87,6 +87,6 @@ fn named(name: &str, hosts: &[String], end: OffsetDateTime) -> Result<Certificat
 /// Refuses what no client could connect to.
 fn check_host(host: &str) -> Result<(), String> {
     let name = host.strip_prefix("*.").unwrap_or(host);
-    let wrong = |_| format!("{host:?}: expected a host's name or address, without a port");
+    let wrong = |_| format!("{host:?}: expected a host name or IP address, without a port");
     ServerName::try_from(name).map(drop).map_err(wrong)
 }

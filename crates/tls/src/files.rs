@@ -149,8 +149,8 @@ fn sections<T: PemObject>(path: &Path, text: &str, expected: &str) -> Result<Vec
 fn key(path: &Path, text: &str) -> Result<PrivateKeyDer<'static>, TlsError> {
     PrivateKeyDer::from_pem_slice(text.as_bytes()).map_err(|_| {
         let message = if text.contains("ENCRYPTED") {
-            "the key is encrypted, and there is nobody to ask for its password: `openssl pkey \
-             -in FILE` writes it without"
+            "the key is encrypted, which is not supported: `openssl pkey -in FILE` writes it \
+             unencrypted"
         } else {
             "expected a private key, which begins with -----BEGIN PRIVATE KEY-----"
         };

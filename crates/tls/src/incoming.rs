@@ -113,7 +113,7 @@ async fn shake_hands(
     if first != HANDSHAKE_RECORD {
         return match plain {
             Plain::Allowed => Ok(Stream::new(stream)),
-            Plain::Refused => Err(io::Error::other("the client does not speak it")),
+            Plain::Refused => Err(io::Error::other("the client did not use TLS")),
         };
     }
     let settings = tls.settings().await;

@@ -39,12 +39,14 @@ impl Network for Outgoing {
             match connector.connect(name, stream).await {
                 Ok(stream) => Ok(Stream::new(stream)),
                 Err(error) if plain == Plain::Allowed => {
-                    tracing::info!("no TLS with {host}:{port}, which is allowed: {error}");
+                    tracing::info!(
+                        "TLS with {host}:{port} failed; falling back to plaintext: {error}"
+                    );
                     network.connect(&host, port).await
                 }
                 Err(error) => {
                     let cause = handshake_cause(&error).unwrap_or_else(|| error.to_string());
-                    let message = format!("no TLS with {host}:{port}: {cause}");
+                    let message = format!("TLS with {host}:{port} failed: {cause}");
                     Err(io::Error::new(error.kind(), message))
                 }
             }

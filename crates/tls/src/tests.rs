@@ -149,7 +149,7 @@ async fn a_host_is_known_by_its_certificate() {
     ask(&network, "10.0.0.1").await.expect("its address");
     let other = why(ask(&network, "node-2").await);
     assert!(
-        other.contains("no TLS with node-2:7401") && other.contains("not valid for"),
+        other.contains("TLS with node-2:7401 failed: ") && other.contains("not valid for"),
         "{other}"
     );
 
@@ -173,7 +173,7 @@ fn a_certificate_is_for_hosts_that_there_can_be() {
     }
     for host in ["", "node-1:7401", "https://node-1", "node 1", "[::1]", "a/b"] {
         let wrong = issue(host).expect("refused");
-        assert!(wrong.contains("expected a host's name"), "{wrong}");
+        assert!(wrong.contains("expected a host name"), "{wrong}");
     }
 }
 
