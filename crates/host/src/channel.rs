@@ -29,7 +29,7 @@ pub enum ConnectError {
     #[error("{0:?} is not a valid host name or IP address")]
     InvalidHost(String),
     /// The connection was not established within the connect timeout.
-    #[error("no answer within {} ms", .0.as_millis())]
+    #[error("no response within {} ms", .0.as_millis())]
     Timeout(Duration),
     /// The root cause of any other failure, such as a refused connection or a TLS error.
     #[error("{0}")]

@@ -74,7 +74,8 @@ impl Names {
                 Err(_elapsed) => return Ok(before),
             }
         };
-        let lost = || Err((io::ErrorKind::Interrupted, format!("the lookup of {host} was lost")));
+        let lost =
+            || Err((io::ErrorKind::Interrupted, format!("the lookup of {host} was aborted")));
         match answered.map_or_else(|_| lost(), |answer| answer.clone().unwrap_or_else(lost)) {
             Ok(found) => Ok(found),
             Err(_) if !before.is_empty() => Ok(before),

@@ -31,7 +31,7 @@ impl Usage {
         };
         let (stat, status) = (read("stat")?, read("status")?);
         let unexpected = || {
-            let what = format!("/proc/{pid}/stat or status is not as proc(5) has it: {stat}");
+            let what = format!("/proc/{pid}/stat or status does not match proc(5): {stat}");
             Error::new(ErrorKind::InvalidData, what)
         };
         Self::parse(&stat, &status).ok_or_else(unexpected)

@@ -18,7 +18,7 @@ enum State<T> {
 
 /// The work panicked.
 #[derive(Debug, thiserror::Error)]
-#[error("blocking work did not end: {0}")]
+#[error("blocking task did not complete: {0}")]
 pub struct WorkLost(#[from] tokio::task::JoinError);
 
 thread_local! {
