@@ -18,7 +18,7 @@ fn split(text: &str) -> Result<(String, u16), String> {
     if text.contains(',') {
         return Err("one address is expected, not a list".to_owned());
     }
-    let (host, port) = text.rsplit_once(':').ok_or("there is no port")?;
+    let (host, port) = text.rsplit_once(':').ok_or("the port is missing")?;
     let bracketed = host.strip_prefix('[').and_then(|host| host.strip_suffix(']'));
     // Without brackets, the port of an IPv6 address looks like its last group.
     if bracketed.is_none() && host.contains(':') {
@@ -26,18 +26,20 @@ fn split(text: &str) -> Result<(String, u16), String> {
     }
     match bracketed {
         Some(address) if address.parse::<Ipv6Addr>().is_err() => {
-            return Err(format!("{address:?} is no IPv6 address"));
+            return Err(format!("{address:?} is not an IPv6 address"));
         }
-        None if host.is_empty() => return Err("there is no host".to_owned()),
+        None if host.is_empty() => return Err("the host is missing".to_owned()),
         None if !host.chars().all(is_of_a_name) => {
-            return Err("a host is a name or an address: letters, digits, `.`, `-`, `_`".to_owned());
+            return Err(
+                "the host must be a name or an address: letters, digits, `.`, `-`, `_`".to_owned()
+            );
         }
         _ => {}
     }
     let number = port.bytes().all(|byte| byte.is_ascii_digit()).then(|| port.parse().ok());
     match number.flatten() {
         Some(port) if port > 0 => Ok((bracketed.unwrap_or(host).to_owned(), port)),
-        _ => Err("a port is a number from 1 to 65535".to_owned()),
+        _ => Err("the port must be a number from 1 to 65535".to_owned()),
     }
 }
 
@@ -64,19 +66,19 @@ mod tests {
     #[test]
     fn what_is_no_address_is_refused_with_its_cause() {
         for (text, told) in [
-            ("", "there is no port"),
-            ("localhost", "there is no port"),
+            ("", "the port is missing"),
+            ("localhost", "the port is missing"),
             ("localhost:", "1 to 65535"),
             ("localhost:0", "1 to 65535"),
             ("localhost:+7401", "1 to 65535"),
             ("localhost:70000", "1 to 65535"),
-            (":7401", "there is no host"),
+            (":7401", "the host is missing"),
             ("PLAINTEXT://ottla-1:7401", "it is ottla-1:7401"),
             ("http://ottla-1:7401/", "it is ottla-1:7401"),
             ("ottla-1:7401,ottla-2:7401", "not a list"),
             ("::1:7401", "brackets"),
             ("2001:db8::1", "brackets"),
-            ("[ottla-1]:7401", "no IPv6 address"),
+            ("[ottla-1]:7401", "not an IPv6 address"),
             ("ottla 1:7401", "letters, digits"),
             ("user@ottla-1:7401", "letters, digits"),
         ] {

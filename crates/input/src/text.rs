@@ -38,7 +38,7 @@ pub fn decode(bytes: Vec<u8>) -> Result<String, String> {
         let units = bytes.chunks_exact(2).map(|pair| order([pair[0], pair[1]]));
         let text: Result<String, _> = char::decode_utf16(units).collect();
         let text = text.ok().filter(|_| bytes.len().is_multiple_of(2));
-        let text = text.ok_or("it begins as UTF-16 and does not go on so: save it as UTF-8")?;
+        let text = text.ok_or("it starts as UTF-16 but is not valid UTF-16: save it as UTF-8")?;
         return Ok(unmarked(text));
     }
     let text = match String::from_utf8(bytes) {

@@ -13,7 +13,7 @@ const MINUTE_MS: i64 = 60_000;
 /// Says what is wrong with the text.
 pub fn duration(text: &str) -> Result<Duration, String> {
     match span(text)? {
-        Duration::ZERO => Err("must be more than nothing".to_owned()),
+        Duration::ZERO => Err("must be greater than zero".to_owned()),
         duration => Ok(duration),
     }
 }
