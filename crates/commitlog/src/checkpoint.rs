@@ -27,7 +27,7 @@ pub enum CheckpointError {
     #[error("{path}: {source}")]
     Io { path: PathBuf, source: io::Error },
     /// The file exists, but its contents are invalid.
-    #[error("{path} is garbage: {reason}")]
+    #[error("{path} is corrupt: {reason}")]
     Garbage { path: PathBuf, reason: &'static str },
 }
 

@@ -33,7 +33,7 @@ impl Assignments {
             Ok(bytes) => {
                 let read = bytes.as_deref().map(Self::decode);
                 if read == Some(None) {
-                    tracing::warn!(dir = %dir.display(), "{FILE} is not understood; made anew");
+                    tracing::warn!(dir = %dir.display(), "{FILE} cannot be parsed; recreating it");
                 }
                 Ok(read.flatten())
             }

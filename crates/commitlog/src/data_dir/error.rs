@@ -45,7 +45,7 @@ pub enum DataDirError {
     #[error("{path} is in use by another process")]
     Locked { path: PathBuf },
     /// A file in the directory has invalid contents.
-    #[error("{path} is garbage: {reason}")]
+    #[error("{path} is corrupt: {reason}")]
     Garbage { path: PathBuf, reason: String },
     #[error("{path}: {operation}: {source}")]
     Io {

@@ -243,7 +243,7 @@ impl DataDirs {
             for (one, place) in wanted.iter().zip(&mut places) {
                 if new.contains(&one.partition) {
                     self.forget(&mut state, one.partition);
-                    *place = Err(format!("its place could not be recorded: {error}"));
+                    *place = Err(format!("its location could not be recorded: {error}"));
                 }
             }
         }
@@ -309,7 +309,7 @@ impl DataDirs {
     fn known_place(&self, state: &State, wanted: Wanted) -> Result<Option<Place>, String> {
         let id = wanted.partition;
         if let Some(places) = state.doubled.get(&id) {
-            return Err(format!("it lies in more than one data directory: {places}"));
+            return Err(format!("it exists in more than one data directory: {places}"));
         }
         let away = self.away();
         match state.assignments.directories.get(&id) {
@@ -323,14 +323,14 @@ impl DataDirs {
                 if wanted.sole_copy {
                     return Err(format!(
                         "this node has the only in-sync copy, and data directory {directory}, \
-                         which held it, is not configured any more"
+                         which held it, is no longer configured"
                     ));
                 }
                 // The directory was removed for good, and other replicas have the data.
                 Ok(None)
             }
             None if !away.is_empty() && !state.assignments.complete && wanted.may_be_old => {
-                Err(format!("it may lie in a data directory that is offline: {away}"))
+                Err(format!("it may be in a data directory that is offline: {away}"))
             }
             None => Ok(None),
         }
@@ -355,7 +355,7 @@ impl DataDirs {
     /// For changes that may also be written later, such as a deletion.
     fn store_if_possible(&self) {
         if let Err(error) = self.store(&mut self.state.lock()) {
-            tracing::warn!(%error, "it is not on record which partition lies where");
+            tracing::warn!(%error, "failed to record the data directory of each partition");
         }
     }
 

@@ -214,7 +214,7 @@ fn a_lost_record_makes_cautious_until_every_directory_was_seen() {
             let dirs = disks.open();
             assert_eq!(locate(&dirs, old(ids[0])), Ok(0));
             let reason = locate(&dirs, old(ids[1])).expect_err("may lie there");
-            assert!(reason.contains("may lie in"), "{reason}");
+            assert!(reason.contains("may be in"), "{reason}");
             locate(&dirs, old(ids[2])).expect_err("may lie there");
             assert_eq!(locate(&dirs, new(ids[3])), Ok(0));
         }

@@ -96,7 +96,11 @@ impl Drop for DataDir {
     /// copy for a moment while it starts.
     fn drop(&mut self) {
         if let Err(error) = self.lock.unlock() {
-            tracing::warn!(path = %self.path.display(), %error, "data directory not unlocked");
+            tracing::warn!(
+                path = %self.path.display(),
+                %error,
+                "failed to unlock the data directory"
+            );
         }
     }
 }

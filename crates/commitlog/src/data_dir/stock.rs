@@ -129,7 +129,7 @@ pub(super) fn take_stock(
         } else {
             let paths: Vec<String> =
                 places.iter().map(|(path, _)| path.display().to_string()).collect();
-            tracing::error!(%partition, ?paths, "partition lies in more than one data directory");
+            tracing::error!(%partition, ?paths, "partition exists in more than one data directory");
             doubled.insert(partition, paths.join(", "));
         }
     }

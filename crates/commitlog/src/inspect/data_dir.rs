@@ -12,13 +12,13 @@ const REFUSES: &str = "the node refuses to start";
 
 /// Checkpoints, the severity of damage to each, and its effect.
 const CHECKPOINTS: [(&str, Severity, &str); 5] = [
-    ("clean-shutdown", Severity::Derived, "the stop counts as not clean: logs are recovered"),
+    ("clean-shutdown", Severity::Derived, "the shutdown counts as unclean: logs are recovered"),
     (
         "replication-offset-checkpoint",
         Severity::Derived,
         "readers wait until the watermarks are known again",
     ),
-    ("partition-directories", Severity::Derived, "made anew from what is found"),
+    ("partition-directories", Severity::Derived, "rebuilt from the directory contents"),
     ("metadata/vote", Severity::Damage, REFUSES),
     ("metadata/purged", Severity::Damage, REFUSES),
 ];

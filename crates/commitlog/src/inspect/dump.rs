@@ -167,7 +167,7 @@ fn entries<const N: usize, E>(
             Ok(Some(entry)) => show(item(position, entry))?,
             Ok(None) if entries.odd_bytes() == 0 => return Ok(ControlFlow::Continue(())),
             Ok(None) => {
-                let reason = format!("{} bytes behind the last whole entry", entries.odd_bytes());
+                let reason = format!("{} bytes after the last complete entry", entries.odd_bytes());
                 return show(bad(position, reason));
             }
             Err(error) => return show(bad(position, format!("cannot be read: {error}"))),

@@ -17,7 +17,7 @@ pub(super) fn time_entry(entry: [u8; 12]) -> (i64, u32) {
 }
 
 /// What happens to a false index.
-const REBUILT: &str = "made again from the batches when it is used";
+const REBUILT: &str = "rebuilt from the batches on first use";
 
 /// The index files of one segment.
 pub(super) struct Indexes {
@@ -129,12 +129,12 @@ impl Indexes {
     pub(super) fn end(&mut self, problems: &mut Problems) {
         check(&mut self.offsets, problems, |entry| {
             let at = offset_entry(entry).1;
-            Match::False(format!("points to byte {at}, behind the last batch"))
+            Match::False(format!("points to byte {at}, past the last batch"))
         });
         let base = self.base;
         check(&mut self.times, problems, |entry| {
             let offset = base + u64::from(time_entry(entry).1);
-            Match::False(format!("says {offset}, behind the last batch"))
+            Match::False(format!("says {offset}, past the last batch"))
         });
         let largest = self.largest.filter(|largest| *largest >= 0);
         if self.finished
@@ -176,7 +176,7 @@ fn open<const N: usize>(
         Ok(Some(entries)) => {
             let odd = entries.odd_bytes();
             if odd > 0 {
-                add(0, format!("{odd} bytes behind the last whole entry"));
+                add(0, format!("{odd} bytes after the last complete entry"));
             }
             Some(entries)
         }

@@ -17,11 +17,12 @@ use bytes::Bytes;
 use ottla_proto::{LeaderEpoch, Offset};
 use std::path::Path;
 
-const CUT: &str = "an unclean start cuts the log here";
-const READS_FAIL: &str = "reads of this place fail; a start does not look here";
-const ONLY_CHECKED: &str = "a start that checks the log cuts it here; until then reads of it fail";
-const REBUILT: &str = "made again from the batches at the next start";
-const SPARE: &str = "only used where the newer ones cannot be; goes with its segment";
+const CUT: &str = "an unclean start truncates the log here";
+const READS_FAIL: &str = "reads at this position fail; startup does not check it";
+const ONLY_CHECKED: &str =
+    "a start that checks the log truncates it here; until then reads of it fail";
+const REBUILT: &str = "rebuilt from the batches at the next start";
+const SPARE: &str = "used only if newer ones are unusable; deleted with its segment";
 
 /// One pass over a log.
 pub(super) struct Look<'a> {
@@ -318,7 +319,7 @@ impl<'a> Look<'a> {
             && self.intact()
         {
             let reason = format!("{start} is beyond the end of the batches, {end}");
-            let outcome = "the log becomes empty there: a reset was under way";
+            let outcome = "the log becomes empty there: a reset was in progress";
             let path = self.dir.join(START_FILE);
             self.problems.add(&path, 0, Severity::Derived, reason, outcome);
         }

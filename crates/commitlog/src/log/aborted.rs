@@ -152,7 +152,11 @@ pub(super) fn rebuild(
     if !index.detached
         && let Err(error) = index.seal(vfs)
     {
-        tracing::warn!(path = %segment.path.display(), %error, "aborted not written");
+        tracing::warn!(
+            path = %segment.path.display(),
+            %error,
+            "failed to write the aborted transaction index"
+        );
     }
     Ok(())
 }

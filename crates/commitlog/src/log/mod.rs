@@ -295,7 +295,7 @@ impl Log {
         };
         let mut state = self.state.write();
         if state.offline.is_none() {
-            tracing::error!(dir = %self.dir.display(), %error, "log goes offline");
+            tracing::error!(dir = %self.dir.display(), %error, "taking the log offline");
             state.offline = Some(error.to_string());
         }
         error
@@ -387,11 +387,11 @@ impl Log {
         if let Some(epochs) = epochs
             && let Err(error) = write_plain_atomically(self.vfs(), &path, epochs.as_bytes())
         {
-            tracing::warn!(path = %path.display(), %error, "epochs not written");
+            tracing::warn!(path = %path.display(), %error, "failed to write the leader epochs");
         }
         self.close_producers(&segment);
         if let Err(error) = segment.index.lock().flush(self.vfs()) {
-            tracing::warn!(path = %segment.path.display(), %error, "index not written");
+            tracing::warn!(path = %segment.path.display(), %error, "failed to write the index");
         }
     }
 }

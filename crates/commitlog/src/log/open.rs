@@ -57,7 +57,12 @@ impl Log {
         let tail = match mode {
             OpenMode::Clean => match opening.clean_tail() {
                 Err(LogError::Corrupt { path, position, reason }) => {
-                    tracing::warn!(path = %path.display(), position, reason, "not left clean");
+                    tracing::warn!(
+                        path = %path.display(),
+                        position,
+                        reason,
+                        "the log was not closed cleanly; recovering it"
+                    );
                     recover(&mut opening)?
                 }
                 tail => tail?,

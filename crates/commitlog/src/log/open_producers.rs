@@ -30,7 +30,7 @@ impl Opening<'_> {
         let bytes = producers.encode(at);
         let written = snapshots::write_durably(self.vfs, self.dir, at, &bytes);
         if let Err(error) = written.and_then(|()| self.vfs.sync_dir(self.dir)) {
-            tracing::warn!(dir = %self.dir.display(), %error, "producers' state not written");
+            tracing::warn!(dir = %self.dir.display(), %error, "failed to write the producer state");
         }
     }
 
@@ -59,7 +59,11 @@ impl Opening<'_> {
         let mut index = segment.aborted.lock();
         let seen = self.producers.as_ref().is_some_and(Producers::has_seen_transactions);
         if let Err(error) = if seen { index.seal(self.vfs) } else { Ok(()) } {
-            tracing::warn!(path = %segment.path.display(), %error, "aborted not written");
+            tracing::warn!(
+                path = %segment.path.display(),
+                %error,
+                "failed to write the aborted transaction index"
+            );
         }
     }
 

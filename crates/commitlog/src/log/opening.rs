@@ -165,7 +165,12 @@ impl<'a> Opening<'a> {
                     // Missing epochs must not keep the log from opening.
                     Err(LogError::Corrupt { path, position, reason }) => {
                         let path = path.display();
-                        tracing::error!(%path, position, reason, "epochs not all known");
+                        tracing::error!(
+                            %path,
+                            position,
+                            reason,
+                            "some leader epochs could not be recovered"
+                        );
                         break;
                     }
                     Err(error) => return Err(error),
@@ -217,7 +222,7 @@ impl Recovery {
         if let (Some(cut_at), Some(reason)) = (self.cut_at, &self.reason) {
             tracing::warn!(
                 dir = %dir.display(), segments_scanned, bytes_scanned, cut_at, cut_bytes, reason,
-                "recovered a log and cut its tail"
+                "recovered a log and truncated its tail"
             );
         } else if segments_scanned > 0 || epochs_rebuilt || producers_rebuilt {
             tracing::info!(

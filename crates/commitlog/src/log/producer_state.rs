@@ -125,7 +125,10 @@ impl Log {
         match index.flush(self.vfs()).map_err(|error| self.txn_error(segment, error)) {
             // The entry waits in memory. The next marker is refused until it is written.
             Err(LogError::DiskFull { path }) => {
-                tracing::warn!(path = %path.display(), "no space for an aborted transaction");
+                tracing::warn!(
+                    path = %path.display(),
+                    "no disk space to index an aborted transaction"
+                );
                 Ok(())
             }
             done => done,
@@ -147,7 +150,11 @@ impl Log {
     /// `active` is the active segment.
     pub(super) fn close_producers(&self, active: &Segment) {
         if let Err(error) = active.aborted.lock().close(self.vfs()) {
-            tracing::warn!(path = %active.path.display(), %error, "aborted not written");
+            tracing::warn!(
+                path = %active.path.display(),
+                %error,
+                "failed to write the aborted transaction index"
+            );
         }
         let (bytes, end, old) = {
             let state = self.state.read();
@@ -165,12 +172,12 @@ impl Log {
     fn replace_snapshot(&self, old: Option<Offset>, end: Offset, written: io::Result<()>) {
         if let Err(error) = &written {
             // After an unclean stop, the next start reads the headers of one more segment.
-            tracing::warn!(dir = %self.dir.display(), %error, "producers' state not written");
+            tracing::warn!(dir = %self.dir.display(), %error, "failed to write the producer state");
         }
         if let Some(old) = old.filter(|old| *old != end)
             && let Err(error) = snapshots::remove(self.vfs(), &self.dir, old)
         {
-            tracing::warn!(dir = %self.dir.display(), %error, "old snapshot not removed");
+            tracing::warn!(dir = %self.dir.display(), %error, "failed to remove an old snapshot");
         }
         self.state.write().snapshot = written.is_ok().then_some(end);
     }

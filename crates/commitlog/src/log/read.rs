@@ -176,7 +176,7 @@ impl Log {
         };
         if first.base_offset > from || first.last_offset() >= view.end {
             let (base, last) = (first.base_offset, first.last_offset());
-            let reason = format!("offsets {base} to {last} where {from} is looked for");
+            let reason = format!("found offsets {base} to {last} while looking for {from}");
             return Err(LogError::corrupt(&segment.path, position, reason));
         }
         if first.last_offset() >= limit {
@@ -208,7 +208,7 @@ impl Log {
         }
         if take == 0 {
             let reason = match check_batch(&bytes) {
-                Ok(_) => "batch changed while read".to_owned(),
+                Ok(_) => "the batch changed while it was being read".to_owned(),
                 Err(error) => error.to_string(),
             };
             return Err(LogError::corrupt(&segment.path, position, reason));

@@ -38,7 +38,11 @@ pub(super) fn recover(opening: &mut Opening<'_>) -> Result<Tail, LogError> {
     // failed sync left there never does.
     sync(&slot)?;
     if let Err(error) = slot.segment.file.drop_clean_cache() {
-        tracing::warn!(path = %slot.segment.path.display(), %error, "reading from the cache");
+        tracing::warn!(
+            path = %slot.segment.path.display(),
+            %error,
+            "failed to drop the page cache; recovery may read cached data"
+        );
     }
     slot.size = slot.segment.file_len()?;
     let begin = begin(opening, &slot)?;
@@ -76,7 +80,12 @@ fn begin(opening: &mut Opening<'_>, slot: &Slot) -> Result<Scan, LogError> {
             // An older release, which has no recovery points, has written since.
             Err(LogError::Corrupt { position, reason, .. }) => {
                 let path = segment.path.display();
-                tracing::warn!(%path, position, reason, "the recovery point does not fit");
+                tracing::warn!(
+                    %path,
+                    position,
+                    reason,
+                    "the recovery point does not match the log"
+                );
             }
             Err(error) => return Err(error),
         }

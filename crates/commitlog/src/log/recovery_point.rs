@@ -172,7 +172,11 @@ impl Log {
         match written {
             Ok(()) => points.written = At::of(&point),
             Err(error) => {
-                tracing::warn!(dir = %self.dir.display(), %error, "recovery point not written");
+                tracing::warn!(
+                    dir = %self.dir.display(),
+                    %error,
+                    "failed to write the recovery point"
+                );
                 // It may have been written all the same.
                 points.written = points.written.max(At::of(&point));
             }

@@ -233,7 +233,7 @@ impl Segment {
             Ok(()) => {}
             // Derived data: if the disk refuses it, the next start reads headers instead.
             Err(error) => {
-                tracing::warn!(path = %self.path.display(), %error, "index not written");
+                tracing::warn!(path = %self.path.display(), %error, "failed to write the index");
             }
         }
         Ok(())
@@ -356,7 +356,7 @@ impl Segment {
     /// that an index file of a finished segment is whole or missing.
     pub(super) fn finish_index(&self, vfs: &dyn Vfs) {
         if let Err(error) = self.index.lock().write_whole(vfs) {
-            tracing::warn!(path = %self.path.display(), %error, "index not written");
+            tracing::warn!(path = %self.path.display(), %error, "failed to write the index");
         }
     }
 

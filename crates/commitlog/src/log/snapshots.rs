@@ -123,7 +123,12 @@ pub(super) fn state_at(
     for slot in slots.iter().skip(first).take_while(|slot| slot.segment.base < at) {
         match replay(vfs, slot, from, at, interval, &mut restored.producers, &mut |_| {}) {
             Err(LogError::Corrupt { path, position, reason }) => {
-                tracing::warn!(path = %path.display(), position, reason, "producers not all known");
+                tracing::warn!(
+                    path = %path.display(),
+                    position,
+                    reason,
+                    "some producer state could not be recovered"
+                );
                 restored.rebuilt = true;
             }
             done => done?,

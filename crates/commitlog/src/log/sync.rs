@@ -70,7 +70,7 @@ impl Log {
         let end = self.sync_active(&segment)?;
         self.propose_recovery_point(point);
         if let Err(error) = segment.index.lock().flush_if_due(self.vfs()) {
-            tracing::warn!(path = %segment.path.display(), %error, "index not written");
+            tracing::warn!(path = %segment.path.display(), %error, "failed to write the index");
         }
         Ok(end)
     }

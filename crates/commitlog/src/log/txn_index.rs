@@ -66,7 +66,11 @@ impl TxnIndex {
         if self.waiting.len() >= BULK_ENTRIES
             && let Err(error) = self.flush(vfs)
         {
-            tracing::warn!(path = %self.path.display(), %error, "aborted not written");
+            tracing::warn!(
+                path = %self.path.display(),
+                %error,
+                "failed to write the aborted transaction index"
+            );
         }
     }
 

@@ -12,7 +12,7 @@ use thiserror::Error;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
 pub enum ProducerRefusal {
     /// A batch before this one is missing, or this is an old one that is no longer remembered.
-    #[error("sequence {got} of producer {producer_id} where {expected} follows")]
+    #[error("out-of-order sequence {got} from producer {producer_id}, expected {expected}")]
     OutOfOrderSequence {
         producer_id: i64,
         /// The expected sequence.
@@ -39,7 +39,7 @@ pub enum ProducerRefusal {
         got: i32,
     },
     /// The batch is not transactional, but the producer has an open transaction.
-    #[error("producer {producer_id} has a transaction open, and the batch is not of it")]
+    #[error("producer {producer_id} has an open transaction, and the batch is not part of it")]
     InvalidTransactionState { producer_id: i64 },
     /// The batch belongs to a transaction that is not open here, and may not begin.
     #[error("the transaction of producer {producer_id} that the batch belongs to has ended")]

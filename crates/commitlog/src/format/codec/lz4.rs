@@ -38,7 +38,7 @@ fn check_frame(compressed: &[u8]) -> Result<(), String> {
     if !compressed.starts_with(&MAGIC) {
         return Err("not a frame".to_owned());
     }
-    let flags = *compressed.get(4).ok_or("the header is cut off")?;
+    let flags = *compressed.get(4).ok_or("the header is truncated")?;
     let has = |flag: u8| flags & flag != 0;
     if !has(INDEPENDENT_BLOCKS) {
         return Err("blocks that depend on each other".to_owned());
@@ -47,7 +47,7 @@ fn check_frame(compressed: &[u8]) -> Result<(), String> {
         return Err("a dictionary".to_owned());
     }
     let header = MIN_HEADER_LEN + if has(CONTENT_SIZE) { 8 } else { 0 };
-    let mut rest = compressed.get(header..).ok_or("the header is cut off")?;
+    let mut rest = compressed.get(header..).ok_or("the header is truncated")?;
     loop {
         let (len, behind) = rest.split_first_chunk().ok_or("no end mark")?;
         let len = u32::from_le_bytes(*len);
@@ -55,11 +55,11 @@ fn check_frame(compressed: &[u8]) -> Result<(), String> {
             let checksum = if has(CONTENT_CHECKSUM) { 4 } else { 0 };
             return match behind.len() {
                 len if len == checksum => Ok(()),
-                len => Err(format!("{len} bytes behind the end mark")),
+                len => Err(format!("{len} bytes after the end mark")),
             };
         }
         let checksum = if has(BLOCK_CHECKSUMS) { 4 } else { 0 };
         let len = (len & !PLAIN_BLOCK) as usize + checksum;
-        rest = behind.get(len..).ok_or("a block is cut off")?;
+        rest = behind.get(len..).ok_or("a block is truncated")?;
     }
 }

@@ -61,7 +61,7 @@ impl<'a> Blocks<'a> {
         // A header may come before any block, since streams can be concatenated.
         while self.rest.starts_with(&MAGIC) {
             let (header, rest) =
-                self.rest.split_at_checked(HEADER_LEN).ok_or("the header is cut off")?;
+                self.rest.split_at_checked(HEADER_LEN).ok_or("the header is truncated")?;
             let version = header[8..].first_chunk().copied().map(i32::from_be_bytes);
             if version < Some(VERSION) {
                 return Err(format!("version {version:?} of the framing"));
@@ -71,9 +71,9 @@ impl<'a> Blocks<'a> {
         if self.rest.is_empty() {
             return Ok(None);
         }
-        let (len, rest) = self.rest.split_first_chunk().ok_or("a block's length is cut off")?;
+        let (len, rest) = self.rest.split_first_chunk().ok_or("a block's length is truncated")?;
         let len = u32::from_be_bytes(*len) as usize;
-        let (block, rest) = rest.split_at_checked(len).ok_or("a block is cut off")?;
+        let (block, rest) = rest.split_at_checked(len).ok_or("a block is truncated")?;
         self.rest = rest;
         Ok(Some(block))
     }

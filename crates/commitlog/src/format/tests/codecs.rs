@@ -143,7 +143,7 @@ fn snappys_framing() {
         named(&batch_of(Compression::Snappy, &bytes))
     };
     assert!(change(11, 0).contains("version"));
-    assert!(change(16, 1).contains("a block is cut off"));
+    assert!(change(16, 1).contains("a block is truncated"));
     // A block that claims far more than it can hold.
     let absurd = [&framed[..16], &[0, 0, 0, 5, 0xff, 0xff, 0xff, 0x1f, 0][..]].concat();
     assert!(named(&batch_of(Compression::Snappy, &absurd)).contains("states"));
@@ -170,8 +170,8 @@ fn lz4_as_kafka_takes_it() {
     let plain = codec::compress(Compression::Lz4, &golden_body()).expect("a codec");
     assert_eq!(plain[..6], [0x04, 0x22, 0x4d, 0x18, 0x60, 0x40], "64 KiB, independent, no sums");
     assert!(named(&batch(&plain[..plain.len() - 4])).contains("no end mark"));
-    assert!(named(&batch(&[&plain[..], &plain[..]].concat())).contains("behind the end mark"));
-    assert!(named(&batch(&[&full[..], &[0]].concat())).contains("behind the end mark"));
+    assert!(named(&batch(&[&plain[..], &plain[..]].concat())).contains("after the end mark"));
+    assert!(named(&batch(&[&full[..], &[0]].concat())).contains("after the end mark"));
     let change = |at: usize, to: u8| {
         let mut bytes = plain.clone();
         bytes[at] = to;

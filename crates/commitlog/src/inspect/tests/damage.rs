@@ -112,7 +112,7 @@ const TABLE: [Row; 29] = [
         |bases| index(bases[1]),
         16,
         Derived,
-        "behind the last batch",
+        "past the last batch",
     ),
     (
         "a segment that is missing",
@@ -185,7 +185,7 @@ const TABLE: [Row; 29] = [
         |bases| index(bases[1]),
         0,
         Derived,
-        "3 bytes behind",
+        "3 bytes after",
     ),
     (
         "no index of an older segment",
@@ -324,8 +324,8 @@ fn of_a_bad_snapshot_it_is_said_whether_it_matters() {
     let outcomes: Vec<&str> = found.problems.iter().map(|it| it.outcome).collect();
     let (newest, older) = outcomes.split_last().expect("problems");
     assert_eq!(outcomes.len(), snapshots.len());
-    assert!(newest.contains("made again"), "{newest}");
-    assert!(older.len() > 1 && older.iter().all(|it| it.starts_with("only used")), "{older:?}");
+    assert!(newest.contains("rebuilt"), "{newest}");
+    assert!(older.len() > 1 && older.iter().all(|it| it.starts_with("used only")), "{older:?}");
 }
 
 /// After a bad batch the scan continues, by its length or by the index.
