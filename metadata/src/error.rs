@@ -20,7 +20,7 @@ pub enum MetadataError {
     /// This node is not a configured voter, and no other node is configured that could admit
     /// it.
     #[error(
-        "node {node_id} is not among the configured voters, and there are none that it could join"
+        "node {node_id} is not a configured voter, and no voters are configured for it to join"
     )]
     NobodyToJoin {
         /// The node that cannot join.
@@ -29,8 +29,8 @@ pub enum MetadataError {
     /// The file that keeps this node from being elected too early is unusable (see
     /// `election_bar`).
     #[error(
-        "{}: {what}. It says how much of the metadata log this node needs before it may stand \
-         for election; without it the node cannot start. Have its disk replaced",
+        "{}: {what}. This file records how much of the metadata log this node needs before it can \
+         stand for election; the node cannot start without it. Replace its disk",
         path.display()
     )]
     Joining {
@@ -41,11 +41,11 @@ pub enum MetadataError {
     },
     /// The quorum has another data directory on record for this voter.
     #[error(
-        "BLANK_DISK_OF_KNOWN_VOTER: the metadata log of node {node_id} is empty, in directory \
-         {directory}, but the quorum knows this voter with another one ({detail}). With the lost \
-         disk went its votes and its part of committed metadata: letting it vote again could undo \
-         what the cluster has acknowledged. Start it on its old directory; if that is lost, run \
-         `ottla cluster replace-disk {node_id}` and start it again"
+        "BLANK_DISK_OF_KNOWN_VOTER: the metadata log of node {node_id} in directory {directory} \
+         is empty, but the quorum knows this voter by another directory ({detail}). Its votes and \
+         its copy of committed metadata were lost with the disk, so letting it vote could undo \
+         acknowledged changes. Start it on its old directory; if that is lost, run `ottla cluster \
+         replace-disk {node_id}` and start it again"
     )]
     BlankDiskOfKnownVoter {
         /// The refused node.
@@ -57,7 +57,7 @@ pub enum MetadataError {
     },
     /// This node, or its data directory, is no longer part of the cluster.
     #[error(
-        "NODE_REMOVED: node {node_id} was removed from this cluster, or its disk given up \
+        "NODE_REMOVED: node {node_id} was removed from this cluster, or its disk was replaced \
          ({detail}). To add it again, empty its data directories, format them with `ottla node \
          format`, and start it"
     )]
@@ -69,8 +69,9 @@ pub enum MetadataError {
     },
     /// The committed metadata needs another release than this one.
     #[error(
-        "INCOMPATIBLE_RELEASE: node {node_id} cannot go on with this release ({detail}). Nothing \
-         on its disk was changed: start it with a release that can, as the other nodes have"
+        "INCOMPATIBLE_RELEASE: node {node_id} cannot continue with this release ({detail}). \
+         Nothing on its disk was changed: start it with a compatible release, such as the one the \
+         other nodes run"
     )]
     Incompatible {
         /// The node that cannot continue.
@@ -80,8 +81,8 @@ pub enum MetadataError {
     },
     /// Raft has stopped on this node.
     #[error(
-        "METADATA_FAILED: node {node_id} cannot take part in the metadata quorum any more \
-         ({detail}). Look at the disk of its first data directory, and start it again"
+        "METADATA_FAILED: node {node_id} can no longer take part in the metadata quorum \
+         ({detail}). Check the disk of its first data directory, then restart it"
     )]
     Failed {
         /// The node whose Raft stopped.
@@ -93,6 +94,6 @@ pub enum MetadataError {
     #[error("metadata quorum: {0}")]
     Raft(String),
     /// `join` was called before, or the node is shutting down.
-    #[error("this node has joined already, or is shutting down")]
+    #[error("this node has already joined, or is shutting down")]
     Closed,
 }

@@ -332,7 +332,7 @@ impl Metadata {
         if left {
             return Ok(());
         }
-        let what = "the controller did not give leave to stop in time";
+        let what = "the controller did not approve the shutdown in time";
         Err(ApiError::new(ErrorReason::RequestTimedOut, what))
     }
 
@@ -344,12 +344,12 @@ impl Metadata {
         drop(self.context.unjoined.lock().take());
         self.context.calls.close();
         if tokio::time::timeout(CLOSE_TIMEOUT, self.context.calls.wait()).await.is_err() {
-            tracing::warn!("a call of another voter did not end in time and is cut");
+            tracing::warn!("a request from another voter did not finish in time; aborting it");
         }
         if let Some(raft) = self.context.raft.get()
             && let Err(error) = raft.shutdown().await
         {
-            tracing::warn!(%error, "the metadata quorum's Raft ended badly");
+            tracing::warn!(%error, "the metadata quorum's Raft task stopped with an error");
         }
         self.context.tasks.close();
         self.context.tasks.wait().await;

@@ -12,7 +12,7 @@ const DECOY_KEY_BYTES: usize = 32;
 
 fn known<T>(what: &str, code: i32, of_code: impl Fn(i8) -> Option<T>) -> Result<T, ApiError> {
     let found = i8::try_from(code).ok().and_then(of_code);
-    found.ok_or_else(|| ApiError::invalid(format!("{code} is the number of no {what}")))
+    found.ok_or_else(|| ApiError::invalid(format!("{code} is not a valid {what}")))
 }
 
 fn mechanism(code: i32) -> Result<Mechanism, ApiError> {

@@ -231,12 +231,12 @@ fn answer(context: &Context, submitted: Submitted) -> Result<Answer, ApiError> {
 
 /// The call comes from another release and is unknown to this one.
 pub(crate) fn unknown_call() -> ApiError {
-    let what = "the controller's release does not know this call: expected one of those in \
-                ottla.internal.v1.AdministerRequest";
+    let what = "the controller's release does not support this request: expected one of those in \
+         ottla.internal.v1.AdministerRequest";
     ApiError::invalid(what)
 }
 
 /// The answer is missing, or belongs to another call.
 pub(crate) fn unknown_answer() -> ApiError {
-    ApiError::new(ErrorReason::Internal, "the controller answered another call than was made")
+    ApiError::new(ErrorReason::Internal, "the controller's response does not match the request")
 }

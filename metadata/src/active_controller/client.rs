@@ -83,12 +83,12 @@ where
                         outcome = attempt(reached) => outcome,
                         () = tokio::time::sleep_until(deadline) => Err(ApiError::new(
                             ErrorReason::RequestTimedOut,
-                            "the controller did not answer in time",
+                            "the controller did not respond in time",
                         )),
                         // A controller that hangs may never answer.
                         () = leader_changed(&mut quorum, leader) => Err(ApiError::new(
                             ErrorReason::LeadershipLost,
-                            "the controller was replaced before it answered",
+                            "the controller was replaced before it responded",
                         )),
                     },
                 }
@@ -126,7 +126,7 @@ async fn reach(
     }
     let grace = context.graces.for_node(node_id);
     let given_up = |why: &str| {
-        let what = format!("node {node_id} took no connection {why}");
+        let what = format!("node {node_id} did not accept a connection {why}");
         Err(ApiError::new(ErrorReason::ControllerNotAvailable, what))
     };
     tokio::select! {
@@ -173,7 +173,7 @@ fn outcome<T>(answer: Result<tonic::Response<T>, Status>) -> Result<T, ApiError>
         let error = ApiError::from_status(&status);
         let broke = matches!(status.code(), Code::Unavailable | Code::Unknown | Code::Cancelled);
         if broke && error.reason == ErrorReason::Internal {
-            let what = format!("the connection to the controller broke: {}", error.message);
+            let what = format!("the connection to the controller failed: {}", error.message);
             return ApiError::new(ErrorReason::LeadershipLost, what);
         }
         error

@@ -41,7 +41,7 @@ async fn probe(context: &Context, node_id: NodeId, epoch: BrokerEpoch) {
         let connect = context.options.network.connect(&broker.host, broker.port);
         match tokio::time::timeout(ATTEMPT_TIMEOUT, connect).await {
             Ok(Err(error)) if error.kind() == io::ErrorKind::ConnectionRefused => {
-                tracing::info!(%node_id, %epoch, "the broker's process is gone");
+                tracing::info!(%node_id, %epoch, "the broker's process has exited");
                 context
                     .local_controller
                     .notify(Command::BrokerGone { node_id, broker_epoch: epoch });

@@ -41,10 +41,10 @@ pub(crate) async fn prepare(context: &Context, command: &Command) {
             match timeout(WITHIN + ANSWER_WITHIN, ask(context, &peer, leaderships)).await {
                 Ok(Ok(finished)) if finished == wanted => {}
                 Ok(Ok(finished)) => {
-                    tracing::info!(%leader, wanted, finished, "not every leadership was finished");
+                    tracing::info!(%leader, wanted, finished, "some partitions were not quiesced");
                 }
-                Ok(Err(error)) => tracing::info!(%leader, %error, "a leader was not told"),
-                Err(_) => tracing::info!(%leader, "a leader did not answer in time"),
+                Ok(Err(error)) => tracing::info!(%leader, %error, "a quiesce request failed"),
+                Err(_) => tracing::info!(%leader, "a leader did not respond in time"),
             }
         })
     });

@@ -49,7 +49,7 @@ pub(crate) async fn run(context: Arc<Context>, mut commands: mpsc::Receiver<Queu
         if let Some(term) = term {
             tracing::info!(%term, "this node is the active controller");
             Active::new(Arc::clone(&context), term).run(&mut commands).await;
-            tracing::info!(%term, "this node is not the active controller any more");
+            tracing::info!(%term, "this node is no longer the active controller");
         }
         if *active.borrow() == term {
             tokio::select! {
@@ -329,8 +329,8 @@ fn unattended(commands: Vec<Command>) -> Vec<Queued> {
 
 fn too_large(bytes: usize) -> ApiError {
     let what = format!(
-        "the change takes more than the {bytes} bytes that one entry of the metadata log may \
-         have: ask for it in several steps, of fewer partitions each"
+        "the change exceeds the limit of {bytes} bytes for one metadata log entry; split it into \
+         several requests with fewer partitions each"
     );
     ApiError::invalid(what)
 }

@@ -17,7 +17,7 @@ use ottla_proto::{
 };
 
 pub(crate) fn id<T>(parsed: Option<T>, what: &str) -> Result<T, ApiError> {
-    parsed.ok_or_else(|| ApiError::invalid(format!("{what} has 16 bytes")))
+    parsed.ok_or_else(|| ApiError::invalid(format!("{what} must be 16 bytes")))
 }
 
 pub(crate) fn registration(
@@ -56,7 +56,7 @@ pub fn listener_to_wire(name: &str, addresses: &Addresses) -> v1::Listener {
 
 fn host_port(endpoint: v1::Endpoint) -> Result<(String, u16), ApiError> {
     let port =
-        u16::try_from(endpoint.port).map_err(|_| ApiError::invalid("a port is 1 to 65535"))?;
+        u16::try_from(endpoint.port).map_err(|_| ApiError::invalid("a port must be 1 to 65535"))?;
     Ok((endpoint.host, port))
 }
 
@@ -69,8 +69,8 @@ fn levels(min: u32, max: u32) -> Result<FeatureLevels, ApiError> {
 
 /// 0 means none.
 fn feature_level(level: u32) -> Result<Option<FeatureLevel>, ApiError> {
-    let level =
-        u16::try_from(level).map_err(|_| ApiError::invalid("a feature level is 1 to 65535"))?;
+    let level = u16::try_from(level)
+        .map_err(|_| ApiError::invalid("a feature level must be 1 to 65535"))?;
     Ok(Some(FeatureLevel(level)).filter(|level| level.0 > 0))
 }
 
@@ -213,7 +213,7 @@ pub(crate) fn elect_leader(request: v1::ElectLeaderRequest) -> Result<Command, A
     let election = match v1::ElectionType::try_from(request.election) {
         Ok(v1::ElectionType::Unspecified | v1::ElectionType::Preferred) => Election::Preferred,
         Ok(v1::ElectionType::Unclean) => Election::Unclean,
-        Err(_) => return Err(ApiError::invalid("an election is preferred or unclean")),
+        Err(_) => return Err(ApiError::invalid("the election type must be preferred or unclean")),
     };
     let (topic, partition) = (request.topic, request.partition);
     Ok(Command::ElectLeader(ElectLeader { topic, partition, election }))
@@ -358,7 +358,7 @@ pub(crate) fn alteration_outcomes(
                 min_isr: usize::try_from(changed.min_isr).unwrap_or(usize::MAX),
             }),
             Some(Outcome::Error(error)) => Err(error.into()),
-            None => Err(ApiError::new(ErrorReason::Internal, "an outcome without content")),
+            None => Err(ApiError::new(ErrorReason::Internal, "the outcome is empty")),
         };
         Ok(PartitionOutcome {
             partition: partition_id(&result.topic_id, result.partition)?,
@@ -370,5 +370,5 @@ pub(crate) fn alteration_outcomes(
 
 /// The reply does not belong to the command.
 pub(crate) fn unexpected(reply: &Reply) -> ApiError {
-    ApiError::new(ErrorReason::Internal, format!("the controller answered {reply:?}"))
+    ApiError::new(ErrorReason::Internal, format!("the controller responded with {reply:?}"))
 }

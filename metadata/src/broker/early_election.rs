@@ -67,7 +67,7 @@ async fn campaign(context: &Context, leader: NodeId) {
     if !may {
         return;
     }
-    tracing::info!(%leader, "the leader of the quorum is gone: campaigning");
+    tracing::info!(%leader, "the quorum leader is gone; starting an election");
     let transfer = TransferLeaderRequest::new(vote, context.options.node_id.0, None);
     match raft.handle_transfer_leader(transfer).await {
         Ok(Ok(())) => {}

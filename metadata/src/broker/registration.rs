@@ -55,7 +55,7 @@ pub(crate) async fn run(context: Arc<Context>) {
             tracing::info!(%error, "registering again");
             context.broker.send_modify(|status| *status = BrokerStatus::default());
         } else if failures == PAUSES_MS.len() {
-            tracing::warn!(%error, "this broker is not in touch with the controller");
+            tracing::warn!(%error, "this broker has no contact with the controller");
         }
         let pause = Duration::from_millis(PAUSES_MS[failures.min(PAUSES_MS.len() - 1)]);
         failures = failures.saturating_add(1);
@@ -151,7 +151,10 @@ async fn wait(
             _ = starting.wait_for(|starting| *starting != sent.starting) => return Ok(()),
             changed = images.changed() => {
                 if changed.is_err() {
-                    return Err(ApiError::new(ErrorReason::ShuttingDown, "the quorum has ended here"));
+                    return Err(ApiError::new(
+                        ErrorReason::ShuttingDown,
+                        "the metadata quorum has stopped on this node",
+                    ));
                 }
                 if news_is_urgent(context, &mut images, epoch, sent.offset) {
                     return Ok(());
@@ -243,7 +246,7 @@ fn ended() -> ApiError {
 }
 
 fn silent() -> ApiError {
-    ApiError::new(ErrorReason::RequestTimedOut, "the controller is silent")
+    ApiError::new(ErrorReason::RequestTimedOut, "the controller is unresponsive")
 }
 
 /// How heartbeats reach the controller.

@@ -31,7 +31,7 @@ pub(crate) async fn run(context: Arc<Context>) {
         let call = Call::AddVoter(v1::AddVoterRequest { node_id: node.0 });
         let asked = client::administer(&context, call, None, Instant::now() + ASKED_WITHIN);
         if let Err(error) = asked.await {
-            tracing::info!(%error, "no vote in the metadata quorum yet");
+            tracing::info!(%error, "this node is not a voter in the metadata quorum yet");
         }
         tokio::select! {
             () = context.stop.cancelled() => return,

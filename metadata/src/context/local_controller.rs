@@ -71,7 +71,7 @@ impl LocalController {
     pub(crate) fn not_controller(&self) -> ApiError {
         let leader = self.quorum.borrow().leader.filter(|leader| *leader != self.node_id);
         let Some(leader) = leader else {
-            let what = "the metadata quorum has no leader that could decide";
+            let what = "the metadata quorum has no leader";
             return ApiError::new(ErrorReason::ControllerNotAvailable, what);
         };
         let what = format!("node {} is not the controller, node {leader} is", self.node_id);

@@ -21,12 +21,12 @@ pub(super) fn alter_user(draft: &mut Draft, request: &AlterUser) -> Result<Reply
     let known = access.users().get(name);
     match (expected, known) {
         (Expected::New, Some(_)) => {
-            let message = format!("there is a user `{name}` already");
+            let message = format!("user `{name}` already exists");
             return Err(ApiError::new(ErrorReason::UserAlreadyExists, message));
         }
         (Expected::Known, None) => return Err(unknown_user(name)),
         (_, None) if access.users().len() >= MAX_USERS => {
-            let message = format!("there are {MAX_USERS} users, which is the most");
+            let message = format!("the limit of {MAX_USERS} users is reached");
             return Err(ApiError::invalid(message));
         }
         _ => {}
@@ -43,7 +43,7 @@ pub(super) fn alter_user(draft: &mut Draft, request: &AlterUser) -> Result<Reply
     let (is_new, is_known) = (known.is_none_or(|known| **known != user), known.is_some());
     let is_anything = user.is_anything();
     if !is_anything && !is_known {
-        let message = format!("`{name}` has no password and is no superuser: nothing to remember");
+        let message = format!("user `{name}` must have a password or be a superuser");
         return Err(ApiError::invalid(message));
     }
     let draws = access.decoy_key().is_none() && is_anything;
@@ -67,7 +67,7 @@ pub(super) fn delete_user(draft: &mut Draft, name: &str) -> Result<Reply, ApiErr
 }
 
 fn unknown_user(name: &str) -> ApiError {
-    ApiError::new(ErrorReason::UnknownUser, format!("there is no user `{name}`"))
+    ApiError::new(ErrorReason::UnknownUser, format!("user `{name}` does not exist"))
 }
 
 /// Adds ACLs that are not there, and removes those that are.
@@ -76,7 +76,7 @@ pub(super) fn alter_acls(draft: &mut Draft, request: &AlterAcls) -> Result<Reply
     let asked = add.len() + remove.len();
     if asked > MAX_ACLS_AT_ONCE {
         return Err(ApiError::invalid(format!(
-            "{asked} ACLs, expected at most {MAX_ACLS_AT_ONCE} at once"
+            "{asked} ACLs, expected at most {MAX_ACLS_AT_ONCE} per request"
         )));
     }
     add.iter().try_for_each(Acl::validate).map_err(ApiError::invalid)?;
@@ -86,7 +86,7 @@ pub(super) fn alter_acls(draft: &mut Draft, request: &AlterAcls) -> Result<Reply
     after.extend(add.iter().cloned());
     // Earlier releases did not enforce the limit, so a cluster may already exceed it.
     if after.len() > before.max(MAX_ACLS) {
-        return Err(ApiError::invalid(format!("a cluster has at most {MAX_ACLS} ACLs")));
+        return Err(ApiError::invalid(format!("a cluster can have at most {MAX_ACLS} ACLs")));
     }
     let (mut added, mut removed) = (0, 0);
     for acl in remove {

@@ -47,7 +47,7 @@ fn alter_one(
     if after.leader != Some(caller) {
         // The leader is in controlled shutdown and there is now a successor, or the proposal
         // completes a reassignment away from it.
-        let message = format!("the ISR of {name} has changed, and its leader with it");
+        let message = format!("the ISR of {name} was updated and a new leader was elected");
         return Err(ApiError::new(ErrorReason::NewLeaderElected, message)
             .with("leader_epoch", after.leader_epoch)
             .with("partition_epoch", after.partition_epoch));
@@ -58,11 +58,11 @@ fn alter_one(
 fn find(image: &Image, proposal: &IsrProposal) -> Result<Arc<Partition>, ApiError> {
     let id = proposal.partition;
     if !image.topics.contains_key(&id.topic) {
-        let message = format!("there is no topic with id {}", id.topic);
+        let message = format!("topic id {} does not exist", id.topic);
         return Err(ApiError::new(ErrorReason::UnknownTopic, message));
     }
     image.partitions.get(&id).map(Arc::clone).ok_or_else(|| {
-        let message = format!("there is no partition {}", name(image, id));
+        let message = format!("partition {} does not exist", name(image, id));
         ApiError::new(ErrorReason::UnknownPartition, message)
     })
 }
@@ -120,17 +120,17 @@ fn check_members(
 ) -> Result<(), ApiError> {
     let members: BTreeSet<NodeId> = proposal.new_isr.iter().map(|&(node, _)| node).collect();
     let problem = if members.len() != proposal.new_isr.len() {
-        "with a node twice".to_owned()
+        "contains a node twice".to_owned()
     } else if !members.contains(&caller) {
-        format!("without its leader {caller}")
+        format!("omits its leader {caller}")
     } else if let Some(node) = members.iter().find(|node| !partition.replicas.contains(node)) {
-        format!("with node {node}, which is no replica")
+        format!("contains node {node}, which is not a replica")
     } else if partition.recovering && !proposal.recovered && members.len() > 1 {
-        "with more than its leader, which is recovering".to_owned()
+        "contains followers while its leader is recovering".to_owned()
     } else {
         return Ok(());
     };
-    let message = format!("an ISR of {name} {problem}");
+    let message = format!("the proposed ISR of {name} {problem}");
     Err(ApiError::invalid(message))
 }
 

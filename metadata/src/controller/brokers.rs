@@ -70,11 +70,11 @@ impl Controller {
         let problem = if request.node_id == NodeId(0) {
             "node ids start from 1".to_owned()
         } else if endpoints.clone().any(|(host, _)| !is_host(host)) {
-            format!("a host name has 1 to {MAX_HOST_BYTES} bytes")
+            format!("a host name must be 1 to {MAX_HOST_BYTES} bytes")
         } else if endpoints.any(|(_, port)| port == 0) {
-            "a port is 1 to 65535".to_owned()
+            "a port must be 1 to 65535".to_owned()
         } else if request.rack.as_ref().is_some_and(|r| r.is_empty() || r.len() > MAX_RACK_BYTES) {
-            format!("a rack name has 1 to {MAX_RACK_BYTES} bytes")
+            format!("a rack name must be 1 to {MAX_RACK_BYTES} bytes")
         } else {
             check_supported(image.feature_level, request.node_id, request.levels)?;
             return check_directory(image, request);
@@ -204,7 +204,7 @@ fn check_directory(image: &Image, request: &RegisterBroker) -> Result<(), ApiErr
     match image.voter_directories.get(&request.node_id) {
         Some(known) if *known != request.directory => {
             let message = format!(
-                "node {} is known with data directory {known} and came with {}",
+                "node {} is registered with data directory {known} but reported {}",
                 request.node_id, request.directory
             );
             Err(ApiError::new(ErrorReason::BlankDiskOfKnownVoter, message))
@@ -215,7 +215,7 @@ fn check_directory(image: &Image, request: &RegisterBroker) -> Result<(), ApiErr
 
 fn duplicate(broker: &Broker, request: &RegisterBroker, session_timeout_ms: u64) -> ApiError {
     let message = format!(
-        "node {} is alive at {}:{} as incarnation {}; incarnation {} at {}:{} was refused",
+        "node {} is alive at {}:{} as incarnation {}; incarnation {} at {}:{} was rejected",
         broker.node_id,
         broker.host,
         broker.port,

@@ -23,7 +23,9 @@ pub(super) fn chosen(
     let is_each_once = by_index.len() == given.len();
     if !is_each_once || !by_index.keys().copied().eq(first..topic.partitions) {
         let new = topic.partitions - first;
-        let message = format!("the new partitions are {new}, from {first} on: each needs replicas");
+        let message = format!(
+            "each of the {new} new partitions, starting at {first}, needs exactly one assignment"
+        );
         return Err(invalid(message));
     }
     let factor = replicas.or_else(|| Some(by_index.values().next()?.len()));
@@ -32,13 +34,17 @@ pub(super) fn chosen(
         check_target(image, topic, &name, nodes)?;
         if factor.is_some_and(|factor| factor != nodes.len()) {
             let (factor, got) = (factor.unwrap_or_default(), nodes.len());
-            return Err(invalid(format!("replicas of {name}: {got}, of the others: {factor}")));
+            return Err(invalid(format!(
+                "{name} has {got} replicas, but the other partitions have {factor}"
+            )));
         }
         if let Some(node) = nodes.iter().find(|node| image.draining.contains(*node)) {
-            return Err(invalid(format!("node {node} is being drained, and takes no {name}")));
+            return Err(invalid(format!("node {node} is being drained and cannot host {name}")));
         }
         if !nodes.iter().any(|node| image.is_active(*node)) {
-            return Err(invalid(format!("no node of {name} is active: nobody would lead it")));
+            return Err(invalid(format!(
+                "no replica of {name} is on an active node, so it would have no leader"
+            )));
         }
     }
     Ok(by_index.into_values().cloned().collect())
@@ -64,7 +70,7 @@ pub(super) fn check_target(
     if let Some(node) = to.iter().find(|node| !image.brokers.contains_key(*node)) {
         let known: Vec<String> = image.brokers.keys().map(NodeId::to_string).collect();
         let known = known.join(", ");
-        return Err(invalid(format!("there is no node {node} for {name}; there are {known}")));
+        return Err(invalid(format!("unknown node {node} for {name}; known nodes: {known}")));
     }
     check_min_isr(&topic.config, to.len())
 }

@@ -43,15 +43,15 @@ fn check(topic: &Topic, asked: u32) -> Result<(), ApiError> {
     let (name, has) = (&topic.name, topic.partitions);
     if is_internal_topic(name) {
         let message = format!(
-            "`{name}` is an internal topic: what is where in it follows from its number of \
-             partitions"
+            "`{name}` is an internal topic: its partition count determines where records are \
+             stored"
         );
         return Err(ApiError::new(ErrorReason::InvalidTopicName, message));
     }
     let problem = if asked < has {
         format!("topic `{name}` has {has} partitions and can only grow, not shrink to {asked}")
     } else if asked > MAX_PARTITIONS_PER_TOPIC {
-        format!("a topic has 1 to {MAX_PARTITIONS_PER_TOPIC} partitions, not {asked}")
+        format!("a topic must have 1 to {MAX_PARTITIONS_PER_TOPIC} partitions, not {asked}")
     } else {
         return Ok(());
     };

@@ -61,7 +61,7 @@ fn unclean(
     let target = PartitionTarget { unclean: true, ..PartitionTarget::none(partition) };
     partition_change(image, id, partition, &target).map(Some).ok_or_else(|| {
         let message = format!(
-            "no replica of {name} can lead, not even with loss: all are fenced or lost their disk"
+            "no replica of {name} can lead, even with data loss: all are fenced or lost their disk"
         );
         ApiError::new(ErrorReason::LeaderNotAvailable, message)
     })

@@ -63,7 +63,7 @@ pub(super) fn check_supported(
     let advice = if levels.max < finalised {
         "start it with a newer release"
     } else {
-        "raise the level with the release before it first"
+        "first raise the level using the previous release"
     };
     let message = format!(
         "the cluster is at feature level {finalised}, and the release of node {node} supports \
@@ -84,8 +84,8 @@ pub(super) fn finalise(
     }
     if level < finalised {
         let message = format!(
-            "the cluster is at feature level {finalised} and cannot go back to {level}: its \
-             metadata may hold what only {finalised} allows"
+            "the cluster is at feature level {finalised} and cannot be downgraded to {level}: its \
+             metadata may contain records that require {finalised}"
         );
         return Err(ApiError::invalid(message));
     }

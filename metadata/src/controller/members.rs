@@ -67,8 +67,8 @@ impl Quorum {
     /// both have to agree.
     fn check_change(&self, after: &BTreeSet<NodeId>) -> Result<(), ApiError> {
         if self.changing {
-            let what = "another change of the quorum's members is running: only one at a time is \
-                        safe";
+            let what =
+                "another quorum membership change is in progress; only one can run at a time";
             return Err(ApiError::new(ErrorReason::MembershipChangeRunning, what));
         }
         [&self.voters(), after].into_iter().try_for_each(|voters| self.check_majority(voters))
@@ -83,7 +83,7 @@ impl Quorum {
         let down: Vec<String> =
             voters.iter().filter(|node| !self.is_up(**node)).map(NodeId::to_string).collect();
         let message = format!(
-            "of {} voters {needed} would have to be up, and {up} are: start node {} first",
+            "of {} voters, {needed} must be up, but only {up} are: start node {} first",
             voters.len(),
             down.join(" and node ")
         );
@@ -107,17 +107,18 @@ pub fn check_promotion(quorum: &Quorum, image: &Image, node: NodeId) -> Result<b
     }
     if voters.len() >= MAX_VOTERS {
         let message = format!(
-            "there are {} voters, and {MAX_VOTERS} at most: node {node} serves all the same",
+            "the quorum has {} voters and the limit is {MAX_VOTERS}; node {node} can still serve \
+             as a broker",
             voters.len()
         );
         return Err(ApiError::invalid(message));
     }
     let lag = quorum.lag(node);
     if !member.up || lag > MAX_MEMBER_LAG {
-        let state = if member.up { "is up" } else { "was not heard of lately" };
+        let state = if member.up { "is up" } else { "has not responded recently" };
         let message = format!(
-            "node {node} {state} and lacks {lag} entries of the metadata log; to vote it must be \
-             up and lack at most {MAX_MEMBER_LAG}"
+            "node {node} {state} and is {lag} entries behind the metadata log; a voter must be up \
+             and at most {MAX_MEMBER_LAG} entries behind"
         );
         return Err(ApiError::new(ErrorReason::LearnerBehind, message).with("lag", lag));
     }
@@ -160,7 +161,8 @@ pub fn check_gone(quorum: &Quorum, image: &Image, node: NodeId) -> Result<(), Ap
 #[must_use]
 pub fn unknown(node: NodeId) -> ApiError {
     let message = format!(
-        "node {node} is not part of this cluster: `ottla cluster info` lists its nodes, and a new node is started first"
+        "node {node} is not part of this cluster: `ottla cluster info` lists its nodes; start a \
+         new node before adding it"
     );
     ApiError::new(ErrorReason::UnknownNode, message)
 }

@@ -21,7 +21,7 @@ pub(super) fn report(draft: &mut Draft, request: &ReportOffline) -> Result<Reply
     current_broker(draft.image(), *node_id, *epoch)?;
     if partitions.len() > MAX_OFFLINE_REPLICAS {
         let message = format!(
-            "a report of {} offline replicas, at most {MAX_OFFLINE_REPLICAS} are taken",
+            "the report lists {} offline replicas, but the limit is {MAX_OFFLINE_REPLICAS}",
             partitions.len()
         );
         return Err(ApiError::invalid(message));

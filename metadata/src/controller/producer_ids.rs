@@ -22,7 +22,7 @@ pub(super) fn allocate(
     current_broker(draft.image(), node, epoch)?;
     let first = draft.image().next_producer_id;
     let Some(next_producer_id) = first.checked_add(PRODUCER_ID_BLOCK) else {
-        return Err(ApiError::new(ErrorReason::Internal, "all producer ids are given away"));
+        return Err(ApiError::new(ErrorReason::Internal, "producer ids are exhausted"));
     };
     draft.push(ProducerIdsAllocated { next_producer_id });
     Ok(Reply::ProducerIds { ids: first..next_producer_id })

@@ -40,7 +40,7 @@ pub(super) fn begin(draft: &mut Draft, request: &Reassign) -> Result<Reply, ApiE
         let (id, partition) = partition_of(draft.image(), &topic, *index)?;
         let name = format!("{}-{index}", topic.name);
         if !seen.insert(*index) {
-            return Err(invalid(format!("{name} is named twice")));
+            return Err(invalid(format!("{name} is listed twice")));
         }
         check_target(draft.image(), &topic, &name, to)?;
         check_not_drained(draft.image(), &partition, &name, to)?;
@@ -83,7 +83,7 @@ fn check_not_drained(
         None => Ok(()),
         Some(node) => Err(invalid(format!(
             "{name} cannot move to node {node}, which is being drained: `ottla cluster drain \
-             {node} --cancel` ends that"
+             {node} --cancel` cancels the drain"
         ))),
     }
 }
@@ -165,5 +165,5 @@ fn check_needed(
         return Ok(());
     };
     let name = format!("{}-{}", topic.name, id.index);
-    Err(invalid(format!("{name} cannot move so at the moment: {problem}")))
+    Err(invalid(format!("{name} cannot be reassigned to these replicas now: {problem}")))
 }

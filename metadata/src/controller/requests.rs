@@ -125,8 +125,8 @@ fn repeated(
 ) -> Result<Reply, ApiError> {
     let mismatch = || {
         let message = format!(
-            "the request id {id} was used before, to {}, and is used again to {what}: every \
-             request takes an id of its own",
+            "request id {id} was already used to {}, and cannot be reused to {what}: every \
+             request needs a unique id",
             done.what
         );
         ApiError::invalid(message)

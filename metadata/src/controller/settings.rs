@@ -120,8 +120,7 @@ fn check_topics(image: &Image, settings: &Settings) -> Result<(), ApiError> {
     let defaults = settings.topics.options().clone().into();
     for topic in image.topics.values() {
         if let Err(error) = topic.config.with_defaults(&defaults).check() {
-            let message =
-                format!("with this default topic `{}` would not fit: {error}", topic.name);
+            let message = format!("this default is invalid for topic `{}`: {error}", topic.name);
             return Err(ApiError::new(ErrorReason::InvalidConfig, message)
                 .with("option", error.option())
                 .with("topic", &topic.name));

@@ -48,9 +48,12 @@ pub fn check_topic_name(name: &str) -> Result<(), ApiError> {
     } else if name == "." || name == ".." {
         format!("must not be `{name}`")
     } else if let Some(c) = name.chars().find(|&c| !legal(c)) {
-        format!("has the character {c:?}; allowed are ASCII letters, digits, `.`, `_` and `-`")
+        format!(
+            "contains the character {c:?}; only ASCII letters, digits, `.`, `_` and `-` are \
+             allowed"
+        )
     } else if is_internal_topic(name) {
-        format!("`{name}` is kept for the nodes' own topics")
+        format!("`{name}` is reserved for internal topics")
     } else {
         return Ok(());
     };
@@ -88,7 +91,7 @@ pub(super) fn alter_config(
         && let Some(fixed) = asked().find(|option| FIXED.iter().any(|(f, _)| f == option))
     {
         let message =
-            format!("`{fixed}` of `{name}` is fixed: what coordinators remember depends on it");
+            format!("`{fixed}` of `{name}` cannot be changed: coordinator state depends on it");
         return Err(ApiError::new(ErrorReason::InvalidConfig, message).with("option", fixed));
     }
     let config = topic.config.altered(&request.set, &request.unset).map_err(invalid_config)?;
@@ -131,7 +134,7 @@ pub(super) fn partition_of(
 ) -> Result<(PartitionId, Arc<Partition>), ApiError> {
     let found = image.partition(topic.id, index).ok_or_else(|| {
         let message = format!(
-            "topic `{}` has {} partitions, there is no partition {index}",
+            "topic `{}` has {} partitions; partition {index} does not exist",
             topic.name, topic.partitions
         );
         ApiError::new(ErrorReason::UnknownPartition, message)
@@ -142,7 +145,7 @@ pub(super) fn partition_of(
 /// The error for a topic name that does not exist.
 #[must_use]
 pub fn unknown_topic(name: &str) -> ApiError {
-    ApiError::new(ErrorReason::UnknownTopic, format!("there is no topic `{name}`"))
+    ApiError::new(ErrorReason::UnknownTopic, format!("topic `{name}` does not exist"))
 }
 
 #[expect(clippy::needless_pass_by_value, reason = "for map_err")]
@@ -157,11 +160,11 @@ fn plan(image: &Image, request: &CreateTopic) -> Result<PlannedTopic, ApiError> 
         check_topic_name(&request.name)?;
     }
     if image.topic_ids.contains_key(&request.name) {
-        let message = format!("topic `{}` exists already", request.name);
+        let message = format!("topic `{}` already exists", request.name);
         return Err(ApiError::new(ErrorReason::TopicAlreadyExists, message));
     }
     if image.topics.contains_key(&request.topic_id) {
-        let message = format!("the topic id {} is taken", request.topic_id);
+        let message = format!("topic id {} is already in use", request.topic_id);
         return Err(ApiError::invalid(message));
     }
     let places = u32::try_from(request.assignments.len()).unwrap_or(u32::MAX);
@@ -199,8 +202,9 @@ fn partition_count(asked: u32) -> Result<u32, ApiError> {
         0 => Ok(DEFAULT_PARTITIONS),
         1..=MAX_PARTITIONS_PER_TOPIC => Ok(asked),
         _ => {
-            let message =
-                format!("a topic has 1 to {MAX_PARTITIONS_PER_TOPIC} partitions, not {asked}");
+            let message = format!(
+                "a topic must have 1 to {MAX_PARTITIONS_PER_TOPIC} partitions, not {asked}"
+            );
             Err(ApiError::new(ErrorReason::InvalidPartitions, message))
         }
     }
@@ -212,7 +216,7 @@ fn partition_count(asked: u32) -> Result<u32, ApiError> {
 pub(super) fn replication_factor(asked: u32, candidates: &[Candidate]) -> Result<usize, ApiError> {
     if !candidates.iter().any(|candidate| candidate.active) {
         let message = format!(
-            "none of {} nodes that take replicas is active: the topic would have no leader",
+            "none of the {} eligible nodes is active: the topic would have no leader",
             candidates.len()
         );
         return Err(ApiError::new(ErrorReason::LeaderNotAvailable, message));
@@ -223,7 +227,7 @@ pub(super) fn replication_factor(asked: u32, candidates: &[Candidate]) -> Result
     };
     if asked > candidates.len() {
         let message = format!(
-            "a replication factor of {asked} needs as many nodes, and there are {}",
+            "replication factor {asked} exceeds the number of eligible nodes ({})",
             candidates.len()
         );
         return Err(ApiError::new(ErrorReason::InvalidReplicationFactor, message)

@@ -34,7 +34,7 @@ pub(super) fn record_directory(
         Some(known) if *known == directory => return Ok(Reply::Done),
         Some(known) => {
             let message = format!(
-                "node {node_id} is a voter with data directory {known} and came with {directory}: \
+                "node {node_id} is a voter with data directory {known} but reported {directory}: \
                  its votes and its log are lost"
             );
             return Err(ApiError::new(ErrorReason::BlankDiskOfKnownVoter, message));
@@ -55,8 +55,8 @@ pub(super) fn check_not_retired(
         return Ok(());
     }
     let message = format!(
-        "data directory {directory} of node {node} was removed from the cluster, or replaced: \
-         what is in it is out of date for good"
+        "data directory {directory} of node {node} was removed from the cluster or replaced: its \
+         contents are permanently out of date"
     );
     Err(ApiError::new(ErrorReason::NodeRemoved, message))
 }
@@ -110,7 +110,7 @@ pub fn check_removable(image: &Image, node: NodeId) -> Result<(), ApiError> {
         return Ok(());
     }
     let message = format!(
-        "node {node} has replicas, {replicas} in all: move them away first, with `ottla cluster \
+        "node {node} still has replicas ({replicas}): move them away first with `ottla cluster \
          drain {node}`"
     );
     Err(ApiError::new(ErrorReason::NodeInUse, message).with("replicas", replicas))
@@ -141,8 +141,8 @@ pub fn check_replaceable(image: &Image, node_id: NodeId) -> Result<(), ApiError>
         return Ok(());
     }
     let message = format!(
-        "node {node_id} alone has all of {needed} partitions that other nodes have copies of: it \
-         is needed with its old data directory"
+        "node {node_id} has the only complete replica of {needed} replicated partitions: start it \
+         with its old data directory"
     );
     Err(ApiError::new(ErrorReason::BlankDiskOfKnownVoter, message).with("partitions", needed))
 }

@@ -87,11 +87,11 @@ impl Image {
             }
             MetadataRecord::AclAdded(r) => match self.access.add(r.acl.clone()) {
                 true => Ok(()),
-                false => Err(format!("`{}` is there already", r.acl)),
+                false => Err(format!("`{}` already exists", r.acl)),
             },
             MetadataRecord::AclRemoved(r) => match self.access.remove(&r.acl) {
                 true => Ok(()),
-                false => Err(format!("`{}` is not there", r.acl)),
+                false => Err(format!("`{}` does not exist", r.acl)),
             },
             MetadataRecord::DecoyKeyDrawn(r) => {
                 self.access.set_decoy_key(&r.key);
@@ -168,7 +168,7 @@ impl Image {
             return Err(format!("unknown broker {node_id}"));
         }
         if self.draining.contains(&node_id) == draining {
-            return Err(format!("broker {node_id}: draining is {draining} already"));
+            return Err(format!("broker {node_id}: draining is already {draining}"));
         }
         if draining {
             self.draining.insert(node_id);
@@ -180,7 +180,7 @@ impl Image {
 
     fn replay_retirement(&mut self, r: DirectoryRetired) -> Result<(), String> {
         if self.retired_directories.contains_key(&r.directory) {
-            return Err(format!("directory {} is retired already", r.directory));
+            return Err(format!("directory {} is already retired", r.directory));
         }
         // A snapshot does not contain the earlier record of this directory.
         if self.voter_directories.get(&r.node_id) == Some(&r.directory) {
@@ -192,10 +192,10 @@ impl Image {
 
     fn replay_topic(&mut self, r: &TopicCreated) -> Result<(), String> {
         if self.topics.contains_key(&r.id) {
-            return Err(format!("topic id {} exists already", r.id));
+            return Err(format!("topic id {} already exists", r.id));
         }
         if self.topic_ids.contains_key(&r.name) {
-            return Err(format!("topic name `{}` exists already", r.name));
+            return Err(format!("topic name `{}` already exists", r.name));
         }
         if r.partitions == 0 {
             return Err(format!("topic `{}` has no partitions", r.name));
@@ -229,11 +229,11 @@ impl Image {
 
     fn replay_request(&mut self, r: &RequestCarriedOut) -> Result<(), String> {
         if self.requests.contains_key(&r.id) {
-            return Err(format!("request {} was carried out before", r.id));
+            return Err(format!("request {} was already executed", r.id));
         }
         let unknown = |id: &&RequestId| !self.requests.contains_key(*id);
         if let Some(id) = r.forgotten.iter().find(unknown) {
-            return Err(format!("request {id} is forgotten already"));
+            return Err(format!("request {id} has already expired"));
         }
         for id in &r.forgotten {
             self.requests.remove(id);
@@ -271,7 +271,7 @@ impl Image {
             return Err(format!("`{}` has {} partitions, not {id}", topic.name, topic.partitions));
         }
         if self.partitions.contains_key(&id) {
-            return Err(format!("partition {id} exists already"));
+            return Err(format!("partition {id} already exists"));
         }
         let partition = Partition {
             replicas: r.replicas.clone(),

@@ -118,7 +118,7 @@ fn what_makes_no_sense_is_refused_and_changes_nothing() {
         ("from 2 partitions to 2", TopicGrown { id: ORDERS, partitions: 2 }.into()),
         ("unknown topic", partition(OTHER, 0).into()),
         ("has 2 partitions", partition(ORDERS, 2).into()),
-        ("exists already", partition(ORDERS, 0).into()),
+        ("already exists", partition(ORDERS, 0).into()),
         ("leader 1 outside", PartitionCreated { isr: vec![], ..partition(ORDERS, 1) }.into()),
         (
             "ELR {NodeId(4)} outside",
@@ -166,7 +166,7 @@ fn what_makes_no_sense_is_refused_and_changes_nothing() {
         ("epoch", PartitionChanged { leader: None, ..change(0) }.into()),
         ("leader 2 outside", PartitionChanged { isr: Some(nodes(&[3])), ..change(0) }.into()),
         (
-            "forgotten already",
+            "already expired",
             RequestCarriedOut { forgotten: vec![RequestId(Uuid::from_u128(9))], ..request(2) }
                 .into(),
         ),
@@ -381,7 +381,7 @@ fn a_request_is_carried_out_once() {
     let mut image = start();
     image.replay(&request(1).into()).expect("the first time");
     let error = image.replay(&request(1).into()).expect_err("the second time");
-    assert!(error.problem.contains("carried out before"), "{error}");
+    assert!(error.problem.contains("already executed"), "{error}");
     assert_eq!(image.requests.len(), 1);
 }
 

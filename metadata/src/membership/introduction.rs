@@ -177,7 +177,7 @@ pub(crate) async fn receive(context: &Arc<Context>, newcomer: Newcomer) -> wire:
         if both.iter().all(|node| configured.contains_key(&node.0)) {
             return answer(Standing::Blank, "");
         }
-        return answer(Standing::Wait, "this node waits for its cluster too");
+        return answer(Standing::Wait, "this node is also waiting to join the cluster");
     }
     let Some(peer) = newcomer.peer.clone() else {
         return answer(Standing::Wait, "expected a host and a port where the node can be reached");

@@ -89,7 +89,7 @@ async fn receive_snapshot(
     len: u64,
 ) -> Result<SnapshotBytes, Status> {
     if len > MAX_SNAPSHOT_BYTES {
-        let what = format!("a snapshot of {len} bytes, at most {MAX_SNAPSHOT_BYTES} are taken");
+        let what = format!("a snapshot of {len} bytes exceeds the limit of {MAX_SNAPSHOT_BYTES}");
         return Err(Status::resource_exhausted(what));
     }
     // Grows with the data received: the announced length is only an upper bound.
@@ -101,7 +101,7 @@ async fn receive_snapshot(
         }
     }
     if data.len() as u64 != len {
-        let what = format!("a snapshot of {} bytes, {len} were announced", data.len());
+        let what = format!("received a snapshot of {} bytes, expected {len}", data.len());
         return Err(Status::invalid_argument(what));
     }
     Ok(SnapshotBytes(data.freeze()))
@@ -170,7 +170,7 @@ impl RaftService for RaftRpc {
         let request = request.into_inner();
         self.check(&request.cluster_id, self.context.options.node_id.0)?;
         let directory = DirectoryId::from_wire(&request.directory_id)
-            .ok_or_else(|| Status::invalid_argument("a directory id has 16 bytes"))?;
+            .ok_or_else(|| Status::invalid_argument("a directory id must be 16 bytes"))?;
         let peer = request.endpoint.and_then(|endpoint| {
             let port = u16::try_from(endpoint.port).ok().filter(|port| *port > 0)?;
             (!endpoint.host.is_empty()).then_some(Peer { host: endpoint.host, port })

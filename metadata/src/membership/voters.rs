@@ -59,7 +59,7 @@ pub(crate) async fn enroll(
     whole(context, |context| async move {
         let nodes = Change::AddNodes(BTreeMap::from([(node.0, peer)]));
         let index = change(&context, nodes).await?;
-        tracing::info!(%node, "follows the metadata quorum as a learner");
+        tracing::info!(%node, "node joined the metadata quorum as a learner");
         Ok(index)
     })
     .await
@@ -73,8 +73,8 @@ pub(crate) fn check_blank(context: &Context, node: NodeId) -> Result<(), ApiErro
     let voter = quorum.members.get(&node).filter(|member| member.voter);
     let Some(matched) = voter.and_then(|voter| voter.matched) else { return Ok(()) };
     let message = format!(
-        "node {node} is a voter, had the metadata log up to entry {matched}, and came without any: \
-         its votes and its log are lost"
+        "node {node} is a voter that had the metadata log up to entry {matched}, but now reports \
+         no entries: its votes and its log are lost"
     );
     Err(ApiError::new(ErrorReason::BlankDiskOfKnownVoter, message))
 }
@@ -113,7 +113,7 @@ pub(crate) async fn add(
         let changed = controller::check_promotion(&see(&context)?, &context.image(), node)?;
         if changed {
             change(&context, Change::AddVoterIds(BTreeSet::from([node.0]))).await?;
-            tracing::info!(%node, "votes in the metadata quorum");
+            tracing::info!(%node, "node is now a voter in the metadata quorum");
         }
         Ok(v1::AddVoterResponse { header: header(&context), changed, voters: voters(&context)? })
     })
@@ -197,7 +197,7 @@ async fn leave(
 ) -> Result<(), ApiError> {
     if votes {
         change(context, Change::RemoveVoters(BTreeSet::from([node.0]))).await?;
-        tracing::info!(%node, "votes in the metadata quorum no more");
+        tracing::info!(%node, "node is no longer a voter in the metadata quorum");
     }
     let Submitted { .. } = context.local_controller.submit_here(command).await?;
     forget(context, node).await
@@ -218,7 +218,7 @@ async fn forget(context: &Arc<Context>, node: NodeId) -> Result<(), ApiError> {
         tokio::time::sleep(FAREWELL_LOOK).await;
     }
     change(context, Change::RemoveNodes(BTreeSet::from([node.0]))).await?;
-    tracing::info!(%node, "has left the metadata quorum");
+    tracing::info!(%node, "node left the metadata quorum");
     Ok(())
 }
 
@@ -228,7 +228,7 @@ pub(crate) async fn tend(context: Arc<Context>) {
     loop {
         let leads = quorum.borrow_and_update().active_here;
         if leads && let Err(error) = finish(&context).await {
-            tracing::warn!(%error, "a change of the quorum's members is not finished");
+            tracing::warn!(%error, "a quorum membership change did not complete");
         }
         tokio::select! {
             () = context.stop.cancelled() => return,
@@ -244,7 +244,7 @@ async fn finish(context: &Arc<Context>) -> Result<(), ApiError> {
     let raft = context.raft.get().ok_or_else(|| context.local_controller.not_controller())?;
     if metrics(raft).membership_config.membership().get_joint_config().len() > 1 {
         change(context, Change::AddVoterIds(BTreeSet::new())).await?;
-        tracing::info!("finished a change of the quorum's voters that another leader began");
+        tracing::info!("completed a voter change that a previous leader started");
     }
     let image = context.image();
     let gone = |node: &NodeId| {
@@ -289,7 +289,7 @@ async fn change(context: &Context, change: Change) -> Result<u64, ApiError> {
             Ok(changed.map_err(|error| refused(context, error))?.log_id.index)
         }
         _ = quorum.wait_for(|status| !status.active_here) => {
-            Err(unknown_fate(&"this node leads the metadata quorum no more"))
+            Err(unknown_fate(&"this node no longer leads the metadata quorum"))
         }
     }
 }
@@ -340,12 +340,12 @@ fn header(context: &Context) -> Option<v1::ResponseHeader> {
 }
 
 fn change_running() -> ApiError {
-    let what = "another change of the quorum's members is running: only one at a time is safe";
+    let what = "another quorum membership change is in progress; only one can run at a time";
     ApiError::new(ErrorReason::MembershipChangeRunning, what)
 }
 
 fn unknown_fate(what: &dyn std::fmt::Display) -> ApiError {
-    let what = format!("whether the quorum's members were changed is not known: {what}");
+    let what = format!("the outcome of the quorum membership change is unknown: {what}");
     ApiError::new(ErrorReason::LeadershipLost, what)
 }
 

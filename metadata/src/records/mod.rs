@@ -172,7 +172,7 @@ pub enum MetadataRecord {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum DecodeError {
     /// There is no version byte.
-    #[error("a metadata record of no bytes")]
+    #[error("empty metadata record")]
     Empty,
     /// Written by a newer release. To guess its meaning could make two nodes disagree.
     #[error(

@@ -30,7 +30,7 @@ async fn a_broker_with_any_number_of_partitions_is_fenced_and_comes_back() {
     let wide = any.metadata.administer(create("wide".to_owned(), 180), Instant::now() + PATIENCE);
     let error = wide.await.expect_err("does not fit");
     assert_eq!(error.reason, ErrorReason::InvalidRequest, "{error}");
-    assert!(error.message.contains("several steps"), "{error}");
+    assert!(error.message.contains("several requests"), "{error}");
 
     for dead in [cluster.follower().await.id, cluster.leader().await] {
         let entries = cluster.node(dead).last_log_index();

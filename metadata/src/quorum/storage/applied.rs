@@ -127,7 +127,11 @@ impl AppliedStore {
     pub(crate) fn write(&mut self, before: &Image, after: &Applied) {
         let Some(open) = &mut self.open else { return };
         if let Err(error) = open.write(before, after) {
-            tracing::error!(path = %self.path.display(), %error, "giving up the stored applied image");
+            tracing::error!(
+                path = %self.path.display(),
+                %error,
+                "no longer updating the stored applied image"
+            );
             self.open = None;
             // The database is now older than the applied image, but consistent. The next start
             // replays the rest from the log.

@@ -38,7 +38,10 @@ pub(crate) async fn with_room<T: Send + 'static>(
         match ottla_host::blocking(write.clone()).await.map_err(io::Error::other)? {
             Err(error) if hurry.allows_to_wait(&error) => {
                 if !std::mem::replace(&mut told, true) {
-                    tracing::warn!(%error, "no room for a metadata snapshot; waiting for it");
+                    tracing::warn!(
+                        %error,
+                        "no disk space for a metadata snapshot; waiting for free space"
+                    );
                 }
                 tokio::time::sleep(ROOM_AGAIN).await;
             }

@@ -149,13 +149,13 @@ impl Worker {
                 && self.hurry.allows_to_wait(error)
             {
                 if !std::mem::replace(&mut self.waits, true) {
-                    tracing::warn!(%error, "no room for metadata; waiting for it");
+                    tracing::warn!(%error, "no disk space for metadata; waiting for free space");
                 }
                 flush(&self.files, &mut self.unsynced);
                 return Some(Job { write, done });
             }
             if std::mem::take(&mut self.waits) {
-                tracing::info!("there is room for metadata again");
+                tracing::info!("disk space is available for metadata again");
             }
             self.tell(write, done, result);
             next = queue.try_recv().ok();
@@ -197,7 +197,7 @@ impl Worker {
             }
             (Write::Purge(upto), Err(error)) => {
                 // The next purge deletes these entries too.
-                tracing::warn!(%upto, %error, "old entries of the Raft log stay on the disk");
+                tracing::warn!(%upto, %error, "failed to delete old Raft log entries");
             }
             (_, result) => {
                 // While Raft is being stopped, the receiver may be gone.

@@ -128,7 +128,7 @@ impl SnapshotStore {
         let current = self.current.lock();
         let Some(meta) = current.clone() else { return Ok(None) };
         let bytes = self.read_file()?.ok_or_else(|| {
-            io::Error::new(io::ErrorKind::InvalidData, "the snapshot file is damaged or gone")
+            io::Error::new(io::ErrorKind::InvalidData, "the snapshot file is damaged or missing")
         })?;
         Ok(Some((meta, bytes)))
     }

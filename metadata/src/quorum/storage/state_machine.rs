@@ -122,7 +122,7 @@ impl StateMachine {
         let place = format!("entry {log_id} of the metadata log");
         for fact in &proposal.records {
             image.replay(fact.read(&place)?).map_err(|error| {
-                let what = format!("log entry {log_id} does not fit the image: {error}");
+                let what = format!("log entry {log_id} cannot be applied to the image: {error}");
                 io::Error::new(io::ErrorKind::InvalidData, what)
             })?;
         }

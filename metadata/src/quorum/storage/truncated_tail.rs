@@ -36,7 +36,7 @@ impl Cut {
         match self {
             Self::Tail { end } => tracing::warn!(
                 %dir, end, cut_bytes, reason,
-                "RAFT_LOG_CUT: the end of the Raft log was not whole; expected only after a \
+                "RAFT_LOG_CUT: the end of the Raft log was incomplete; expected only after a \
                  power loss"
             ),
             Self::Committed { end, up_to } => tracing::error!(

@@ -32,7 +32,7 @@ pub enum ConfigError {
         name: &'static str,
     },
     /// The option exists, but does not accept the value.
-    #[error("`{value}` is not a value for {name}: expected {expected}")]
+    #[error("`{value}` is not a valid value for {name}: expected {expected}")]
     BadValue {
         /// Name of the option.
         name: &'static str,
@@ -70,6 +70,6 @@ fn hint(name: &str, known: &[&str]) -> String {
     let typos = |option: &&&str| strsim::damerau_levenshtein(name, option);
     match known.iter().min_by_key(typos).filter(|nearest| typos(nearest) <= TYPOS) {
         Some(nearest) => format!("did you mean `{nearest}`?"),
-        None => format!("known are {}", known.join(", ")),
+        None => format!("known options: {}", known.join(", ")),
     }
 }

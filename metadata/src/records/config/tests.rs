@@ -232,7 +232,7 @@ fn policies_are_read_in_any_order() {
 #[test]
 fn every_refusal_names_the_option_and_what_it_takes() {
     let unknown = error("retention.hours", "1");
-    assert!(unknown.starts_with("unknown topic option `retention.hours`; known are cleanup."));
+    assert!(unknown.starts_with("unknown topic option `retention.hours`; known options: cleanup."));
     assert!(error("retention.mz", "1").ends_with("; did you mean `retention.ms`?"));
     for (name, value, expected) in [
         ("min.insync.replicas", "two", "a whole number"),
@@ -255,14 +255,14 @@ fn every_refusal_names_the_option_and_what_it_takes() {
         ("min.cleanable.dirty.ratio", "0.1234", "0 to 1, with at most three decimals"),
         ("flush.messages", "0", "1 to 9223372036854775807"),
     ] {
-        let message = format!("`{value}` is not a value for {name}: expected {expected}");
+        let message = format!("`{value}` is not a valid value for {name}: expected {expected}");
         assert_eq!(error(name, value), message);
     }
     let lags = [("min.compaction.lag.ms", "10"), ("max.compaction.lag.ms", "9")];
     assert_eq!(
         TopicConfig::parse(lags).unwrap_err().to_string(),
-        "`10` is not a value for min.compaction.lag.ms: expected at most max.compaction.lag.ms, \
-         which is 9"
+        "`10` is not a valid value for min.compaction.lag.ms: expected at most \
+         max.compaction.lag.ms, which is 9"
     );
 }
 
