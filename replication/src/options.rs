@@ -119,6 +119,6 @@ pub enum ReplicasError {
     JournalNotEmpty,
     /// The last run did not end cleanly, and this one ended before it opened the logs, so they
     /// still need recovery.
-    #[error("the logs of the run before were not opened")]
+    #[error("the logs of the previous run were not recovered")]
     NotRecovered,
 }

@@ -291,7 +291,7 @@ impl Replicas {
         let (reply, answer) = oneshot::channel();
         target.send(Message::DeleteRecords(DeleteRequest { before, deadline, reply })).await;
         answer.await.unwrap_or_else(|_| {
-            let message = "the partition was stopped on this node before it answered";
+            let message = "the partition was stopped on this node before it responded";
             Err(ApiError::new(R::LeadershipLost, message))
         })
     }
@@ -381,7 +381,8 @@ impl Replicas {
         let limit = usize::try_from(found.config.max_message_bytes).unwrap_or(usize::MAX);
         if batch.len() > limit {
             let size = batch.len();
-            let message = format!("the batch has {size} bytes, {topic} takes {limit}");
+            let message =
+                format!("the batch has {size} bytes, but the limit of {topic} is {limit}");
             return Err(ApiError::new(R::RecordTooLarge, message)
                 .with("size", size)
                 .with("max_message_bytes", limit));
@@ -404,8 +405,10 @@ impl Replicas {
             Ok(Ok(share)) => Ok(share),
             Ok(Err(_)) | Err(_) => {
                 let (node, bound) = (self.context.node_id, self.produce_memory.bytes());
-                let message =
-                    format!("node {node} holds {bound} bytes of produce requests already");
+                let message = format!(
+                    "node {node} has reached its limit of {bound} bytes of produce requests \
+                         in flight"
+                );
                 Err(ApiError::new(R::Overloaded, message).with_retry_after(OVERLOAD_RETRY))
             }
         }
@@ -479,7 +482,7 @@ fn out_of_range(name: &str, offset: Offset, start: Offset, high_watermark: Offse
 }
 
 fn offline(name: &str, reason: &str) -> ApiError {
-    ApiError::new(R::PartitionOffline, format!("{name} cannot be used here: {reason}"))
+    ApiError::new(R::PartitionOffline, format!("{name} is unavailable on this node: {reason}"))
 }
 
 fn fetched(found: Found, end: Offset, status: &ReplicaStatus) -> Fetched {

@@ -112,19 +112,39 @@ impl Disk {
 fn tell(path: &Path, before: Room, now: &Disk) {
     let (path, Space { free, total }) = (path.display(), now.space.unwrap_or_default());
     match now.room {
-        Room::Enough => tracing::info!(%path, free, total, "there is enough room again"),
+        Room::Enough => tracing::info!(%path, free, total, "free disk space is sufficient again"),
         Room::Low if before > Room::Low => {
-            tracing::warn!(%path, free, total, "writes are taken again; there is little room");
+            tracing::warn!(
+                %path,
+                free,
+                total,
+                "accepting writes again; free disk space is still low"
+            );
         }
-        Room::Low => tracing::warn!(%path, free, total, "there is little room"),
+        Room::Low => tracing::warn!(%path, free, total, "free disk space is low"),
         Room::NoWrites if before > Room::NoWrites => {
-            tracing::warn!(%path, free, total, "copies are taken again; clients' writes are not");
+            tracing::warn!(
+                %path,
+                free,
+                total,
+                "replication resumed; client writes are still rejected"
+            );
         }
         Room::NoWrites => {
-            tracing::error!(%path, free, total, "too little room: clients' writes are refused");
+            tracing::error!(
+                %path,
+                free,
+                total,
+                "not enough free disk space: rejecting client writes"
+            );
         }
         Room::NoCopies => {
-            tracing::error!(%path, free, total, "too little room: copies are refused as well");
+            tracing::error!(
+                %path,
+                free,
+                total,
+                "not enough free disk space: replication is also paused"
+            );
         }
     }
 }
@@ -146,7 +166,7 @@ pub(crate) async fn run(context: Arc<Context>) {
             looking.disks.look_again(vfs, &looking.data_dirs, &limits);
         };
         if let Err(lost) = blocking(look).await {
-            tracing::error!(%lost, "free space on disks is not checked any more");
+            tracing::error!(%lost, "free disk space is no longer monitored");
             return;
         }
     }
@@ -169,8 +189,8 @@ impl Context {
         let path = statuses.get(directory).map(|status| status.path.display().to_string());
         let path = path.unwrap_or_default();
         let message = format!(
-            "node {node} has {free} bytes left on the disk of {path}; clients may write where \
-             there are more than {least} (disk_refuse_free_bytes)"
+            "node {node} has {free} bytes left on the disk of {path}; client writes require more \
+             than {least} (disk_refuse_free_bytes)"
         );
         Err(ApiError::new(R::DiskFull, message)
             .with("directory", path)

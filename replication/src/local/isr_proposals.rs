@@ -95,7 +95,10 @@ async fn part(context: Arc<Context>, change: IsrProposal) {
     let work = async {
         if !quiesce::hold(&context, change.partition, change.leader_epoch, PARTING).await {
             let partition = change.partition;
-            tracing::info!(%partition, "not all was finished before the leadership goes");
+            tracing::info!(
+                %partition,
+                "the partition was not quiesced before the leadership change"
+            );
         }
         propose(&context, vec![change]).await;
     };
@@ -108,7 +111,7 @@ async fn deliver(
     answers: Result<Vec<PartitionOutcome>, ApiError>,
 ) {
     let answers = answers.unwrap_or_else(|error| {
-        tracing::warn!(%error, proposals = changes.len(), "ISR proposals went unanswered");
+        tracing::warn!(%error, proposals = changes.len(), "no response to ISR proposals");
         Vec::new()
     });
     let mut answers: BTreeMap<PartitionId, Result<PartitionState, ApiError>> =
@@ -116,7 +119,7 @@ async fn deliver(
     for change in changes {
         let answer = answers.remove(&change.partition);
         if let Some(Err(error)) = &answer {
-            tracing::info!(partition = %change.partition, %error, "ISR proposal refused");
+            tracing::info!(partition = %change.partition, %error, "ISR proposal rejected");
         }
         let outcome = answer.map_or(AlterOutcome::Unknown, outcome_of);
         if let Some(partition) = context.partition(change.partition) {

@@ -58,12 +58,12 @@ async fn follow_images(context: &Arc<Context>, on_disk: Vec<PartitionId>) {
 
 async fn remove_strays(context: &Context, image: &Image, on_disk: Vec<PartitionId>) {
     for id in on_disk.into_iter().filter(|id| !is_here(context, image, *id)) {
-        tracing::info!(partition = %id, "removing a log that is not this node's any more");
+        tracing::info!(partition = %id, "removing a log that is no longer assigned to this node");
         let data_dirs = Arc::clone(&context.data_dirs);
         match blocking(move || data_dirs.delete_partition(id)).await {
             Ok(Ok(())) => {}
-            Ok(Err(error)) => tracing::error!(partition = %id, %error, "stray log stays"),
-            Err(error) => tracing::error!(partition = %id, %error, "stray log stays"),
+            Ok(Err(error)) => tracing::error!(partition = %id, %error, "cannot delete a stray log"),
+            Err(error) => tracing::error!(partition = %id, %error, "cannot delete a stray log"),
         }
     }
 }

@@ -65,10 +65,13 @@ pub(crate) async fn run(context: Arc<Context>) {
                     // Another process has taken over this node's id, so the state of its disks
                     // counts.
                     Err(error) if error.reason == R::StaleBrokerEpoch => {
-                        tracing::warn!(%error, "offline replicas are not this process's to report");
+                        tracing::warn!(
+                            %error,
+                            "cannot report offline replicas: the broker epoch is stale"
+                        );
                         break;
                     }
-                    Err(error) => tracing::warn!(%error, "offline replicas not reported yet"),
+                    Err(error) => tracing::warn!(%error, "failed to report offline replicas"),
                 }
                 tokio::time::sleep(RETRY_BACKOFF).await;
             }

@@ -28,7 +28,7 @@ pub(crate) fn load(vfs: &dyn Vfs, dir: &Path) -> HashMap<PartitionId, Offset> {
         Ok(Some(bytes)) => decode(&bytes),
         Ok(None) => HashMap::new(),
         Err(error) => {
-            tracing::warn!(%error, "high watermarks of the last run are not readable");
+            tracing::warn!(%error, "failed to read the high watermarks of the previous run");
             HashMap::new()
         }
     }

@@ -58,7 +58,7 @@ impl Confirmations {
 
 /// The node stops.
 fn stopped() -> ApiError {
-    ApiError::new(R::ShuttingDown, "the metadata quorum is not asked any more")
+    ApiError::new(R::ShuttingDown, "the node is shutting down and cannot query the metadata quorum")
 }
 
 impl Replicas {
@@ -73,7 +73,7 @@ impl Replicas {
         let ask = async move { context.cluster.current_image(Instant::now() + CONFIRMATION).await };
         let image = self.confirmations.current(ask).await.map_err(|error| {
             let name = self.context.name(id);
-            let message = format!("whether this node still leads {name} cannot be known: {error}");
+            let message = format!("cannot confirm that this node still leads {name}: {error}");
             ApiError::new(R::LeaderNotAvailable, message)
         })?;
         let led = image.partitions.get(&id).map(|now| (now.leader, now.leader_epoch));

@@ -93,9 +93,9 @@ impl Replicas {
         name: &str,
         index: u32,
     ) -> Result<(PartitionId, Option<LeaderEpoch>), ApiError> {
-        let topic = image
-            .topic_by_name(name)
-            .ok_or_else(|| ApiError::new(R::UnknownTopic, format!("there is no topic {name:?}")))?;
+        let topic = image.topic_by_name(name).ok_or_else(|| {
+            ApiError::new(R::UnknownTopic, format!("topic {name:?} does not exist"))
+        })?;
         let id = PartitionId { topic: topic.id, index };
         let Some(partition) = image.partitions.get(&id) else {
             let count = topic.partitions;
@@ -127,7 +127,7 @@ impl Replicas {
         };
         let settled = timeout_at(deadline, state.wait_for(settled)).await;
         let Ok(changed) = settled else {
-            let message = "the leader does not know yet how far its log is committed";
+            let message = "the leader has not established its high watermark yet";
             return Err(ApiError::new(R::OffsetNotAvailable, message));
         };
         let leading = changed.ok().and_then(|now| now.leading().copied());

@@ -26,7 +26,7 @@ impl ProduceTicket {
     /// committed: `NOT_ENOUGH_REPLICAS_AFTER_APPEND`, `REQUEST_TIMED_OUT`, `LEADERSHIP_LOST`.
     pub async fn wait(self) -> Result<Produced, ApiError> {
         let result = self.answer.await.unwrap_or_else(|_| {
-            let message = "the partition was stopped on this node before it answered";
+            let message = "the partition was stopped on this node before it responded";
             Err(ApiError::new(R::LeadershipLost, message))
         });
         // A deposed leader lacks the newest batches and markers, so it may reject a valid batch,

@@ -153,7 +153,7 @@ async fn send(
                     !context.has_follower_reads.load(Ordering::Relaxed);
             }
             if requests.send(request).await.is_err() {
-                return "the leader takes no more".to_owned();
+                return "the leader stopped accepting requests".to_owned();
             }
         }
     }

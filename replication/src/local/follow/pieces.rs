@@ -26,7 +26,10 @@ impl Pieces {
         self.bytes += piece.record_batches.len();
         if self.bytes > MAX_GRPC_MESSAGE_BYTES {
             let most = MAX_GRPC_MESSAGE_BYTES;
-            return Err(format!("pieces of {} bytes without an end, {most} at most", self.bytes));
+            return Err(format!(
+                "incomplete batches total {} bytes, but the limit is {most}",
+                self.bytes
+            ));
         }
         let begun = self.begun.entry(partition.clone()).or_default();
         begun.extend_from_slice(&piece.record_batches);

@@ -79,7 +79,11 @@ fn due(partition: Arc<Partition>) -> Option<Due> {
     match log.dirty(wall_clock_ms(), up_to) {
         Ok(dirt) => dirt.due.then_some(Due { partition, log, dirt, up_to }),
         Err(error) => {
-            tracing::warn!(partition = %partition.id, %error, "not looked at for compaction");
+            tracing::warn!(
+                partition = %partition.id,
+                %error,
+                "failed to check the log for compaction"
+            );
             None
         }
     }

@@ -111,7 +111,7 @@ async fn retain(context: &Context, partition: Arc<Partition>, log: Arc<Log>) {
     let result = retained.map_err(|lost| lost.to_string());
     if let Ok(Ok(Some(timestamp))) = result {
         let partition = partition.id;
-        tracing::warn!(%partition, timestamp, "a record from the future delays retention");
+        tracing::warn!(%partition, timestamp, "a record with a future timestamp delays retention");
     }
     settle(&partition, "retention", result.map(|done| done.map(drop))).await;
     if log.bounds().start > before {
@@ -134,7 +134,12 @@ async fn settle(partition: &Partition, what: &str, result: Result<Result<(), Log
     let reason = match result {
         Ok(Ok(()) | Err(LogError::Offline { .. })) => return,
         Ok(Err(error @ LogError::DiskFull { .. })) => {
-            tracing::warn!(partition = %partition.id, %error, what, "to be tried again");
+            tracing::warn!(
+                partition = %partition.id,
+                %error,
+                what,
+                "log maintenance failed; will retry"
+            );
             return;
         }
         Ok(Err(error)) => error.to_string(),

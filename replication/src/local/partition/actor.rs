@@ -324,7 +324,7 @@ impl Actor {
                 self.step(Event::Wrote { stage, end, writes });
             }
             Done::WriteRejected { stage, ids } => {
-                tracing::warn!(partition = %self.partition.id, "no space for a write");
+                tracing::warn!(partition = %self.partition.id, "no disk space for a write");
                 self.step(Event::WriteRejected { stage, ids });
             }
             Done::Copied { stage, end, credit } => {
@@ -332,14 +332,18 @@ impl Actor {
                 self.step(Event::Copied { stage, end });
             }
             Done::CopyRejected { stage, reason } => {
-                tracing::warn!(partition = %self.partition.id, %reason, "leader's records refused");
+                tracing::warn!(
+                    partition = %self.partition.id,
+                    %reason,
+                    "rejected records from the leader"
+                );
                 if matches!(reason, LogError::DiskFull { .. }) {
                     self.blocked_until = Some(Instant::now() + FULL_DISK_BACKOFF);
                 }
                 self.step(Event::CopyRejected { stage });
             }
             Done::Blocked(op) => {
-                tracing::warn!(partition = %self.partition.id, "no space; to be tried again");
+                tracing::warn!(partition = %self.partition.id, "no disk space; will retry");
                 self.ops.push_front(op);
                 self.blocked_until = Some(Instant::now() + FULL_DISK_BACKOFF);
             }

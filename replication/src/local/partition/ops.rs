@@ -266,7 +266,11 @@ fn raise_start(log: &Log, to: Offset) -> Done {
     match log.delete_before(to) {
         Ok(()) => Done::StartRaised,
         Err(error) if is_full(&error) => {
-            tracing::warn!(dir = %log.dir().display(), %error, "old records stay for now");
+            tracing::warn!(
+                dir = %log.dir().display(),
+                %error,
+                "failed to delete old records: the disk is full"
+            );
             Done::StartRaised
         }
         Err(error) => Done::Failed(error.to_string()),

@@ -137,19 +137,20 @@ pub(super) fn deletion_error(
         DeletionRefusal::NotLeader => context.not_leader(id),
         DeletionRefusal::OutOfRange { start, watermark } => {
             let message = format!(
-                "{name}: only records that are there and committed can be deleted: \
-                 those of {start} to {watermark}"
+                "{name}: only committed records in the log can be deleted: offsets {start} to \
+                 {watermark}"
             );
             ApiError::new(R::OffsetOutOfRange, message)
                 .with("log_start_offset", start)
                 .with("high_watermark", watermark)
         }
         DeletionRefusal::TimedOut => {
-            let message = format!("{name}: the records are not yet gone from all replicas");
+            let message = format!("{name}: the records are not yet deleted on all replicas");
             ApiError::new(R::RequestTimedOut, message)
         }
         DeletionRefusal::LeadershipLost => {
-            let message = format!("node {node} stopped leading {name} before they were gone");
+            let message =
+                format!("node {node} stopped leading {name} before the records were deleted");
             ApiError::new(R::LeadershipLost, message)
         }
         DeletionRefusal::Offline => {
@@ -187,7 +188,7 @@ fn producer_error(refusal: ProducerRefusal, name: &str) -> ApiError {
         ProducerRefusal::TooManyTransactions { .. } => of(R::Overloaded),
     };
     error.message += match error.is_indefinite() {
-        true => "; a batch of before, which may have been written then",
+        true => "; an earlier attempt may have written this batch",
         false => "; nothing was written",
     };
     error

@@ -159,7 +159,10 @@ async fn open(
             Err(lost) => return Some(Err(lost.to_string())),
         };
         if !std::mem::replace(&mut told, true) {
-            tracing::warn!(path = %place.path.display(), "no room to open a log; waiting for it");
+            tracing::warn!(
+                path = %place.path.display(),
+                "no disk space to open a log; waiting for free space"
+            );
         }
         tokio::select! {
             () = context.stop.cancelled() => return None,

@@ -85,7 +85,7 @@ async fn from_disk(
         let reads = match blocking(move || read_turns(&reader, traffic)).await {
             Ok(reads) => reads,
             Err(lost) => {
-                tracing::error!(error = %lost, "reading for a follower failed");
+                tracing::error!(error = %lost, "failed to read records for a follower");
                 return;
             }
         };

@@ -48,7 +48,7 @@ fn read(
             return if leads { Read::Gone { log_start: start } } else { Read::Ended };
         }
         Err(error) => {
-            tracing::error!(partition = %turn.id, %error, "reading for a follower failed");
+            tracing::error!(partition = %turn.id, %error, "failed to read records for a follower");
             if matches!(error, LogError::Corrupt { .. }) {
                 turn.partition.is_damaged(&error);
             }

@@ -129,7 +129,7 @@ async fn greet(
 ) -> Result<Hello, Status> {
     let first = requests.message().await?;
     let Some(Body::Hello(hello)) = first.and_then(|request| request.message) else {
-        let error = ApiError::invalid("a replication stream begins with a Hello");
+        let error = ApiError::invalid("a replication stream must start with a Hello");
         return Err(error.into());
     };
     if hello.cluster_id != context.cluster_id {
@@ -138,7 +138,7 @@ async fn greet(
     }
     let known = context.image().brokers.get(&NodeId(hello.node_id)).map(|broker| broker.epoch);
     if known > Some(BrokerEpoch(hello.broker_epoch)) {
-        let message = format!("node {} has registered again since", hello.node_id);
+        let message = format!("node {} has since registered again", hello.node_id);
         return Err(ApiError::new(R::StaleBrokerEpoch, message).into());
     }
     Ok(hello)
@@ -192,7 +192,7 @@ async fn on_follow(
     let id = wire::partition_id(message.partition.as_ref());
     let follow = wire::follow_from(message, peer, broker_epoch);
     let (Some(id), Some(follow)) = (id, follow) else {
-        return Err(ApiError::invalid("a Follow that makes no sense").into());
+        return Err(ApiError::invalid("invalid Follow message").into());
     };
     match context.partition(id) {
         Some(partition) => {

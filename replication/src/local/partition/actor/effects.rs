@@ -86,7 +86,11 @@ impl Actor {
             (Effect::Truncate { stage, to }, _) => {
                 // Often this removes only an epoch without records.
                 if to < self.log.bounds().end {
-                    tracing::info!(partition = %id, to, "log truncated: it parts from the leader's");
+                    tracing::info!(
+                        partition = %id,
+                        to,
+                        "log truncated: it diverged from the leader's"
+                    );
                 }
                 Some(Op::Truncate(stage, to))
             }
