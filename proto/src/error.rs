@@ -69,7 +69,7 @@ impl ApiError {
     /// The error of a call that outlived its token. It can be repeated with a new token.
     #[must_use]
     pub fn token_expired() -> Self {
-        let message = "the token expired during the call: repeat it with a new token";
+        let message = "the token expired during the call: retry with a new token";
         Self::new(R::AuthenticationFailed, message).with(TOKEN_EXPIRED, true)
     }
 
@@ -82,7 +82,7 @@ impl ApiError {
     /// The error of a call whose fencing token is stale. It can be repeated with `current`.
     #[must_use]
     pub fn fenced(current: u64) -> Self {
-        let message = "the fencing token is stale: repeat the call with the current one";
+        let message = "the fencing token is stale: retry with the current one";
         Self::new(R::InvalidUpdateVersion, message).with(FENCING_TOKEN, current)
     }
 
@@ -263,7 +263,7 @@ impl ApiError {
                 Code::DeadlineExceeded | Code::Cancelled => R::RequestTimedOut,
                 Code::InvalidArgument => R::InvalidRequest,
                 Code::Unimplemented => {
-                    let message = "the node does not know this call: its release is older";
+                    let message = "the node does not support this call: it runs an older release";
                     return Self::new(R::FeatureLevelTooLow, message);
                 }
                 _ => R::Internal,
