@@ -46,7 +46,10 @@ pub(crate) async fn create(config: NodeConfig, metadata: Metadata) {
         Ok(Some(request)) => request,
         Ok(None) => return,
         Err(error) => {
-            return tracing::error!("no first user: reading {}: {error}", path.display());
+            return tracing::error!(
+                "cannot create the first user: reading {}: {error}",
+                path.display()
+            );
         }
     };
     let name = request.name.clone();
@@ -59,7 +62,7 @@ pub(crate) async fn create(config: NodeConfig, metadata: Metadata) {
                 tokio::time::sleep(PAUSE).await;
                 continue;
             }
-            Err(error) => tracing::error!(user = ?name, "the first user was not created: {error}"),
+            Err(error) => tracing::error!(user = ?name, "failed to create the first user: {error}"),
         }
         break;
     }

@@ -47,7 +47,7 @@ fn trouble(disk: &DiskStatus) -> Option<String> {
         DirectoryState::Online => {
             let free = disk.space.unwrap_or_default().free;
             let what = if disk.room.refuses_writes() { "too little" } else { "little" };
-            Some(format!("data directory {path} has {what} room: {free} bytes"))
+            Some(format!("data directory {path} has {what} free space: {free} bytes"))
         }
         DirectoryState::Suspect { reason } => Some(format!("data directory {path}: {reason}")),
         DirectoryState::Offline { reason } => {

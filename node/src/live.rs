@@ -113,7 +113,7 @@ pub(crate) async fn follow(
             told = now;
         }
         if set != known {
-            tracing::info!(options = ?set.set_options(), "options set in the metadata are in force");
+            tracing::info!(options = ?set.set_options(), "applied the options set in the metadata");
             known = set;
         }
         if images.changed().await.is_err() {

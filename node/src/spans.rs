@@ -20,7 +20,7 @@ pub(crate) async fn end(exporter: Option<Exporter>) {
     let Some(exporter) = exporter else { return };
     match blocking(move || exporter.shutdown()).await {
         Ok(Ok(())) => {}
-        Ok(Err(reason)) => tracing::info!(reason, "not every span was taken"),
-        Err(lost) => tracing::info!(reason = %lost, "not every span was taken"),
+        Ok(Err(reason)) => tracing::info!(reason, "failed to export some spans"),
+        Err(lost) => tracing::info!(reason = %lost, "failed to export some spans"),
     }
 }

@@ -65,7 +65,7 @@ pub(crate) fn allow_many_files() {
     if current != maximum
         && let Err(error) = setrlimit(Resource::Nofile, Rlimit { current: maximum, maximum })
     {
-        tracing::warn!(%error, "the limit on open files could not be raised");
+        tracing::warn!(%error, "failed to raise the open file limit");
     }
     if let Some(files) = getrlimit(Resource::Nofile).current
         && files < WANTED_FILES
@@ -73,8 +73,8 @@ pub(crate) fn allow_many_files() {
         tracing::warn!(
             files,
             wanted = WANTED_FILES,
-            "few open files are allowed: about one is needed for each partition; raise the hard \
-             limit (LimitNOFILE of systemd, --ulimit nofile of a container)"
+            "the open file limit is low: each partition needs about one file; raise the hard \
+             limit (LimitNOFILE in systemd, --ulimit nofile for a container)"
         );
     }
 }

@@ -22,7 +22,7 @@ impl LogLevels {
         // The value was validated. If it still fails, the node must not end for it.
         let done = filter(levels).and_then(|filter| Ok(reload(filter)?));
         if let Err(error) = done {
-            tracing::warn!(%error, "the log level stays as it was");
+            tracing::warn!(%error, "failed to change the log level");
         }
     }
 }

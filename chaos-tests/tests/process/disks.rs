@@ -173,7 +173,7 @@ async fn is_administered(cluster: &Cluster, node: u64, name: &str) -> anyhow::Re
     let process = &cluster.nodes()[node as usize - 1];
     process.get("/livez").await?;
     let ready = process.get("/readyz").await?;
-    assert!(ready.contains("too little room"), "{ready}");
+    assert!(ready.contains("too little free space"), "{ready}");
     let refuses =
         format!("ottla_disk_refuses_writes{{directory=\"{}\"}} 1", process.data_dir().display());
     let told = process.get("/metrics").await?;

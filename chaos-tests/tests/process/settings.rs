@@ -10,7 +10,7 @@ use serde_json::Value;
 const FILE: &str = "replica_lag_max_ms = 3600000\nlog_level = \"error\"\n";
 
 /// What a node logs when options from the metadata apply.
-const IN_FORCE: &str = "options set in the metadata are in force";
+const IN_FORCE: &str = "applied the options set in the metadata";
 
 fn json(cluster: &Cluster, args: &[&str]) -> anyhow::Result<Value> {
     let args = [args, &["--format", "json"]].concat();

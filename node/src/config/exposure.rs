@@ -13,8 +13,8 @@ impl NodeConfig {
                 || listener.tls.client_auth == ClientAuth::Required;
             let lacks = match listener.mode {
                 TlsMode::Require if authenticates => continue,
-                TlsMode::Require => "without a login",
-                TlsMode::Off if listener.lists(AuthMethod::Node) => "with the rights of a node",
+                TlsMode::Require => "without authentication",
+                TlsMode::Off if listener.lists(AuthMethod::Node) => "with node privileges",
                 TlsMode::Off | TlsMode::Allow => "without TLS",
             };
             for (what, option, port) in
@@ -22,7 +22,7 @@ impl NodeConfig {
             {
                 let (address, option) = (port.listen, listener.option(option));
                 open.push(format!(
-                    "the {what} port {address} (`{option}`) can be used by others {lacks}"
+                    "the {what} port {address} (`{option}`) is open to other hosts {lacks}"
                 ));
             }
         }
@@ -31,7 +31,7 @@ impl NodeConfig {
         if self.has_console() && !self.http_listen.ip().is_loopback() && !is_guarded {
             let address = self.http_listen;
             open.push(format!(
-                "the console at {address} (`http_listen`) shows records without a login"
+                "the console at {address} (`http_listen`) shows records without authentication"
             ));
         }
         open
@@ -46,7 +46,8 @@ impl NodeConfig {
     #[must_use]
     pub fn warnings(&self) -> Vec<String> {
         let any_issuer = (self.oauth_jwks.is_some() && self.oauth_issuer.is_none()).then_some(
-            "`oauth_issuer` is not set: a key is valid for the issuer that it states, or else for any. Entra needs the option",
+            "`oauth_issuer` is not set: a key is valid for the issuer that it states, or for any \
+             issuer if it states none. Entra requires this option",
         );
         self.misspelled.iter().cloned().chain(any_issuer.map(str::to_owned)).collect()
     }
@@ -70,7 +71,7 @@ mod tests {
         assert!(config(&[("kafka_listen", "127.0.0.1:9092")]).is_empty(), "only this host");
         let open = config(&[everywhere, ("kafka_listen", "0.0.0.0:9092")]);
         assert!(open.len() == 2 && open[0].contains("gRPC") && open[1].ends_with("without TLS"));
-        assert!(config(&[everywhere, ("tls", "require")])[0].ends_with("without a login"));
+        assert!(config(&[everywhere, ("tls", "require")])[0].ends_with("without authentication"));
         let certificates = [everywhere, ("tls", "require"), ("tls_client_auth", "required")];
         assert!(config(&certificates).is_empty());
         assert!(config(&[everywhere, ("tls", "require"), ("access_control", "on")]).is_empty());
@@ -78,6 +79,6 @@ mod tests {
         assert!(config(&console)[0].contains("console"));
         assert!(config(&[&console[..], &certificates].concat()).is_empty());
         let nodes = [everywhere, ("access_control", "on"), ("authentication", "node")];
-        assert!(config(&nodes)[0].ends_with("with the rights of a node"));
+        assert!(config(&nodes)[0].ends_with("with node privileges"));
     }
 }

@@ -6,10 +6,10 @@ use prometheus_client::registry::Unit;
 use std::fmt;
 
 pub(super) fn encode(to: &mut Encoder<'_>, lags: &Lags) -> fmt::Result {
-    let help = "Committed records that a group has yet to read";
+    let help = "Committed records that a group has not consumed yet";
     let records = lags.known.iter().map(|lag| (labels(lag), lag.records));
     to.gauges(("group_lag", help, Some(&Unit::Other("records".into()))), records)?;
-    let help = "Age of the first record that a group has yet to read";
+    let help = "Age of the first record that a group has not consumed yet";
     let ages = lags.known.iter().map(|lag| (labels(lag), lag.seconds));
     to.gauges(("group_lag", help, SECONDS), ages)?;
     let help = "Partitions omitted from the group lag metrics";

@@ -19,7 +19,12 @@ pub(super) fn encode(to: &mut Encoder<'_>, shared: &Shared) -> fmt::Result {
         (Unit::Seconds, Unit::Other("appends".into()), Unit::Other("records".into()));
     let histograms = [
         ("log_sync", "Duration of an fdatasync", &seconds, &figures.sync_micros),
-        ("log_sync_wait", "Wait of a caller for a sync", &seconds, &figures.sync_wait_micros),
+        (
+            "log_sync_wait",
+            "Time that a caller waits for a sync",
+            &seconds,
+            &figures.sync_wait_micros,
+        ),
         ("log_sync_batch", "Appends in one sync", &appends, &figures.sync_appends),
         ("log_sync_batch", "Records in one sync", &records, &figures.sync_records),
         ("log_sync_batch", "Bytes in one sync", &Unit::Bytes, &figures.sync_bytes),

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 /// `started` is the time since the Unix epoch at which the process started.
 pub(super) fn encode(to: &mut Encoder<'_>, started: Duration) -> fmt::Result {
-    to.0.encode_descriptor("build", "What runs here", None, MetricType::Info)?
+    to.0.encode_descriptor("build", "Build information", None, MetricType::Info)?
         .encode_info(&[("version", crate::VERSION)])?;
     // Without /proc there are no such metrics.
     let Ok(usage) = Usage::of(std::process::id()) else { return Ok(()) };
@@ -20,7 +20,10 @@ pub(super) fn encode(to: &mut Encoder<'_>, started: Duration) -> fmt::Result {
     to.gauge(("process_start_time", help, SECONDS), started.as_secs())?;
     to.gauge(("process_open_files", "Open descriptors", None), open as u64)?;
     if let Some(limit) = getrlimit(Resource::Nofile).current {
-        to.gauge(("process_open_files_limit", "Limit of open descriptors", None), limit)?;
+        to.gauge(
+            ("process_open_files_limit", "Maximum number of open file descriptors", None),
+            limit,
+        )?;
     }
     to.gauge(("process_threads", "Threads", None), usage.threads)
 }

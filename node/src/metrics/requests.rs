@@ -28,7 +28,7 @@ pub(super) fn encode(to: &mut Encoder<'_>, metrics: &RequestMetrics) -> fmt::Res
         ([("kind", RequestKind::Produce.name())], metrics.produce_streams.load(Relaxed)),
         ([("kind", RequestKind::Fetch.name())], metrics.consume_streams.load(Relaxed)),
     ];
-    to.gauges(("client_streams", "Open streams of clients", None), open)
+    to.gauges(("client_streams", "Open client streams", None), open)
 }
 
 #[cfg(test)]

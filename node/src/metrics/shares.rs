@@ -15,14 +15,14 @@ pub(super) fn encode(to: &mut Encoder<'_>, groups: &[v1::ListedShareGroup]) -> f
         ];
         states.map(|(state, count)| ([("group", &*group.group), ("state", state)], count))
     });
-    to.gauges(("share_group_jobs", "Jobs of a share group by what becomes of them", None), jobs)?;
+    to.gauges(("share_group_jobs", "Jobs of a share group by state", None), jobs)?;
     let now = ottla_host::unix_time();
     let ages = groups.iter().map(|group| {
         let sent = group.oldest_ms.and_then(|ms| u64::try_from(ms).ok());
         let age = now.saturating_sub(sent.map_or(now, Duration::from_millis));
         ([("group", &*group.group)], age.as_secs_f64())
     });
-    let help = "How long the next job has been waiting; 0 if none waits";
+    let help = "How long the next job has been waiting; 0 if no job is waiting";
     to.gauges(("share_group_oldest_job", help, SECONDS), ages)?;
     let dead = groups.iter().map(|group| ([("group", &*group.group)], group.dead_letters));
     to.counters(("share_group_dead_letters", "Jobs that became dead letters", None), dead)
