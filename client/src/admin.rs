@@ -102,7 +102,7 @@ pub(crate) fn request_id() -> Bytes {
 
 /// The error for a response that lacks a required field.
 pub(crate) fn missing(field: &str) -> ClientError {
-    ClientError::UnexpectedAnswer(format!("no {field} in it"))
+    ClientError::UnexpectedAnswer(format!("{field} is missing"))
 }
 
 /// Manages topics, groups, users and nodes.
@@ -410,7 +410,7 @@ impl Admin {
         let call = async |to: Connection, request| to.cluster().replace_disk(request).await;
         // Idempotent, so it needs no request id.
         let request = v1::ReplaceDiskRequest { node_id };
-        self.ask("giving up the disk", Asked::ToChange, request, call).await
+        self.ask("retiring the disk", Asked::ToChange, request, call).await
     }
 
     /// Starts moving all replicas off a node, or stops doing so if `cancel` is set.
@@ -455,7 +455,7 @@ impl Admin {
             let answer = match endpoint {
                 Some(endpoint) => self.probe_endpoint(&endpoint).await,
                 None => Err(ClientError::UnexpectedAnswer(format!(
-                    "the cluster knows no address of node {}",
+                    "the cluster has no address for node {}",
                     node.node_id
                 ))),
             };

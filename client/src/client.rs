@@ -245,7 +245,7 @@ impl Client {
         let topics = vec![topic.unwrap_or_default().to_owned()];
         let asked = topics.clone();
         self.ask_any(
-            "finding a node that answers",
+            "finding a reachable node",
             deadline,
             Asked::ToTell,
             move |connection, timeout| {

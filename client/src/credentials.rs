@@ -68,7 +68,8 @@ impl Credentials {
             (Some(files), None) => Client::connect_tls(files, bootstrap, options).await,
             (None, None) => Client::connect(bootstrap, options).await,
             (None, Some(_)) => Err(invalid(
-                "a login is sent only over TLS: set tls_ca (--tls-ca), or pass --plaintext-login",
+                "credentials are sent only over TLS: set tls_ca (--tls-ca), or pass \
+                 --plaintext-login",
             )),
         }
     }
@@ -91,9 +92,9 @@ impl Credentials {
         match self.tls_ca.clone() {
             Some(ca) => Ok(Some(TlsFiles { ca, own })),
             None if own.is_none() => Ok(None),
-            None => {
-                Err(invalid("a certificate is shown to known nodes only: set tls_ca (--tls-ca)"))
-            }
+            None => Err(invalid(
+                "a client certificate requires a CA to verify the nodes: set tls_ca (--tls-ca)",
+            )),
         }
     }
 

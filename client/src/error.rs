@@ -41,7 +41,7 @@ pub enum ClientError {
     },
 
     /// A node did not respond in time. A retry on another node may succeed.
-    #[error("no answer from {endpoint} within {}", humane(*.waited))]
+    #[error("no response from {endpoint} within {}", humane(*.waited))]
     NoAnswer {
         /// The endpoint that was called.
         endpoint: HostPort,
@@ -78,7 +78,7 @@ pub enum ClientError {
     },
 
     /// A node's metadata is older than what this client has already seen.
-    #[error("{endpoint} lags behind in its metadata")]
+    #[error("{endpoint} has stale metadata")]
     Stale {
         /// The endpoint that responded.
         endpoint: HostPort,
@@ -207,7 +207,7 @@ impl ClientError {
         if status.code() == Code::Unimplemented && status.message().starts_with(NO_GRPC) {
             return Self::UnexpectedAnswer(format!(
                 "{endpoint} speaks HTTP, but not gRPC: a node's HTTP port is for probes and \
-                 metrics, and clients have a port of their own (7401, where HTTP has 7501)"
+                 metrics; use the client port (by default 7401, and 7501 for HTTP)"
             ));
         }
         let details = status.get_error_details();
@@ -276,7 +276,7 @@ pub(crate) fn lost(endpoint: &HostPort, why: &str) -> ClientError {
 }
 
 pub(crate) fn unknown_topic(topic: &str) -> ClientError {
-    ApiError::new(ErrorReason::UnknownTopic, format!("there is no topic {topic:?}")).into()
+    ApiError::new(ErrorReason::UnknownTopic, format!("topic {topic:?} does not exist")).into()
 }
 
 #[cfg(test)]

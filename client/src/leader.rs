@@ -267,7 +267,7 @@ impl Client {
             biased;
             answer = answer => answer,
             () = superseded => {
-                let why = format!("it does not answer, and no longer leads {topic}-{partition}");
+                let why = format!("it is unresponsive and no longer leads {topic}-{partition}");
                 Err(lost(&leader.endpoint, &why))
             }
         }
@@ -276,7 +276,7 @@ impl Client {
 
 fn unknown_partition(topic: &str, partition: u32, partitions: u32) -> ClientError {
     let message =
-        format!("topic {topic} has {partitions} partitions, there is no partition {partition}");
+        format!("topic {topic} has {partitions} partitions; partition {partition} does not exist");
     ApiError::new(ErrorReason::UnknownPartition, message).into()
 }
 

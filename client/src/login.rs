@@ -53,7 +53,7 @@ impl Login {
             return Ok(Headers::Changing(self.clone()));
         };
         if user.is_empty() || user.contains(':') {
-            let what = format!("{user:?} is no name of a user: it is empty, or has a `:`");
+            let what = format!("{user:?} is not a valid user name: it is empty or contains `:`");
             return Err(ClientError::InvalidArgument(what));
         }
         let header = secret(self.authorization());
@@ -117,7 +117,7 @@ impl Interceptor for Identity {
             None => return Ok(request),
             Some(Headers::Same(header)) => header.clone(),
             Some(Headers::Changing(login)) => secret(login.authorization())
-                .ok_or_else(|| Status::unauthenticated("the token is no text for a header"))?,
+                .ok_or_else(|| Status::unauthenticated("the token is not a valid header value"))?,
         };
         headers.insert("authorization", login);
         Ok(request)

@@ -50,7 +50,9 @@ impl ClientOptions {
         id.ok_or_else(|| {
             let most = MAX_CLIENT_ID_BYTES;
             let expected = format!("at most {most} visible ASCII characters and spaces");
-            ClientError::InvalidArgument(format!("{text:?} is no client id: expected {expected}"))
+            ClientError::InvalidArgument(format!(
+                "{text:?} is not a valid client id: expected {expected}"
+            ))
         })
     }
 }

@@ -8,7 +8,7 @@ groups:
         for: 2m
         labels: {severity: page}
         annotations:
-          summary: "{{ $labels.instance }} does not answer"
+          summary: "{{ $labels.instance }} is not responding"
           runbook: docs/runbooks.md#ottlanodedown
 
       - alert: OttlaNoController
@@ -16,14 +16,14 @@ groups:
         for: 1m
         labels: {severity: page}
         annotations:
-          summary: "{{ $value }} active controllers; there must be one"
+          summary: "{{ $value }} active controllers; expected exactly one"
           runbook: docs/runbooks.md#ottlanocontroller
 
       - alert: OttlaNodeRestarts
         expr: changes(ottla_process_start_time_seconds[15m]) > 2
         labels: {severity: page}
         annotations:
-          summary: "{{ $labels.instance }} ends and is started again: {{ $value }} times in 15 minutes"
+          summary: "{{ $labels.instance }} restarted {{ $value }} times in 15 minutes"
           runbook: docs/runbooks.md#ottlanoderestarts
 
       - alert: OttlaPartitionsLeaderless
@@ -31,7 +31,7 @@ groups:
         for: 1m
         labels: {severity: page}
         annotations:
-          summary: "{{ $value }} partitions have no leader: neither written nor read"
+          summary: "{{ $value }} partitions have no leader: reads and writes fail"
           runbook: docs/runbooks.md#ottlapartitionsleaderless
 
       - alert: OttlaPartitionsUnderMinIsr
@@ -39,7 +39,7 @@ groups:
         for: 2m
         labels: {severity: page}
         annotations:
-          summary: "{{ $value }} partitions refuse acks=all: too few replicas in sync"
+          summary: "{{ $value }} partitions reject acks=all writes: too few in-sync replicas"
           runbook: docs/runbooks.md#ottlapartitionsunderminisr
 
       - alert: OttlaPartitionsUnderReplicated
@@ -57,7 +57,7 @@ groups:
         for: 5m
         labels: {severity: warn}
         annotations:
-          summary: "{{ $value }} brokers are fenced: they lead nothing"
+          summary: "{{ $value }} brokers are fenced: they lead no partitions"
           runbook: docs/runbooks.md#ottlabrokerfenced
 
       - alert: OttlaDiskOffline
@@ -75,7 +75,7 @@ groups:
         for: 15m
         labels: {severity: warn}
         annotations:
-          summary: "{{ $labels.instance }}: {{ $labels.directory }} has little room left (disk_alert_free_bytes), or is full within a day"
+          summary: "{{ $labels.instance }}: {{ $labels.directory }} is low on free space (disk_alert_free_bytes), or will be full within a day"
           runbook: docs/runbooks.md#ottladiskfillsup
 
       - alert: OttlaDiskAlmostFull
@@ -83,7 +83,7 @@ groups:
         for: 2m
         labels: {severity: page}
         annotations:
-          summary: "{{ $labels.instance }}: {{ $labels.directory }} is about to have too little room; writes will be refused"
+          summary: "{{ $labels.instance }}: {{ $labels.directory }} is almost full; writes will be rejected"
           runbook: docs/runbooks.md#ottladiskalmostfull
 
       - alert: OttlaDiskRefusesWrites
@@ -91,7 +91,7 @@ groups:
         for: 30s
         labels: {severity: page}
         annotations:
-          summary: "{{ $labels.instance }}: clients' writes to {{ $labels.directory }} are refused for want of room"
+          summary: "{{ $labels.instance }}: client writes to {{ $labels.directory }} are rejected: not enough free space"
           runbook: docs/runbooks.md#ottladiskrefuseswrites
 
       - alert: OttlaGroupFallsBehind
@@ -122,7 +122,7 @@ groups:
         for: 1m
         labels: {severity: warn}
         annotations:
-          summary: "{{ $labels.instance }}: a transaction is open for {{ $value | humanizeDuration }}; readers of committed records wait behind it"
+          summary: "{{ $labels.instance }}: a transaction has been open for {{ $value | humanizeDuration }}; it blocks read_committed consumers"
           runbook: docs/runbooks.md#ottlatransactionhangs
 
       - alert: OttlaWritesWait
@@ -130,7 +130,7 @@ groups:
         for: 5m
         labels: {severity: warn}
         annotations:
-          summary: "{{ $labels.instance }}: writes under way hold {{ $value | humanizePercentage }} of their memory; further ones wait"
+          summary: "{{ $labels.instance }}: in-flight writes use {{ $value | humanizePercentage }} of their memory limit; further writes wait"
           runbook: docs/runbooks.md#ottlawriteswait
 
       - alert: OttlaSlowSyncs
@@ -138,7 +138,7 @@ groups:
         for: 15m
         labels: {severity: warn}
         annotations:
-          summary: "{{ $labels.instance }}: a hundredth of the syncs takes {{ $value | humanizeDuration }} or more"
+          summary: "{{ $labels.instance }}: 1% of disk syncs take {{ $value | humanizeDuration }} or more"
           runbook: docs/runbooks.md#ottlaslowsyncs
 
       - alert: OttlaElectionsKeepComing
@@ -147,7 +147,7 @@ groups:
         for: 15m
         labels: {severity: warn}
         annotations:
-          summary: "leaders change again and again"
+          summary: "leaders are changing frequently"
           runbook: docs/runbooks.md#ottlaelectionskeepcoming
 
       - alert: OttlaFewDescriptorsLeft
@@ -155,7 +155,7 @@ groups:
         for: 10m
         labels: {severity: warn}
         annotations:
-          summary: "{{ $labels.instance }} has {{ $value | humanizePercentage }} of its descriptors open"
+          summary: "{{ $labels.instance }} has {{ $value | humanizePercentage }} of its file descriptors in use"
           runbook: docs/runbooks.md#ottlafewdescriptorsleft
 
       - alert: OttlaCertificateEnds
@@ -163,5 +163,5 @@ groups:
         for: 10m
         labels: {severity: warn}
         annotations:
-          summary: "{{ $labels.instance }}: {{ $labels.option }} ends in {{ $value | humanizeDuration }}"
+          summary: "{{ $labels.instance }}: {{ $labels.option }} expires in {{ $value | humanizeDuration }}"
           runbook: docs/runbooks.md#ottlacertificateends

@@ -26,7 +26,7 @@ tests:
         exp_alerts:
           - exp_labels: {severity: page}
             exp_annotations:
-              summary: "3 partitions refuse acks=all: too few replicas in sync"
+              summary: "3 partitions reject acks=all writes: too few in-sync replicas"
               runbook: docs/runbooks.md#ottlapartitionsunderminisr
 
   - name: nobody and two are as bad as each other
@@ -40,7 +40,7 @@ tests:
         exp_alerts:
           - exp_labels: {severity: page}
             exp_annotations:
-              summary: "2 active controllers; there must be one"
+              summary: "2 active controllers; expected exactly one"
               runbook: docs/runbooks.md#ottlanocontroller
 
   - name: a disk warns long before it refuses
@@ -59,7 +59,7 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warn, instance: a, directory: /d}
             exp_annotations:
-              summary: "a: /d has little room left (disk_alert_free_bytes), or is full within a day"
+              summary: "a: /d is low on free space (disk_alert_free_bytes), or will be full within a day"
               runbook: docs/runbooks.md#ottladiskfillsup
 
   - name: writes that hold all memory for minutes warn, a burst does not
@@ -74,7 +74,7 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warn, instance: a}
             exp_annotations:
-              summary: "a: writes under way hold 95% of their memory; further ones wait"
+              summary: "a: in-flight writes use 95% of their memory limit; further writes wait"
               runbook: docs/runbooks.md#ottlawriteswait
 
   - name: a disk that is about to refuse writes pages, and one that does
@@ -90,7 +90,7 @@ tests:
         exp_alerts:
           - exp_labels: {severity: page, instance: a, directory: /d}
             exp_annotations:
-              summary: "a: /d is about to have too little room; writes will be refused"
+              summary: "a: /d is almost full; writes will be rejected"
               runbook: docs/runbooks.md#ottladiskalmostfull
       - {eval_time: 4m, alertname: OttlaDiskRefusesWrites, exp_alerts: []}
       - eval_time: 7m
@@ -98,7 +98,7 @@ tests:
         exp_alerts:
           - exp_labels: {severity: page, instance: a, directory: /d}
             exp_annotations:
-              summary: "a: clients' writes to /d are refused for want of room"
+              summary: "a: client writes to /d are rejected: not enough free space"
               runbook: docs/runbooks.md#ottladiskrefuseswrites
 
   - name: a broker that the controller does not hear is told by the controller
@@ -115,7 +115,7 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warn}
             exp_annotations:
-              summary: "1 brokers are fenced: they lead nothing"
+              summary: "1 brokers are fenced: they lead no partitions"
               runbook: docs/runbooks.md#ottlabrokerfenced
 
   - name: a node that is started again and again pages, one that is restarted does not
@@ -130,7 +130,7 @@ tests:
         exp_alerts:
           - exp_labels: {severity: page, instance: a}
             exp_annotations:
-              summary: "a ends and is started again: 3 times in 15 minutes"
+              summary: "a restarted 3 times in 15 minutes"
               runbook: docs/runbooks.md#ottlanoderestarts
       - {eval_time: 20m, alertname: OttlaNodeRestarts, exp_alerts: []}
 
@@ -200,7 +200,7 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warn, instance: a}
             exp_annotations:
-              summary: "a: a transaction is open for 10m 0s; readers of committed records wait behind it"
+              summary: "a: a transaction has been open for 10m 0s; it blocks read_committed consumers"
               runbook: docs/runbooks.md#ottlatransactionhangs
 
   - name: syncs that are slow all the time warn, a slow one now and then does not
@@ -219,7 +219,7 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warn, instance: a}
             exp_annotations:
-              summary: "a: a hundredth of the syncs takes 521.7ms or more"
+              summary: "a: 1% of disk syncs take 521.7ms or more"
               runbook: docs/runbooks.md#ottlaslowsyncs
 
   - name: five nodes restarted within ten minutes are no elections that keep coming
@@ -246,7 +246,7 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warn}
             exp_annotations:
-              summary: "leaders change again and again"
+              summary: "leaders are changing frequently"
               runbook: docs/runbooks.md#ottlaelectionskeepcoming
 
   - name: descriptors run out
@@ -261,7 +261,7 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warn, instance: a}
             exp_annotations:
-              summary: "a has 90% of its descriptors open"
+              summary: "a has 90% of its file descriptors in use"
               runbook: docs/runbooks.md#ottlafewdescriptorsleft
 
   - name: a certificate ends
@@ -276,5 +276,5 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warn, instance: a, option: tls_certificate}
             exp_annotations:
-              summary: "a: tls_certificate ends in 11d 13h 34m 40s"
+              summary: "a: tls_certificate expires in 11d 13h 34m 40s"
               runbook: docs/runbooks.md#ottlacertificateends

@@ -271,14 +271,14 @@ async fn a_backup_comes_back_in_another_cluster() -> anyhow::Result<()> {
     assert_eq!(options["options"]["segment.ms"]["value"], "604799999");
     goes_on(&second, &from, &into, &content_then).await?;
     let told = refused(restore(&[])?)?;
-    assert!(told.contains("has these topics already: keyed, mixed, stamped"), "{told}");
+    assert!(told.contains("already exist in the cluster: keyed, mixed, stamped"), "{told}");
 
     json(restore(&["--topic", "mixed", "--as", "mixed-then", "--format", "json"])?)?;
     let beside = content(&into, &[("mixed-then", 3)]).await?.into_values();
     let then = renumbered(&content_then).into_iter().filter(|((topic, _), _)| topic == "mixed");
     assert!(beside.eq(then.map(|(_, records)| records)), "the same records under another name");
     let told = refused(restore(&["--as", "all"])?)?;
-    assert!(told.contains("is for one topic, and 3 are chosen"), "{told}");
+    assert!(told.contains("requires exactly one topic, but 3 are selected"), "{told}");
     Ok(())
 }
 
@@ -450,7 +450,7 @@ async fn a_restore_that_is_killed_goes_on() -> anyhow::Result<()> {
     end(&mut killed)?;
 
     let told = refused(ottla(&second, &[&restore[..], &["large"]].concat(), b"")?)?;
-    assert!(told.contains("--config min.insync.replicas=3`. Go on with that one"), "{told}");
+    assert!(told.contains("--config min.insync.replicas=3`. Resume that restore"), "{told}");
     let fetches = sum(&second, "ottla_fetches_total").await?;
     let mut killed = begun(&second, &large)?;
     wait_until("it looks for what is committed", async || {

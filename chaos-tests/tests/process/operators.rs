@@ -58,7 +58,7 @@ async fn operators_are_told_the_truth() -> anyhow::Result<()> {
         assert!(args[0] == "cluster" || shown.to_string().contains("orders"), "{args:?}");
     }
     let (shown, told) = in_an_outage(&address, &["cluster", "restart-check", "1"])?;
-    assert!(shown.is_none() && told.contains("stop no node"), "{told}");
+    assert!(shown.is_none() && told.contains("do not stop any node"), "{told}");
     for id in others {
         cluster.node(id).resume()?;
     }

@@ -128,7 +128,7 @@ async fn a_collector_may_be_away() -> anyhow::Result<()> {
     let produced = ottla(&cluster, &["produce", "unseen", "--otlp-endpoint", &url], b"a\n")?;
     let told = String::from_utf8_lossy(&produced.stderr);
     assert!(produced.status.success(), "{told}");
-    assert!(told.contains("not every span was taken"), "{told}");
+    assert!(told.contains("not all spans were exported"), "{told}");
     let status = cluster.node(1).end().await?;
     assert!(status.success(), "{status}");
     Ok(())

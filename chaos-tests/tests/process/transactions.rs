@@ -193,7 +193,7 @@ async fn wrong_requests_are_refused_by_name() -> anyhow::Result<()> {
     let old = teller(&client, "ann");
     let accounts = old.topic("accounts").await?;
     let outside = accounts.send(ProducerRecord::value("1")).await.err().context("refused")?;
-    assert!(outside.to_string().contains("none is open"), "{outside}");
+    assert!(outside.to_string().contains("no transaction is open"), "{outside}");
     let mut transaction = old.begin().await?;
     drop(accounts.send(ProducerRecord::value("1")).await?);
     old.flush().await;

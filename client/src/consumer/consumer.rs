@@ -66,12 +66,11 @@ impl ConsumerBuilder {
         options.check()?;
         let is_member = subscription.is_some();
         if is_member && group.is_none() {
-            let what =
-                "a subscription shares partitions with a group: name one, or assign partitions";
+            let what = "subscribing requires a group: set a group, or assign partitions";
             return Err(ConsumerError::Invalid(what.to_owned()));
         }
         if is_member != assigned.is_empty() {
-            let what = "a consumer subscribes to topics, or is assigned partitions, not both";
+            let what = "a consumer cannot both subscribe to topics and be assigned partitions";
             return Err(ConsumerError::Invalid(what.to_owned()));
         }
         let group: Option<Arc<str>> = group.map(Into::into);
@@ -305,8 +304,8 @@ impl Consumer {
     /// Commits everything that was handed out, once a transaction is committed.
     pub(crate) async fn commit_in(&self, of: v1::TransactionOfProducer) -> Outcome {
         if self.shared.group.is_none() || self.commits_by_itself() {
-            let what = "offsets of a transaction need a group, and a consumer that does not commit \
-                        by itself: build it with `manual_commit`";
+            let what = "committing offsets in a transaction requires a group and a consumer \
+                 without auto-commit: build it with `manual_commit`";
             return Err(ConsumerError::Invalid(what.to_owned()));
         }
         let progress = self.shared.shelf.lock().handed_out();
@@ -330,7 +329,7 @@ impl Consumer {
         let late = commits.try_send(asked).err().map(mpsc::error::TrySendError::into_inner);
         async move {
             if !has_group {
-                let what = "a consumer without a group has nowhere to commit to";
+                let what = "a consumer without a group cannot commit offsets";
                 return Err(ConsumerError::Invalid(what.to_owned()));
             }
             if let Some(asked) = late {

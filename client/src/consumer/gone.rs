@@ -38,7 +38,7 @@ impl Client {
             Err(error) => return Err(error),
         };
         let topic = TopicId::from_wire(&described.topic_id)
-            .ok_or_else(|| ClientError::UnexpectedAnswer("a topic without an id".to_owned()))?;
+            .ok_or_else(|| ClientError::UnexpectedAnswer("the topic has no id".to_owned()))?;
         let is_there = (index as usize) < described.partitions.len();
         Ok(is_there.then_some(PartitionId { topic, index }))
     }

@@ -77,7 +77,7 @@ impl Default for ConsumerOptions {
 impl ConsumerOptions {
     pub(super) fn check(&self) -> Result<(), ConsumerError> {
         if self.max_batch_records == 0 {
-            return Err(ConsumerError::Invalid("batches of no records".to_owned()));
+            return Err(ConsumerError::Invalid("max_batch_records must be at least 1".to_owned()));
         }
         Ok(())
     }

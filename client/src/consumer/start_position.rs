@@ -30,7 +30,7 @@ impl FromStr for StartPosition {
     fn from_str(text: &str) -> Result<Self, Self::Err> {
         let bad = || {
             ClientError::InvalidArgument(format!(
-                "{text:?} is neither start, end, an offset nor @MILLISECONDS"
+                "{text:?} is not start, end, an offset or @MILLISECONDS"
             ))
         };
         match text {

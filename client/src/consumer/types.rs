@@ -155,7 +155,7 @@ pub enum ConsumerError {
     Invalid(String),
     /// There is no committed offset, and the reset policy is [`OffsetReset::Fail`]. The application
     /// must seek.
-    #[error("nothing was committed for {0}")]
+    #[error("no offset is committed for {0}")]
     NoOffset(TopicPartition),
     /// The requested offset is out of range, and the reset policy is [`OffsetReset::Fail`]. The
     /// application must seek.

@@ -52,7 +52,7 @@ where
             committed = transaction.commit().await;
             // Whatever keeps the coordinator from telling, only it knows where to go on.
             while let Err(TransactionError::Unknown(error)) = &committed {
-                tracing::warn!(%error, "whether a transaction is committed is asked for again");
+                tracing::warn!(%error, "transaction outcome is unknown; retrying the commit");
                 sleep(pauses.next()).await;
                 committed = transaction.commit().await;
             }
@@ -77,7 +77,7 @@ fn again(error: TransactionError) -> Result<(), ProcessingError> {
     };
     match error {
         TransactionError::Aborted(error) | TransactionError::Unknown(error) if may_pass(&error) => {
-            tracing::debug!(%error, "a transaction is repeated");
+            tracing::debug!(%error, "retrying the transaction");
             Ok(())
         }
         // Whoever has the partitions now does it.

@@ -86,9 +86,9 @@ pub enum ProcessingError {
     /// A failed record, with its failure headers added, is too large for the retry or dead-letter
     /// topic. It is redelivered until that topic's `max.message.bytes` is raised.
     #[error(
-        "record {offset} of {partition} cannot be processed, and does not fit into {topic} with \
-         headers that say so: set max.message.bytes of {topic} to that of {} and {} more, and \
-         start again ({error})", .partition.topic, dead_letters::HEADERS_BYTES
+        "record {offset} of {partition} cannot be processed, and is too large for {topic} with \
+         the dead-letter headers: set max.message.bytes of {topic} to that of {} and {} more, \
+         then restart ({error})", .partition.topic, dead_letters::HEADERS_BYTES
     )]
     TooLarge {
         /// The record's partition.

@@ -108,7 +108,7 @@ impl<'a> Parallel<'a> {
         F: Future<Output = Result<(), E>> + Send + 'a,
     {
         if self.consumer.commits_by_itself() {
-            let what = "what is processed in parallel is committed here: use manual_commit";
+            let what = "parallel processing commits offsets itself: use manual_commit";
             return Err(ConsumerError::Invalid(what.to_owned()).into());
         }
         let (policy, group) = (self.policy, self.consumer.group());

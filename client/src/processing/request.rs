@@ -214,7 +214,7 @@ where
             reply.headers.push(header(CORRELATION_ID, id));
             match send(producer, &to, reply).await {
                 Err(error) if is_refused(&error) => {
-                    tracing::warn!(%partition, offset, to, %error, "a request gets no reply");
+                    tracing::warn!(%partition, offset, to, %error, "cannot send the reply");
                 }
                 outcome => outcome?,
             }

@@ -62,7 +62,7 @@ impl Link {
                     other => not_open(other.to_string()),
                 });
             }
-            Err(_) => return Err(not_open("not accepted in time".to_owned())),
+            Err(_) => return Err(not_open("timed out opening the stream".to_owned())),
         };
         let (submissions, incoming) = mpsc::channel(MAX_UNANSWERED);
         tokio::spawn(run(endpoint, requests, answers, incoming));
@@ -189,7 +189,7 @@ async fn run(
                 // There is room: this channel holds as many as may be unanswered.
                 if requests.try_send(message).is_err() {
                     let _ = reply.send(Err(never_sent(&endpoint)));
-                    break "the stream takes no more requests".to_owned();
+                    break "the stream no longer accepts requests".to_owned();
                 }
                 unanswered.insert(next_id, reply);
                 next_id += 1;
@@ -211,7 +211,9 @@ fn outcome(answer: v1::ProduceStreamResponse) -> Result<v1::ProduceResponse, Cli
     match answer.outcome {
         Some(Outcome::Response(response)) => Ok(response),
         Some(Outcome::Error(error)) => Err(ApiError::from(error).into()),
-        None => Err(ClientError::UnexpectedAnswer("neither response nor error".to_owned())),
+        None => Err(ClientError::UnexpectedAnswer(
+            "the result contains neither a response nor an error".to_owned(),
+        )),
     }
 }
 

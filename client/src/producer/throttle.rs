@@ -43,7 +43,7 @@ impl Throttle {
 
 /// The error for batches that wait for the pause.
 pub(super) fn throttled(wait: Duration) -> ClientError {
-    let message = "this client id is above its quota, and was asked to wait";
+    let message = "this client id exceeded its quota and is throttled";
     ApiError::new(ErrorReason::Overloaded, message).with_retry_after(wait).into()
 }
 

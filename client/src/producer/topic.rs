@@ -207,27 +207,27 @@ impl TopicProducer {
     fn check(&self, record: &ProducerRecord, shape: Shape) -> Result<(usize, u32), ClientError> {
         let transactions = self.producer.shared.context.transactions.as_ref();
         if transactions.is_some_and(|transactions| !transactions.is_taking()) {
-            let message = "this producer writes in transactions, and none is open".to_owned();
+            let message = "the producer is transactional, but no transaction is open".to_owned();
             return Err(ClientError::InvalidArgument(message));
         }
         if let Some(partition) = record.partition
             && partition >= shape.partitions
         {
             let message = format!(
-                "topic {} has {} partitions, there is no partition {partition}",
+                "topic {} has {} partitions; partition {partition} does not exist",
                 self.topic.name, shape.partitions
             );
             return Err(ApiError::new(ErrorReason::UnknownPartition, message).into());
         }
         if record.timestamp_ms.is_some_and(|timestamp| timestamp < 0) {
-            return Err(ClientError::InvalidArgument("a timestamp before 1970".to_owned()));
+            return Err(ClientError::InvalidArgument("the timestamp is before 1970".to_owned()));
         }
         let encoded = encoded_len(record);
         let limit = shape.max_batch_bytes;
         if HEADER_LEN + encoded > limit {
             let message = format!(
-                "a record of up to {} bytes with its batch header is more than the {limit} bytes \
-                 of max.message.bytes of topic {}",
+                "a record of up to {} bytes, including its batch header, exceeds the {limit} \
+                 bytes of max.message.bytes of topic {}",
                 HEADER_LEN + encoded,
                 self.topic.name
             );
@@ -237,7 +237,10 @@ impl TopicProducer {
         let cost = encoded + RECORD_OVERHEAD_BYTES;
         u32::try_from(cost).ok().filter(|cost| *cost as usize <= capacity).map_or_else(
             || {
-                let message = format!("a record of {cost} bytes, a buffer of {capacity}");
+                let message = format!(
+                    "a record of {cost} bytes does not fit in the producer \
+                     buffer of {capacity} bytes"
+                );
                 Err(ClientError::InvalidArgument(message))
             },
             |cost| Ok((encoded, cost)),

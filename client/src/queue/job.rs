@@ -102,7 +102,7 @@ impl Told {
 }
 
 fn not_leased() -> ClientError {
-    let message = "the job was settled before, or its worker has stopped";
+    let message = "the job is already settled, or its worker has stopped";
     ottla_proto::ApiError::new(ottla_proto::v1::ErrorReason::JobNotLeased, message).into()
 }
 

@@ -118,7 +118,7 @@ impl Link {
                 let _ = jobs.send(Err(error)).await;
                 return;
             }
-            tracing::debug!(group = self.group, %error, "the stream of jobs begins again");
+            tracing::debug!(group = self.group, %error, "reopening the job stream");
             if jobs.is_closed() && closed_at.get_or_insert_with(Instant::now).elapsed() > LAST_WORDS
             {
                 return;
@@ -275,7 +275,10 @@ impl Link {
             let Some(said) = self.unanswered.remove(&settled.correlation_id) else { continue };
             let error = settled.error.map(|error| ClientError::from(ApiError::from(error)));
             let error = error.map(|error| match said.in_doubt && is_lost(&error) {
-                true => lost(endpoint, "the last node did not answer: the job may be settled"),
+                true => lost(
+                    endpoint,
+                    "the previous node did not respond: the job may already be settled",
+                ),
                 false => error,
             });
             // Fails when nobody waits for it.

@@ -25,12 +25,12 @@ pub(crate) struct Args {
 
 /// Replaces this process with `ottla-bench`.
 pub(crate) fn run(args: Args) -> anyhow::Result<ExitCode> {
-    let own = std::env::current_exe().context("cannot find this program itself")?;
+    let own = std::env::current_exe().context("cannot locate the current executable")?;
     let program = own.with_file_name(PROGRAM);
     if !program.exists() {
         bail!(
-            "`ottla bench` is a program of its own, and there is no {}: it is installed together \
-             with `ottla`; in a checkout `cargo build` builds both",
+            "`ottla bench` is a separate executable, and {} does not exist: it is installed \
+             together with `ottla`; in a checkout `cargo build` builds both",
             program.display()
         );
     }

@@ -129,7 +129,8 @@ pub(crate) fn run(command: &Command) -> anyhow::Result<ExitCode> {
             let exists = key.try_exists().with_context(|| format!("reading {}", key.display()))?;
             ensure!(
                 !exists,
-                "{} exists, and what it has signed would no longer hold: give another --dir",
+                "{} exists, and replacing it would invalidate the certificates it signed: use \
+                 another --dir",
                 key.display()
             );
             ("ca", made)
@@ -145,13 +146,16 @@ pub(crate) fn run(command: &Command) -> anyhow::Result<ExitCode> {
             (&*args.name, issue(dir, (&args.name, NODE), &hosts, args.days)?)
         }
         Command::Client(args) => {
-            ensure!(args.name != NODE, "{NODE} is the name that nodes know each other by");
+            ensure!(
+                args.name != NODE,
+                "{NODE} is the name that nodes use to authenticate each other"
+            );
             (&*args.name, issue(dir, (&args.name, &args.name), &[], args.days)?)
         }
     };
     let (certificate, key) = write(dir, name, &issued)?;
     let (certificate, key) = (certificate.display().to_string(), key.display().to_string());
-    let text = || format!("made {certificate} and {key}");
+    let text = || format!("created {certificate} and {key}");
     command.shared().format.print(text, || json!({ "certificate": certificate, "key": key }))?;
     Ok(ExitCode::SUCCESS)
 }
@@ -186,12 +190,15 @@ fn issue(
 ) -> anyhow::Result<Issued> {
     let is_plain = |c: char| c.is_ascii_alphanumeric() || ['.', '_', '-'].contains(&c);
     if file.is_empty() || file.starts_with('.') || !file.chars().all(is_plain) || file == "ca" {
-        bail!("{file:?} is no name for a certificate: letters, digits, `.`, `_` and `-`, not `ca`");
+        bail!(
+            "{file:?} is not a valid certificate name: use letters, digits, `.`, `_` and `-`, \
+             and not `ca`"
+        );
     }
     let read = |file: &str| match fs::read_to_string(dir.join(file)) {
         Err(error) if error.kind() == ErrorKind::NotFound => {
             bail!(
-                "there is no {} to sign with; `ottla certs ca` makes it",
+                "cannot sign: {} does not exist; create it with `ottla certs ca`",
                 dir.join(file).display()
             )
         }
@@ -247,13 +254,13 @@ mod tests {
         let dir = tempfile::tempdir().expect("a directory");
         let dir = &dir.path().join("certs");
         let early = certs(dir, "client alice").expect_err("nobody to sign");
-        assert!(early.contains("`ottla certs ca` makes it"), "{early}");
+        assert!(early.contains("create it with `ottla certs ca`"), "{early}");
         certs(dir, "node n --host h --create-ca").expect("made");
         let authority = fs::read(dir.join("ca.key")).expect("made too");
         certs(dir, "node n --host h --create-ca").expect("made again");
         assert_eq!(fs::read(dir.join("ca.key")).expect("the same"), authority);
         let twice = certs(dir, "ca").expect_err("there is one");
-        assert!(twice.contains("give another --dir"), "{twice}");
+        assert!(twice.contains("use another --dir"), "{twice}");
 
         let read = |file: &str| fs::read_to_string(dir.join(file)).expect("a file");
         certs(dir, "client alice").expect("made");

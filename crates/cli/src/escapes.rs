@@ -26,14 +26,15 @@ pub(crate) fn escape(chars: &mut std::str::Chars<'_>) -> Result<u8, String> {
         Some('\\') => b'\\',
         Some('x') => {
             let digits: String = chars.by_ref().take(2).collect();
-            let wrong = || format!("\\x{digits} is no byte: two hexadecimal digits follow \\x");
+            let wrong =
+                || format!("\\x{digits} is not a valid byte: \\x requires two hexadecimal digits");
             if digits.len() != 2 {
                 return Err(wrong());
             }
             u8::from_str_radix(&digits, 16).map_err(|_| wrong())?
         }
         Some(other) => {
-            return Err(format!("\\{other} is no escape: \\n \\t \\r \\0 \\\\ \\xHH"));
+            return Err(format!("\\{other} is not a valid escape: \\n \\t \\r \\0 \\\\ \\xHH"));
         }
         None => return Err("ends with a lone \\; write \\\\ for a backslash".to_owned()),
     })

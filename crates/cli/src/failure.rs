@@ -86,10 +86,12 @@ fn advice(error: &ClientError) -> Option<&'static str> {
         }
         None => return None,
         Some(R::UnknownTopic) if error.api().is_some_and(|api| api.metadata.contains_key(NOW)) => {
-            "begin again to read the new one"
+            "start again to read the new topic"
         }
-        Some(R::UnknownTopic) => "`ottla topic list` shows what there is",
-        Some(R::UnknownGroup) => "`ottla group list` and `ottla queue list` show what there is",
+        Some(R::UnknownTopic) => "`ottla topic list` shows the existing topics",
+        Some(R::UnknownGroup) => {
+            "`ottla group list` and `ottla queue list` show the existing groups and queues"
+        }
         Some(R::GroupNotEmpty) => "stop its members first: `ottla group describe` shows them",
         Some(R::NotEnoughReplicas) => {
             "`ottla cluster health` shows which replicas are out of sync; \
@@ -103,10 +105,10 @@ fn advice(error: &ClientError) -> Option<&'static str> {
             "`ottla topic describe TOPIC` shows its first and last offsets"
         }
         Some(R::InvalidTimestamp) => {
-            "`ottla topic alter TOPIC --config OPTION=TIME` changes what it takes"
+            "`ottla topic alter TOPIC --config OPTION=TIME` changes which timestamps it accepts"
         }
         Some(R::RecordTooLarge) => "the topic option max.message.bytes is the limit",
-        Some(R::DiskFull) => "free space on the node named, and the write succeeds again",
+        Some(R::DiskFull) => "free disk space on that node, then retry the write",
         Some(R::Overloaded | R::ShuttingDown) => "try again in a moment",
         Some(_) => return None,
     })
@@ -127,7 +129,7 @@ mod tests {
     use ottla_proto::ApiError;
 
     fn unknown_topic() -> ClientError {
-        ApiError::new(R::UnknownTopic, "there is no topic \"x\"").into()
+        ApiError::new(R::UnknownTopic, "topic \"x\" does not exist").into()
     }
 
     #[test]
@@ -135,8 +137,8 @@ mod tests {
         let error = Err::<(), _>(unknown_topic()).context("line 7").expect_err("an error");
         assert_eq!(
             render(&error, Format::Text),
-            "ottla: line 7: UNKNOWN_TOPIC: there is no topic \"x\"; \
-             `ottla topic list` shows what there is"
+            "ottla: line 7: UNKNOWN_TOPIC: topic \"x\" does not exist; \
+             `ottla topic list` shows the existing topics"
         );
         let endpoint = HostPort::new("localhost", 1);
         let connect = ClientError::Connect { endpoint, message: "refused".to_owned() };

@@ -12,26 +12,25 @@ const ELSEWHERE: [(&[&str], &str); 9] = [
         &["--group", "-g"],
         "the group is named without a flag, such as `ottla group describe billing`",
     ),
-    (&["-n", "-c"], "--max N ends after so many records"),
-    (&["-e", "--exit"], "--until end reads what is there, and ends"),
+    (&["-n", "-c"], "--max N exits after N records"),
+    (&["-e", "--exit"], "--until end reads the existing records and exits"),
     (&["-C", "-P", "-L"], "those are commands: `ottla consume`, `produce` and `topic list`"),
     (&["--if-not-exists"], "a topic that exists is an error: TOPIC_ALREADY_EXISTS"),
     (&["--topic", "-t"], "topics are named without a flag, such as `ottla consume orders`"),
-    (&["--from-beginning"], "that is where it begins, unless --from says otherwise"),
+    (&["--from-beginning"], "that is the default, unless --from specifies otherwise"),
     (
         &["--describe", "--list", "--create", "--delete"],
         "that is a command, such as `ottla topic list`",
     ),
     (
         &["--consumer-property", "--producer-property", "--command-config", "--property"],
-        "`--help` \
-      lists what can be set; `ottla profile` keeps it",
+        "`--help` lists the options; `ottla profile` saves them",
     ),
 ];
 
 /// What commands of other tools are here.
 const COMMANDS: [(&[&str], &str); 2] = [
-    (&["tail"], "`ottla consume TOPIC --from -10` shows the last records and those that come"),
+    (&["tail"], "`ottla consume TOPIC --from -10` shows the last records and follows new ones"),
     (&["get-offsets", "offsets"], "`ottla topic describe TOPIC` shows first and last offsets"),
 ];
 

@@ -66,7 +66,7 @@ impl HttpClient {
         let (client, target) = (self.clone(), format!("{address}{path}"));
         let request = tokio::task::spawn_blocking(move || client.get_blocking(&target));
         let Ok(response) = tokio::time::timeout(self.timeout, request).await else {
-            bail!("no answer within {}", humantime::format_duration(self.timeout));
+            bail!("no response within {}", humantime::format_duration(self.timeout));
         };
         response?
     }

@@ -31,8 +31,8 @@ pub(crate) async fn or_known<T>(
         Err(_elapsed) => {}
     }
     let what = known.await?;
-    let told = "not confirmed: no controller answers. This is what one node knows, and may be old; \
-                `ottla cluster health` shows which nodes are missing";
+    let told = "not confirmed: no controller responds. This is one node's view and may be stale; \
+         `ottla cluster health` shows which nodes are missing";
     warn(told, format);
     Ok(Shown { what, is_confirmed: false })
 }

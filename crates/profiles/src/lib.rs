@@ -69,7 +69,7 @@ impl ProfileFile {
     /// There is no place for it, or what is there is no such file.
     pub fn open() -> anyhow::Result<Self> {
         let path = place(|name| std::env::var_os(name)).context(
-            "there is no place for profiles: set HOME, or OTTLA_PROFILES to the path of a file",
+            "cannot locate the profiles file: set HOME, or OTTLA_PROFILES to the path of a file",
         )?;
         Self::load(&path)
     }
@@ -85,14 +85,15 @@ impl ProfileFile {
         };
         let text = ottla_input::decode(bytes).map_err(anyhow::Error::msg);
         let text = text.with_context(|| format!("reading {}", path.display()))?;
-        let document = text.parse().with_context(|| format!("{} is no TOML", path.display()))?;
+        let document =
+            text.parse().with_context(|| format!("{} is not valid TOML", path.display()))?;
         let file = Self { path: path.to_owned(), document };
         let unknown = file.document.iter().find(|(key, _)| !["default", "profiles"].contains(key));
         if let Some((key, _)) = unknown {
             bail!("{}: unknown `{key}`, expected `default` and `[profiles.NAME]`", path.display());
         }
         if file.document.get("default").is_some_and(|name| !name.is_str()) {
-            bail!("{}: `default` is no string: it names a profile", path.display());
+            bail!("{}: `default` is not a string: expected a profile name", path.display());
         }
         Ok(file)
     }
@@ -131,19 +132,20 @@ impl ProfileFile {
                 names => format!("it has {}", names.join(", ")),
             };
             bail!(
-                "there is no profile {name:?} in {}: {known}; `ottla profile set {name} \
-                 --bootstrap HOST:PORT` makes it",
+                "profile {name:?} does not exist in {}: {known}; create it with `ottla profile \
+                 set {name} --bootstrap HOST:PORT`",
                 self.path.display()
             );
         };
         let whose = || format!("{}: profile {name}", self.path.display());
-        let table = found.as_table_like().with_context(|| format!("{} is no table", whose()))?;
+        let table = found.as_table_like().with_context(|| format!("{} is not a table", whose()))?;
         let mut profile = Profile::new();
         for (key, item) in table.iter() {
             if !SETTINGS.contains(&key) {
                 bail!("{} has an unknown {key:?}, expected {}", whose(), SETTINGS.join(", "));
             }
-            let text = item.as_str().with_context(|| format!("{}: {key} is no string", whose()))?;
+            let text =
+                item.as_str().with_context(|| format!("{}: {key} is not a string", whose()))?;
             profile.insert(key.to_owned(), text.to_owned());
         }
         Ok(profile)
@@ -163,9 +165,9 @@ impl ProfileFile {
             table.set_implicit(true);
             Item::Table(table)
         });
-        let profiles = profiles.as_table_like_mut().context("`profiles` is no table")?;
+        let profiles = profiles.as_table_like_mut().context("`profiles` is not a table")?;
         let profile = profiles.entry(name).or_insert_with(|| Item::Table(Table::new()));
-        let profile = profile.as_table_like_mut().context("the profile is no table")?;
+        let profile = profile.as_table_like_mut().context("the profile is not a table")?;
         for (key, text) in settings {
             profile.insert(&key, value(text));
         }
@@ -229,7 +231,7 @@ impl ProfileFile {
 fn check_name(name: &str) -> anyhow::Result<()> {
     let is_plain = |c: char| c.is_ascii_alphanumeric() || ['.', '_', '-'].contains(&c);
     if name.is_empty() || !name.chars().all(is_plain) {
-        bail!("{name:?} is no name for a profile: letters, digits, `.`, `_` and `-`");
+        bail!("{name:?} is not a valid profile name: use letters, digits, `.`, `_` and `-`");
     }
     Ok(())
 }
@@ -305,11 +307,11 @@ mod tests {
         let path = dir.path().join("profiles.toml");
         for (text, told) in [
             ("[profiles.p]\ncolour = \"red\"", "colour"),
-            ("[profiles.p]\nbootstrap = 1", "bootstrap is no string"),
-            ("profiles = 1", "no profile"),
+            ("[profiles.p]\nbootstrap = 1", "bootstrap is not a string"),
+            ("profiles = 1", "does not exist in"),
             ("[profile.p]\nbootstrap = \"a:1\"", "unknown `profile`"),
-            ("not TOML", "no TOML"),
-            ("default = 1", "`default` is no string"),
+            ("not TOML", "not valid TOML"),
+            ("default = 1", "`default` is not a string"),
         ] {
             fs::write(&path, text).expect("written");
             let outcome = ProfileFile::load(&path).and_then(|file| file.get("p"));

@@ -208,7 +208,7 @@ impl ListenerConfig {
             (
                 has_access_control && is_default && !has_tls && !self.lists(Node),
                 "access_control",
-                "needs `tls`, so that nodes know each other by their certificates, or \
+                "needs `tls`, so that nodes authenticate each other by certificate, or \
                  `authentication = [\"node\"]` on a private network",
             ),
             (methods.is_some() && !has_access_control, "authentication", "needs `access_control`"),

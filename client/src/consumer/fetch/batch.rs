@@ -73,7 +73,7 @@ impl Answer {
     ) -> Result<(ReadBatch, Credit), ClientError> {
         if self.next_offset < position {
             return Err(ClientError::UnexpectedAnswer(format!(
-                "asked for offset {position}, sent on to {}",
+                "requested offset {position}, but the next offset in the response is {}",
                 self.next_offset
             )));
         }

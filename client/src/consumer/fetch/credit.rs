@@ -186,6 +186,6 @@ fn read_message(answer: v1::ConsumeResponse) -> Result<Answer, ClientError> {
 }
 
 pub(crate) fn decoded_records() -> ClientError {
-    let message = "decoded records, although batches were asked for".to_owned();
+    let message = "received decoded records instead of the requested batches".to_owned();
     ClientError::UnexpectedAnswer(message)
 }

@@ -132,7 +132,7 @@ impl CoordinatorLink {
         let found = self.client.ask_any(&what, deadline, Asked::ToTell, ask).await?;
         let endpoint = found.endpoint.as_ref().and_then(HostPort::from_wire);
         let endpoint = endpoint.ok_or_else(|| {
-            ClientError::UnexpectedAnswer("a coordinator without an address".to_owned())
+            ClientError::UnexpectedAnswer("the coordinator has no address".to_owned())
         })?;
         *self.known.lock() = Some(endpoint.clone());
         Ok(endpoint)

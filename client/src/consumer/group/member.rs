@@ -171,7 +171,7 @@ impl MemberTask {
             presence.waiting == 0 && !presence.absent && presence.last.elapsed() >= limit;
         presence.absent |= is_absent;
         if is_absent {
-            tracing::warn!(group = %self.group, "records are not asked for: leaving");
+            tracing::warn!(group = %self.group, "not polled in time; leaving the group");
         }
         is_absent
     }
@@ -185,11 +185,11 @@ impl MemberTask {
             Err(error) => error,
         };
         let group = &self.group;
-        tracing::debug!(%group, %error, "no answer to a heartbeat");
+        tracing::debug!(%group, %error, "no response to a heartbeat");
         let wait = |duration: Duration| u64::try_from(duration.as_millis()).unwrap_or(u64::MAX);
         let refused = match error.reason() {
             Some(R::UnknownMember | R::FencedMemberEpoch | R::UnknownGroup) => {
-                tracing::info!(%group, %error, "put out, joining again");
+                tracing::info!(%group, %error, "removed from the group; rejoining");
                 Event::Refused(Refused::PutOut, 0)
             }
             Some(R::UnreleasedInstance) => Event::Refused(Refused::NameTaken, wait(NAME_AGAIN)),

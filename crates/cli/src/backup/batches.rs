@@ -132,7 +132,7 @@ impl BatchReader {
         let header = BatchHeader::parse(&batch).map_err(|error| self.damage(error))?;
         let length = header.total_len();
         if length > MAX_BATCH_BYTES {
-            let what = format!("a batch of {length} bytes, it has {MAX_BATCH_BYTES} at most");
+            let what = format!("a batch of {length} bytes exceeds the limit of {MAX_BATCH_BYTES}");
             return Err(self.damage(what));
         }
         batch.resize(length, 0);

@@ -46,7 +46,9 @@ impl Cut {
                 };
             match error.downcast_ref().and_then(ClientError::reason) {
                 Some(R::FeatureLevelTooLow) => break "a node runs an older release",
-                Some(R::AccessDenied) => break "that needs the right Alter on the cluster",
+                Some(R::AccessDenied) => {
+                    break "pausing requires the Alter permission on the cluster";
+                }
                 // Leaves at least half of the time to producers.
                 _ if started.elapsed() < timeout => sleep(attempt.elapsed().max(MIN_BACKOFF)).await,
                 _ => {

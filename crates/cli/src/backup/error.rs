@@ -7,13 +7,12 @@ use std::path::PathBuf;
 #[derive(Debug, thiserror::Error)]
 pub(super) enum BackupError {
     #[error(
-        "{} is not empty: a backup is written to a directory of its own, which need not be there \
-         yet", .0.display()
+        "{} is not empty: a backup requires a new or empty directory", .0.display()
     )]
     NotEmpty(PathBuf),
 
     #[error(
-        "{} has no manifest.json: it is no backup, or one that was never finished", .0.display()
+        "{} has no manifest.json: it is not a backup, or the backup is incomplete", .0.display()
     )]
     NoManifest(PathBuf),
 
@@ -27,13 +26,13 @@ pub(super) enum BackupError {
     NoMatch { what: &'static str, pattern: String },
 
     #[error(
-        "the cluster has these topics already: {}. Restore them beside those, under another name \
-         (--as), or choose others with --topic", .0.join(", ")
+        "these topics already exist in the cluster: {}. Restore them under another name (--as), \
+         or select other topics with --topic", .0.join(", ")
     )]
     TopicsExist(Vec<String>),
 
     #[error(
-        "these groups have members at the moment: {}. Stop those, or choose other groups with \
+        "these groups have active members: {}. Stop the members, or select other groups with \
          --group", .0.join(", ")
     )]
     GroupsInUse(Vec<String>),
@@ -45,14 +44,14 @@ pub(super) enum BackupError {
     FeatureLevel { found: u32, expected: u32 },
 
     #[error(
-        "{}, the journal by which an interrupted restore can go on: {error}. --journal names \
-         another file", .path.display()
+        "cannot use {}, the journal for resuming an interrupted restore: {error}. Use --journal \
+         to specify another file", .path.display()
     )]
     Journal { path: PathBuf, error: io::Error },
 
     #[error(
-        "{} tells of a restore that was interrupted, of another backup or with other options: \
-         `{asked}`. Go on with that one, or delete what it has restored, and this file",
+        "{} belongs to an interrupted restore of another backup or with other options: \
+         `{asked}`. Resume that restore, or delete what it restored and this file",
         .path.display()
     )]
     AnotherRestore { path: PathBuf, asked: String },
@@ -61,14 +60,14 @@ pub(super) enum BackupError {
     Damaged { dir: PathBuf, problems: usize },
 
     #[error(
-        "a record was written at offset {found} instead of {expected}: somebody else writes to \
-         the topic while it is restored. Delete what was restored so far, and begin again"
+        "a record was written at offset {found} instead of {expected}: another client is writing \
+         to the topic during the restore. Delete what was restored so far, and start again"
     )]
     NotAlone { expected: u64, found: u64 },
 
     #[error(
-        "at offset {offset} is something else than the backup has there: somebody else has \
-         written to the topic. Delete what was restored so far, and begin again"
+        "the record at offset {offset} differs from the backup: another client has written to \
+         the topic. Delete what was restored so far, and start again"
     )]
     NotOurs { offset: u64 },
 

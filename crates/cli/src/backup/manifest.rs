@@ -171,11 +171,11 @@ impl Manifest {
             serde_json::from_str(text).map_err(|error| damaged(error.to_string()))?;
         let sealed = manifest.sealed().map_err(|error| damaged(error.to_string()))?;
         if sealed != text {
-            return Err(damaged("its sha256 is not that of its contents".to_owned()));
+            return Err(damaged("its sha256 does not match its contents".to_owned()));
         }
         let bad = manifest.topics.iter().find(|topic| !is_name(&topic.name));
         match bad {
-            Some(topic) => Err(damaged(format!("{:?} is no name of a topic", topic.name))),
+            Some(topic) => Err(damaged(format!("{:?} is not a valid topic name", topic.name))),
             None => Ok(manifest),
         }
     }
@@ -184,7 +184,7 @@ impl Manifest {
 fn read(path: &Path) -> io::Result<String> {
     let bytes = fs::metadata(path)?.len();
     if bytes > MAX_BYTES {
-        let what = format!("{bytes} bytes, a manifest has {MAX_BYTES} at most");
+        let what = format!("{bytes} bytes exceeds the manifest size limit of {MAX_BYTES}");
         return Err(io::Error::new(ErrorKind::InvalidData, what));
     }
     fs::read_to_string(path)
@@ -287,7 +287,7 @@ pub(super) mod tests {
         for name in ["..", ".", "", "a/b", "/etc"] {
             let text = manifest(vec![topic(name)]).sealed().expect("JSON");
             let error = Manifest::parse(path, &text).expect_err(name).to_string();
-            assert!(error.contains("no name of a topic"), "{error}");
+            assert!(error.contains("not a valid topic name"), "{error}");
         }
     }
 }

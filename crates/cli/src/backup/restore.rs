@@ -119,7 +119,7 @@ pub(super) async fn run(args: Restore) -> anyhow::Result<ExitCode> {
     Ok(ExitCode::SUCCESS)
 }
 
-const GOES_ON: &str = "the restore is not finished: the same command goes on with it";
+const GOES_ON: &str = "the restore is not finished: run the same command to resume it";
 
 fn unfinished(error: anyhow::Error) -> anyhow::Error {
     let spoilt = |cause: &(dyn std::error::Error + 'static)| {
@@ -239,7 +239,10 @@ fn chosen(args: &Restore, manifest: &mut Manifest) -> anyhow::Result<Vec<TopicEn
     manifest.groups.retain(|group| !group.offsets.is_empty());
     if let Some(name) = &args.new_name {
         let [topic] = &mut *topics else {
-            anyhow::bail!("--as {name} is for one topic, and {} are chosen", topics.len());
+            anyhow::bail!(
+                "--as {name} requires exactly one topic, but {} are selected",
+                topics.len()
+            );
         };
         topic.was = Some(std::mem::replace(&mut topic.name, name.clone()));
         if args.selection.groups.is_empty() {
@@ -272,7 +275,10 @@ impl Group {
             let moved = entry.offsets.iter().map(|at| {
                 let is = checked.offset(&at.topic, at.partition, at.offset).with_context(|| {
                     let (group, topic, partition) = (&entry.group, &at.topic, at.partition);
-                    format!("group {group} is in {topic}-{partition}, which the backup lacks")
+                    format!(
+                        "group {group} has an offset for {topic}-{partition}, which is not \
+                         in the backup"
+                    )
                 })?;
                 let (topic, metadata) = (at.topic.clone(), at.metadata.clone());
                 Ok(Moved { topic, partition: at.partition, was: at.offset, is, metadata })

@@ -43,7 +43,7 @@ impl There {
                     return Ok(Self { client, topic, partition, end, read: VecDeque::new() });
                 }
                 Ok(None) if in_time => {}
-                Ok(None) => anyhow::bail!("what was written is not committed within {patience:?}"),
+                Ok(None) => anyhow::bail!("written records were not committed within {patience:?}"),
                 // The request itself has waited for as long as it may.
                 Err(error) if error.is_retriable() && in_time => {}
                 Err(error) => return Err(error.into()),
@@ -66,7 +66,7 @@ impl There {
                 self.client.fetch(topic, partition, offset, FETCH_BYTES, Duration::ZERO).await?;
             self.read.extend(fetched.records);
         }
-        let found = self.read.pop_front().context("records that were there are gone")?;
+        let found = self.read.pop_front().context("previously written records are missing")?;
         if found != (Record { offset, ..record.clone() }) {
             return Err(BackupError::NotOurs { offset }.into());
         }

@@ -72,8 +72,8 @@ pub(super) async fn run(args: &Drain) -> anyhow::Result<ExitCode> {
     if !done {
         let timeout = args.connection.timeout;
         diagnose(&format!(
-            "ottla: no replica has left node {} for {timeout:?}: it goes on being drained, `ottla \
-             cluster health` may tell what is in the way",
+            "ottla: no replica has left node {} for {timeout:?}: the drain continues; `ottla \
+             cluster health` may show what is blocking it",
             args.node
         ));
         return Ok(ExitCode::FAILURE);
@@ -133,7 +133,7 @@ fn status_text(node: &v1::ClusterNode) -> String {
         (true, 0) => {
             format!("node {id} is drained: it can be removed with `ottla cluster remove {id}`")
         }
-        (true, _) => format!("node {id} has {replicas} left, {leaving} on their way"),
+        (true, _) => format!("node {id} has {replicas} left, {leaving} being moved"),
     }
 }
 
@@ -150,7 +150,7 @@ fn status_json(node: &v1::ClusterNode) -> Value {
 fn cancelled_text(node: u64, answer: &v1::DrainNodeResponse) -> String {
     let (replicas, taken_back) = (answer.replicas, answer.taken_back);
     if answer.changed {
-        format!("node {node} takes replicas again; it has {replicas}, {taken_back} taken back")
+        format!("node {node} accepts replicas again; it has {replicas}, {taken_back} taken back")
     } else {
         format!("node {node} was not being drained; it has {}", count(replicas.into(), "replica"))
     }
@@ -169,7 +169,7 @@ mod tests {
             leaving_replicas: 2,
             ..v1::ClusterNode::default()
         };
-        assert_eq!(status_text(&node), "node 4 has 7 replicas left, 2 on their way");
+        assert_eq!(status_text(&node), "node 4 has 7 replicas left, 2 being moved");
         assert_eq!(status_json(&node)["drained"], false);
         node.replicas = 0;
         assert!(status_text(&node).ends_with("`ottla cluster remove 4`"));

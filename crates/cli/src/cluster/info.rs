@@ -28,7 +28,7 @@ pub(super) async fn run(connection: &Connection) -> anyhow::Result<()> {
 pub(super) async fn quorum(admin: &Admin) -> Quorum {
     match tokio::time::timeout(QUORUM_TIMEOUT, admin.describe_quorum()).await {
         Ok(answer) => answer.map_err(|error| error.to_string()),
-        Err(_elapsed) => Err(format!("no node has led it for {QUORUM_TIMEOUT:?}")),
+        Err(_elapsed) => Err(format!("no leader for {QUORUM_TIMEOUT:?}")),
     }
 }
 

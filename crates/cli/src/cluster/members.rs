@@ -87,7 +87,7 @@ pub(super) async fn add(args: &Add) -> anyhow::Result<()> {
     args.connection.format.print(text, json)?;
     if added.changed && added.voters.len() % 2 == 0 {
         let (now, fewer) = (added.voters.len(), added.voters.len() - 1);
-        diagnose(&format!("ottla: {now} voters survive no more failures than {fewer}"));
+        diagnose(&format!("ottla: {now} voters tolerate no more failures than {fewer}"));
     }
     Ok(())
 }
@@ -105,8 +105,9 @@ pub(super) async fn remove(args: &Remove) -> anyhow::Result<()> {
             output::line(&format!("node {node} is removed; voters {}", list(&removed.voters)))?;
         }
         Format::Text => output::line(&format!(
-            "node {node} has no vote and no disk any more; its replicas, {left} in all, keep it \
-             registered: `ottla cluster drain {node}` moves them, then remove it again; voters {}",
+            "node {node} is no longer a voter and its disk is retired; its replicas, {left} in \
+             all, keep it registered: move them with `ottla cluster drain {node}`, then remove \
+             it again; voters {}",
             list(&removed.voters)
         ))?,
     }
@@ -150,7 +151,7 @@ async fn once_stopped(admin: &Admin, node: u64) -> Result<v1::ReplaceDiskRespons
 pub(super) fn quorum_text(quorum: &Quorum) -> String {
     let quorum = match quorum {
         Ok(quorum) => quorum,
-        Err(error) => return format!("the metadata quorum does not answer: {error}"),
+        Err(error) => return format!("the metadata quorum does not respond: {error}"),
     };
     let heading = ["MEMBER", "ROLE", "UP", "LAG"];
     let rows = quorum.members.iter().map(|member| {
@@ -161,7 +162,7 @@ pub(super) fn quorum_text(quorum: &Quorum) -> String {
             member.lag.to_string(),
         ]
     });
-    let change = if quorum.changing { "\na change of the members is running" } else { "" };
+    let change = if quorum.changing { "\na membership change is in progress" } else { "" };
     table(&heading, rows) + change
 }
 

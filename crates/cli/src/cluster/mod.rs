@@ -245,14 +245,14 @@ impl Status {
     fn text(&self) -> String {
         let mut lines = vec![if self.is_healthy() { "healthy" } else { "unhealthy" }.to_owned()];
         if self.health.controller_id.is_none() {
-            lines.push("  no active controller that a majority confirms".to_owned());
+            lines.push("  no active controller confirmed by a majority".to_owned());
         }
         let nodes: [(&str, &[u64]); 6] = [
             ("unreachable nodes", &self.unreachable()),
             ("fenced nodes", &self.health.fenced_nodes),
             ("nodes that are starting", &self.health.starting_nodes),
             ("nodes that never registered", &self.health.unregistered_nodes),
-            ("voters that are silent", &self.health.silent_voters),
+            ("voters that are unresponsive", &self.health.silent_voters),
             ("learners that have not caught up", &self.health.learners_behind),
         ];
         for (what, ids) in nodes {

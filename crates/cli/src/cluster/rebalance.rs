@@ -51,7 +51,7 @@ pub(super) async fn run(args: &Rebalance) -> anyhow::Result<()> {
         Format::Json => {
             output::json(&json!({ "moves": moves::to_json(&moves), "done": !args.dry_run }))?;
         }
-        Format::Text if moves.is_empty() => output::line("each node has its share already")?,
+        Format::Text if moves.is_empty() => output::line("the nodes are already balanced")?,
         Format::Text => {
             let what = if args.dry_run { "would move" } else { "moved" };
             output::line(&format!("{} {what}", count(moves.len() as u64, "partition")))?;

@@ -69,7 +69,7 @@ async fn poll(args: &RestartCheck) -> anyhow::Result<ExitCode> {
             Err(error) if !may_pass(&error) => return Err(error.into()),
             Err(error) if !args.wait => {
                 return Err(error).context(
-                    "without a controller it is not known what a restart costs, so stop no node",
+                    "the impact of a restart is unknown without a controller; do not stop any node",
                 );
             }
             // The restarting node may be the only one in the bootstrap list.
@@ -111,7 +111,7 @@ fn impact_text(check: &CheckRestartResponse) -> String {
     if check.safe {
         return format!("node {} can be restarted: nothing stops working", check.node_id);
     }
-    let mut lines = vec![format!("while node {} is away", check.node_id)];
+    let mut lines = vec![format!("while node {} is down", check.node_id)];
     let partitions = [
         ("would have no leader", &check.without_leader),
         ("would refuse acks=all", &check.without_min_isr),
@@ -126,7 +126,7 @@ fn impact_text(check: &CheckRestartResponse) -> String {
         lines.push("  the metadata quorum would have no majority".to_owned());
     }
     if !check.may_pass {
-        lines.push("  waiting does not change that: no replica or voter is missing".to_owned());
+        lines.push("  waiting will not help: no replica or voter is missing".to_owned());
     }
     lines.join("\n")
 }
@@ -155,7 +155,7 @@ fn recovery_text(check: &CheckRestartResponse) -> String {
         lines.push("  it is starting: its logs are not open yet".to_owned());
     }
     if !check.in_quorum {
-        lines.push("  the metadata quorum does not hear of it".to_owned());
+        lines.push("  the metadata quorum has no contact with it".to_owned());
     }
     if !behind.is_empty() {
         let count = behind.len();

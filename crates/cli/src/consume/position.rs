@@ -22,8 +22,8 @@ fn parse_from_at(text: &str, now: SystemTime) -> Result<StartPosition, String> {
         return Ok(position);
     }
     let wrong = || {
-        "is none of start, end, OFFSET, -N, @MILLISECONDS, @-1h, @2026-01-31T12:00:00+02:00 (UTC if \
-         it names no zone)"
+        "is not one of start, end, OFFSET, -N, @MILLISECONDS, @-1h, @2026-01-31T12:00:00+02:00 \
+         (UTC if no time zone is given)"
             .to_owned()
     };
     let time = text.strip_prefix('@').ok_or_else(wrong)?;
@@ -71,7 +71,7 @@ pub(super) enum Begin {
 pub(super) fn parse_begin(text: &str) -> Result<Begin, String> {
     match text.strip_prefix('-') {
         Some(count) => {
-            let wrong = |_| "is no number of last records, such as -10".to_owned();
+            let wrong = |_| "is not a valid record count, such as -10".to_owned();
             count.parse().map(Begin::Last).map_err(wrong)
         }
         None => parse_from(text).map(Begin::At),

@@ -101,7 +101,9 @@ fn placeholder(letter: Option<char>) -> Result<Option<Piece>, String> {
         Some('d') => Piece::Time,
         Some('%') => return Ok(None),
         Some(other) => {
-            return Err(format!("%{other} is no placeholder: %t %p %o %k %K %v %V %h %m %d %%"));
+            return Err(format!(
+                "%{other} is not a valid placeholder: %t %p %o %k %K %v %V %h %m %d %%"
+            ));
         }
         None => return Err("ends with a lone %; write %% for a percent sign".to_owned()),
     }))
@@ -169,12 +171,12 @@ mod tests {
     #[test]
     fn nonsense_is_refused_with_what_there_is() {
         for (text, told) in [
-            ("%z", "%z is no placeholder: %t"),
+            ("%z", "%z is not a valid placeholder: %t"),
             ("%", "%%"),
-            (r"\q", r"\q is no escape"),
+            (r"\q", r"\q is not a valid escape"),
             ("\\", r"\\"),
-            (r"\x4", r"\x4 is no byte"),
-            (r"\xzz", r"\xzz is no byte"),
+            (r"\x4", r"\x4 is not a valid byte"),
+            (r"\xzz", r"\xzz is not a valid byte"),
         ] {
             let error = Template::parse(text).expect_err(text);
             assert!(error.contains(told), "{text}: {error}");

@@ -77,7 +77,7 @@ pub(crate) async fn run(args: Args) -> anyhow::Result<ExitCode> {
     }
     let plan = if args.any_port { ports::any(plan)? } else { ports::standard(plan)? };
     // Each node is another process of this binary.
-    let program = std::env::current_exe().context("cannot find this program itself")?;
+    let program = std::env::current_exe().context("cannot locate the current executable")?;
     let mut dev = Dev { args, cluster: Cluster::start(program, layout, plan)? };
     let outcome = tokio::select! {
         outcome = dev.supervise() => outcome,
@@ -133,7 +133,7 @@ impl Dev {
         if self.cluster.plan.secure {
             secure::introduce(&self.cluster.layout, &bootstrap, self.args.format).await?;
         } else if bootstrap != DEFAULT_BOOTSTRAP && self.args.format == Format::Text {
-            output::line(&format!("commands find it with: export OTTLA_BOOTSTRAP={bootstrap}"))?;
+            output::line(&format!("to connect, run: export OTTLA_BOOTSTRAP={bootstrap}"))?;
         }
         match self.args.format {
             Format::Text => {
@@ -189,7 +189,7 @@ impl Dev {
                 self.announce_node(self.cluster.nodes.last().context("the restarted node")?)?;
             }
             if self.cluster.nodes.is_empty() {
-                bail!("no node is left");
+                bail!("all nodes have exited");
             }
         }
     }
@@ -201,13 +201,13 @@ impl Dev {
                 "event": "gone", "node": id, "pid": pid, "status": status, "restart": restart,
             }))?,
             Format::Text if restart => {
-                diagnose(&format!("node {id} (pid {pid}) is gone: {status}; restarting it"));
+                diagnose(&format!("node {id} (pid {pid}) exited: {status}; restarting it"));
             }
             Format::Text => {
                 let config = self.cluster.layout.config_path(&dead.node);
                 diagnose(&format!(
-                    "node {id} (pid {pid}) is gone: {status}; bring it back with: \
-                     ottla node --config {}",
+                    "node {id} (pid {pid}) exited: {status}; restart it with: ottla node \
+                     --config {}",
                     config.display()
                 ));
             }

@@ -70,7 +70,7 @@ pub(crate) fn names(nodes: &[HostPort]) -> Vec<String> {
 pub(crate) fn warn_of_silent(nodes: &[HostPort], what: &str, format: Format) {
     if !nodes.is_empty() {
         let nodes = names(nodes).join(", ");
-        warn(&format!("no answer from {nodes}: {what} coordinated there are missing"), format);
+        warn(&format!("no response from {nodes}: {what} coordinated there are missing"), format);
     }
 }
 

@@ -59,7 +59,7 @@ impl Cluster {
     /// The node is not running.
     pub fn remove(&mut self, node_id: u64) -> anyhow::Result<Process> {
         let index = self.nodes.iter().position(|process| process.node.node_id == node_id);
-        Ok(self.nodes.remove(index.with_context(|| format!("node {node_id} does not run"))?))
+        Ok(self.nodes.remove(index.with_context(|| format!("node {node_id} is not running"))?))
     }
 
     /// Starts a removed node again, as the last of [`nodes`](Self::nodes).
@@ -68,7 +68,7 @@ impl Cluster {
     /// The plan has no such node, or it cannot be started.
     pub fn restart(&mut self, node_id: u64) -> anyhow::Result<()> {
         let node = self.plan.nodes.iter().find(|node| node.node_id == node_id);
-        let node = node.with_context(|| format!("there is no node {node_id}"))?;
+        let node = node.with_context(|| format!("node {node_id} does not exist"))?;
         self.nodes.push(Process::start(&self.program, &self.layout, node)?);
         Ok(())
     }

@@ -101,7 +101,7 @@ impl Layout {
         match lock.try_lock() {
             Ok(()) => Ok(Self { dir, _lock: lock }),
             Err(TryLockError::WouldBlock) => {
-                bail!("another `ottla dev` runs in {}; give one a --dir of its own", dir.display())
+                bail!("another `ottla dev` is running in {}; use a different --dir", dir.display())
             }
             Err(TryLockError::Error(error)) => {
                 Err(error).with_context(|| format!("cannot lock {}", dir.display()))
@@ -119,7 +119,7 @@ impl Layout {
             let Ok(file) = File::open(&lock) else { continue };
             if matches!(file.try_lock(), Err(TryLockError::WouldBlock)) {
                 bail!(
-                    "node {} of {} runs already: stop it first",
+                    "node {} of {} is already running: stop it first",
                     node.node_id,
                     self.dir.display()
                 );

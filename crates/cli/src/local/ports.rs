@@ -55,8 +55,8 @@ fn check(plan: &Plan) -> anyhow::Result<()> {
         for (what, port) in [("gRPC", *grpc_port), ("HTTP", *http_port)] {
             if let Err(error) = bind(port) {
                 bail!(
-                    "port {port} ({what} of node {node_id}): {error}; stop what uses it, or let \
-                     --any-port choose free ports"
+                    "port {port} ({what} of node {node_id}): {error}; stop the process that uses \
+                     it, or pass --any-port to choose free ports"
                 );
             }
         }

@@ -81,7 +81,7 @@ impl Process {
     /// Waits until the process exits, and describes how.
     pub(super) async fn exit_status(&mut self) -> String {
         match self.child.wait().await {
-            Ok(status) if status.success() => "it stopped in good order".to_owned(),
+            Ok(status) if status.success() => "it shut down cleanly".to_owned(),
             Ok(status) => status.to_string(),
             Err(error) => error.to_string(),
         }
@@ -109,7 +109,9 @@ impl Process {
         let pid = self.pid.to_string();
         let sent = Command::new("kill").args(["-s", signal, &pid]).status().await?;
         if !sent.success() {
-            return Err(std::io::Error::other(format!("process {pid} takes no SIG{signal}")));
+            return Err(std::io::Error::other(format!(
+                "cannot signal process {pid} with SIG{signal}"
+            )));
         }
         Ok(())
     }

@@ -49,8 +49,8 @@ pub(crate) fn candidates(
     if let Some(away) = nodes.iter().find(|node| node.fenced) {
         let id = away.node_id;
         anyhow::bail!(
-            "node {id} is away: start it again, or move its replicas elsewhere with `ottla cluster \
-             rebalance --without {id}`"
+            "node {id} is unavailable: restart it, or move its replicas elsewhere with `ottla \
+             cluster rebalance --without {id}`"
         );
     }
     Ok(nodes.into_iter().map(|node| Node { id: node.node_id, rack: node.rack }).collect())
@@ -143,8 +143,8 @@ pub(crate) async fn carry_out(
         waiting = later;
         ensure!(
             changed.elapsed() < patience,
-            "nothing was copied for {patience:?}; moves under way go on: `ottla cluster \
-             health` may tell what is in the way"
+            "nothing was copied for {patience:?}; moves in progress continue: `ottla cluster \
+             health` may show what is blocking them"
         );
         sleep(LOOK_INTERVAL).await;
     }

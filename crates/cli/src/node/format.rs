@@ -88,13 +88,13 @@ pub(super) async fn run(args: &Args) -> anyhow::Result<ExitCode> {
         see_cluster(&config, args.timeout).await.map_err(|error| {
             let advice = match error.downcast_ref().and_then(ClientError::reason) {
                 Some(ErrorReason::AccessDenied) => {
-                    "the voters do not accept this node's certificate as a node's; add one of \
-                         its names to their `tls_node_names`"
+                    "the voters do not accept this node's certificate as a node certificate; add \
+                     one of its names to their `tls_node_names`"
                         .to_owned()
                 }
                 _ => format!(
-                    "--join expects a majority of the voters of cluster {} to answer; to found a \
-                     new cluster, format without it",
+                    "--join requires a response from a majority of the voters of cluster {}; to \
+                     create a new cluster, format without it",
                     config.cluster_id
                 ),
             };
@@ -125,7 +125,7 @@ pub(super) async fn run(args: &Args) -> anyhow::Result<ExitCode> {
             config.node_id,
             config.cluster_id
         ))?,
-        Format::Text => diagnose(&format!("{dir} is formatted already; nothing was changed")),
+        Format::Text => diagnose(&format!("{dir} is already formatted; nothing was changed")),
     }
     if let (Format::Text, Some(name)) = (args.format, superuser) {
         output::line(&format!("user {name}, which may do everything"))?;
@@ -143,7 +143,7 @@ fn leave_user(config: &NodeConfig, name: &str, args: &Args) -> anyhow::Result<Op
     let password = given.or_else(|| made.clone());
     let change = UserChange { password, superuser: Some(true), ..UserChange::default() };
     ottla_node::leave_first_user(config, &change.request(name))
-        .context("leaving the first user")?;
+        .context("storing the first user")?;
     Ok(made)
 }
 
@@ -168,7 +168,7 @@ async fn see_cluster(config: &NodeConfig, within: Duration) -> anyhow::Result<()
     let answer = client.admin().cluster_info().await?;
     let found = answer.header.unwrap_or_default().cluster_id;
     if found != config.cluster_id {
-        bail!("the voters are those of cluster {found}, expected {}", config.cluster_id);
+        bail!("the voters belong to cluster {found}, expected {}", config.cluster_id);
     }
     Ok(())
 }
@@ -207,7 +207,7 @@ mod tests {
         let dir = dir.path().join("data");
         let error = run_alone(&dir, &["--join"]).await.expect_err("nobody answers");
         let told = format!("{error:#}");
-        assert!(told.contains("to found a new cluster, format without it"), "{told}");
+        assert!(told.contains("to create a new cluster, format without it"), "{told}");
         assert!(!dir.exists(), "something was made");
 
         run_alone(&dir, &[]).await.expect("founds");

@@ -132,7 +132,7 @@ mod tests {
             (Some("HTTP/1.1 404 Not Found\r\n\r\n"), "expected 200 or 503"),
             (Some("220 mail.example.net ESMTP\r\n\r\n"), "protocol"),
             (Some("\0\0"), "protocol"),
-            (None, "no answer within"),
+            (None, "no response within"),
         ] {
             let error = format!("{:#}", asked(answer).await.expect_err("no node"));
             assert!(error.contains(told), "{answer:?}: {error}");

@@ -33,7 +33,8 @@ impl Dates {
         let date = output::time(timestamp);
         if timestamp > now_ms.saturating_add(HOUR_MS) {
             return Some(format!(
-                "it is dated {date}, which is to come; timestamps are milliseconds since 1970"
+                "it is dated {date}, which is in the future; timestamps are milliseconds since \
+                 1970"
             ));
         }
         let kept = self.kept_ms.filter(|kept| now_ms.saturating_sub(timestamp) > *kept)?;
@@ -56,7 +57,7 @@ mod tests {
         assert_eq!(dates.at(NOW - 24 * HOUR_MS, NOW), None);
         let seconds = dates.at(NOW / 1000, NOW).expect("told");
         assert!(seconds.contains("1970-01-21T") && seconds.contains("86400000 ms"), "{seconds}");
-        assert!(dates.at(NOW * 1000, NOW).expect("told").contains("to come"));
+        assert!(dates.at(NOW * 1000, NOW).expect("told").contains("in the future"));
         assert!(dates.doubt(None).is_none());
         assert!(dates.doubt(Some(1)).is_some() && dates.doubt(Some(1)).is_none());
         assert_eq!(Dates { kept_ms: None, was_told: false }.at(1, NOW), None, "all is kept");

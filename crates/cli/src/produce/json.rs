@@ -108,7 +108,7 @@ impl<'de> Deserialize<'de> for Moment {
 
             fn visit_u64<E: de::Error>(self, ms: u64) -> Result<Moment, E> {
                 let ms = i64::try_from(ms);
-                ms.map(Moment).map_err(|_| E::custom("a timestamp beyond all calendars"))
+                ms.map(Moment).map_err(|_| E::custom("the timestamp is out of range"))
             }
 
             fn visit_str<E: de::Error>(self, text: &str) -> Result<Moment, E> {
@@ -144,9 +144,10 @@ struct Record {
 fn bytes(data: Data) -> anyhow::Result<Bytes> {
     match data {
         Data::Text(text) => Ok(text.into()),
-        Data::Binary(Base64 { base64 }) => {
-            Ok(STANDARD.decode(&base64).context("the value of \"base64\" is no base64")?.into())
-        }
+        Data::Binary(Base64 { base64 }) => Ok(STANDARD
+            .decode(&base64)
+            .context("the value of \"base64\" is not valid base64")?
+            .into()),
     }
 }
 
@@ -157,8 +158,8 @@ pub(super) fn record(line: &[u8]) -> anyhow::Result<ProducerRecord> {
         // Drop serde's line number: its input is always a single line.
         let what = text.rsplit_once(" at line ").map_or(&*text, |(what, _)| what);
         anyhow!(
-            "expected an object with a value (null for a tombstone), and perhaps key, headers and \
-             timestamp, such as `ottla consume --format json` prints: {what} (column {column})"
+            "expected an object with a value (null for a tombstone) and optional key, headers \
+             and timestamp, as printed by `ottla consume --format json`: {what} (column {column})"
         )
     })?;
     let header = |Object(header): Object<Header>| {

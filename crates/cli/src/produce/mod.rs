@@ -165,7 +165,7 @@ pub(crate) async fn run(args: Args) -> anyhow::Result<ExitCode> {
     if let Some(spans) = spans {
         let sent = tokio::task::spawn_blocking(move || spans.shutdown()).await?;
         if let Err(reason) = sent {
-            diagnose(&format!("ottla: not every span was taken: {reason}"));
+            diagnose(&format!("ottla: not all spans were exported: {reason}"));
         }
     }
 

@@ -94,7 +94,7 @@ impl Shape {
             return if std::str::from_utf8(text).is_err() {
                 Some("it is not UTF-8, and is written as it is")
             } else if text.contains(&b'\r') {
-                Some("a carriage return is within it: only \\n and \\r\\n end a line")
+                Some("it contains a carriage return: only \\n and \\r\\n end a line")
             } else {
                 None
             };
@@ -104,7 +104,7 @@ impl Shape {
         if !is_first {
             None
         } else if ottla_input::is_utf16(line) {
-            Some("it is UTF-16, and is written as it is: zero bytes are in all values")
+            Some("it is UTF-16, and is written as it is: all values will contain zero bytes")
         } else if ottla_input::without_mark(line).len() < line.len() {
             Some("it begins with a byte-order mark, which is part of the value")
         } else if line.ends_with(b"\r") {
@@ -208,7 +208,11 @@ mod tests {
         let keyed = lines(None, Some(":"));
         assert_eq!(keyed.doubt(b"a:b\r", true), None);
         assert!(keyed.doubt(b"a:Z\xfcrich", false).is_some_and(|told| told.contains("UTF-8")));
-        assert!(keyed.doubt(b"a:1\rb:2", true).is_some_and(|told| told.contains("within")));
+        assert!(
+            keyed
+                .doubt(b"a:1\rb:2", true)
+                .is_some_and(|told| told.contains("contains a carriage return"))
+        );
     }
 
     #[test]

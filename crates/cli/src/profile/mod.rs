@@ -188,8 +188,8 @@ pub(crate) fn run(command: Command) -> anyhow::Result<ExitCode> {
         Command::Use(args) => {
             file.set_default(&args.name)?;
             if ottla_input::variable("OTTLA_BOOTSTRAP").is_ok_and(|set| set.is_some()) {
-                let first = "OTTLA_BOOTSTRAP is set, and comes before this profile unless \
-                             --profile names it";
+                let first = "OTTLA_BOOTSTRAP is set, and overrides this profile unless --profile \
+                     selects it";
                 warn(first, format);
             }
             changed(&file, &args.name, "used", format)?;

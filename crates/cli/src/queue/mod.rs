@@ -128,8 +128,8 @@ async fn cancel(
     let cancelled = connection.client().await?.admin().cancel_jobs(queue, topic, one).await?;
     if one.is_some() && cancelled == 0 {
         anyhow::bail!(
-            "no such job waits: it is done, somebody works on it, or the queue does not have \
-             this topic yet (`ottla queue set --topic`)"
+            "no such job is waiting: it is done, a worker is processing it, or the queue does \
+             not have this topic yet (`ottla queue set --topic`)"
         );
     }
     let text = || format!("{} cancelled", count(cancelled, "job"));

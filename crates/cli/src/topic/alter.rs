@@ -100,7 +100,7 @@ async fn replicate(
     let mut plan = Plan::new(&nodes, before.clone());
     plan.set_factor(replicas as usize).with_context(|| {
         format!(
-            "{replicas} replicas need as many nodes, and there are {} to take some",
+            "{replicas} replicas require as many nodes, but only {} can accept replicas",
             nodes.len()
         )
     })?;

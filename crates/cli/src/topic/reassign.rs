@@ -82,7 +82,7 @@ pub(super) async fn run(admin: &Admin, args: Reassign, format: Format) -> anyhow
 fn pairs(partitions: Vec<u32>, replicas: Vec<Nodes>) -> anyhow::Result<BTreeMap<u32, Vec<u64>>> {
     if partitions.len() != replicas.len() {
         let (partitions, replicas) = (partitions.len(), replicas.len());
-        bail!("{partitions} --partition and {replicas} --replicas: each needs the other");
+        bail!("{partitions} --partition and {replicas} --replicas: they must be given in pairs");
     }
     let mut wanted = BTreeMap::new();
     for (partition, Nodes(replicas)) in partitions.into_iter().zip(replicas) {

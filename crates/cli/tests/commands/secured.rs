@@ -73,7 +73,7 @@ const COMMANDS: &[(&str, &str)] = &[
     ),
     ("node health --http $HTTP", "ready"),
     ("node --config dev/node-1/ottla.toml --check", "valid"),
-    ("node format --config dev/node-1/ottla.toml", "formatted already"),
+    ("node format --config dev/node-1/ottla.toml", "already formatted"),
     ("node reference", "listeners"),
     ("log verify $SEGMENT", ""),
     ("log dump $SEGMENT", ""),

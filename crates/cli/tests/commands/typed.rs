@@ -171,7 +171,7 @@ fn who_reads_a_topic_that_is_made_anew_is_told() {
     dev.ok(&["topic", "create", "feed"], b"");
     let begun = Instant::now();
     let output = child.wait_with_output().expect("ended");
-    refused(&output, "begin again to read the new one");
+    refused(&output, "start again to read the new topic");
     assert!(begun.elapsed() < SOON, "{:?}", begun.elapsed());
     let attempts = stderr(&output).matches("trying again").count();
     assert!(attempts < 100, "{attempts} in {SOON:?}");

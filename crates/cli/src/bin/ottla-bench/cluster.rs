@@ -34,7 +34,7 @@ impl Place {
             return Ok(Self { dir, temporary: Some(temporary) });
         };
         let empty = !dir.exists() || dir.read_dir()?.next().is_none();
-        ensure!(empty, "{} is not empty; a new cluster needs a --dir of its own", dir.display());
+        ensure!(empty, "{} is not empty; a new cluster requires an empty --dir", dir.display());
         Ok(Self { dir: dir.to_owned(), temporary: None })
     }
 
@@ -85,9 +85,9 @@ impl LocalCluster {
     /// Starts nodes in an empty directory, on free ports, and waits until the cluster is
     /// healthy.
     pub(super) async fn start(dir: &Path, nodes: u16) -> anyhow::Result<Self> {
-        let own = std::env::current_exe().context("cannot find this program itself")?;
+        let own = std::env::current_exe().context("cannot locate the current executable")?;
         let program = own.with_file_name("ottla");
-        ensure!(program.exists(), "there is no {} to run nodes with", program.display());
+        ensure!(program.exists(), "cannot run nodes: {} does not exist", program.display());
         let layout = Layout::open(dir)?;
         let plan = ports::any(Plan::new(uuid::Uuid::new_v4().to_string(), nodes))?;
         let mut cluster = Cluster::start(program, layout, plan)?;
@@ -131,7 +131,7 @@ impl LocalCluster {
     /// Pauses a node (SIGSTOP), or resumes it.
     pub(super) async fn freeze(&self, node_id: u64, frozen: bool) -> anyhow::Result<()> {
         let process = self.cluster.nodes.iter().find(|process| process.node.node_id == node_id);
-        let process = process.with_context(|| format!("node {node_id} does not run"))?;
+        let process = process.with_context(|| format!("node {node_id} is not running"))?;
         process.freeze(frozen).await.with_context(|| format!("cannot signal node {node_id}"))
     }
 

@@ -57,7 +57,7 @@ impl Rounds {
             match answer {
                 Ok(Ok(())) => self.outcome.latencies.push(self.due.elapsed()),
                 Ok(Err(error)) => self.outcome.failures.push(error.to_string()),
-                Err(_) => self.outcome.failures.push(format!("no answer within {PATIENCE:?}")),
+                Err(_) => self.outcome.failures.push(format!("no response within {PATIENCE:?}")),
             }
         }
         self.due += self.interval;

@@ -46,7 +46,7 @@ impl Archive {
     pub(super) fn create(path: &Path, root: &str) -> anyhow::Result<Self> {
         let writing = || format!("writing {}", path.display());
         if path.exists() {
-            anyhow::bail!("{} is there already", path.display());
+            anyhow::bail!("{} already exists", path.display());
         }
         let temporary = path.with_extension(format!("tmp-{}", std::process::id()));
         let file = OpenOptions::new().write(true).create_new(true).mode(MODE).open(&temporary);
@@ -71,7 +71,7 @@ impl Archive {
         self.masked += mask_json(&mut value);
         let text = serde_json::to_string_pretty(&value)?;
         if text.len() > self.room() {
-            self.missing(name, format!("{} bytes are too many", text.len()));
+            self.missing(name, format!("{} bytes exceeds the remaining size limit", text.len()));
             return Ok(());
         }
         self.append(name, &text, false)

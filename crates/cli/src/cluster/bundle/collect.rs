@@ -71,7 +71,7 @@ impl Collector {
         done: Result<anyhow::Result<()>, Elapsed>,
     ) -> anyhow::Result<()> {
         done.unwrap_or_else(|_| {
-            let why = format!("not all within {} s", PATIENCE_IN_ALL.as_secs());
+            let why = format!("not completed within {} s", PATIENCE_IN_ALL.as_secs());
             self.archive.missing(what, why);
             Ok(())
         })
@@ -173,7 +173,7 @@ impl Collector {
                 match http_address(node, options) {
                     Ok(place) => drop(places.insert(id, place)),
                     Err(why) => {
-                        let hint = format!("{why}; --http {id}=HOST:PORT says where it is");
+                        let hint = format!("{why}; specify the address with --http {id}=HOST:PORT");
                         self.archive.missing(&format!("the HTTP port of node {id}"), hint);
                     }
                 }
@@ -239,7 +239,7 @@ impl Collector {
         let listed = match client.admin().reachable_groups().await {
             Ok(Reached { found, silent }) => {
                 for node in silent {
-                    self.archive.missing(&format!("groups of {node}"), "it does not answer");
+                    self.archive.missing(&format!("groups of {node}"), "it does not respond");
                 }
                 found
             }
@@ -274,9 +274,9 @@ impl Collector {
 fn http_address(node: &v1::ClusterNode, options: &[v1::ConfigOption]) -> Result<String, String> {
     let listen = options.iter().find(|option| option.name == "http_listen");
     let listen = listen.and_then(|option| option.value.as_deref());
-    let listen = listen.ok_or("the node does not say what its http_listen is")?;
-    let endpoint = node.endpoint.as_ref().ok_or("the cluster knows no address of the node")?;
-    let port = u16::try_from(endpoint.port).map_err(|_| "its port is none")?;
+    let listen = listen.ok_or("the node does not report its http_listen")?;
+    let endpoint = node.endpoint.as_ref().ok_or("the cluster has no address for the node")?;
+    let port = u16::try_from(endpoint.port).map_err(|_| "its port is invalid")?;
     http::address(listen, &HostPort::new(&*endpoint.host, port))
 }
 
@@ -296,6 +296,6 @@ mod tests {
         let known = http_address(&node, &[option(Some("127.0.0.1:7502"))]);
         assert_eq!(known, Ok("127.0.0.1:7502".to_owned()));
         let silent = http_address(&node, &[option(None)]).expect_err("it does not answer");
-        assert!(silent.contains("does not say"), "{silent}");
+        assert!(silent.contains("does not report"), "{silent}");
     }
 }

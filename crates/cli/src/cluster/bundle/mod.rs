@@ -52,7 +52,7 @@ pub(crate) struct DebugBundle {
 
 fn http_address(text: &str) -> Result<(u64, String), String> {
     let (node, address) = ottla_cli::flags::key_value(text)?;
-    let node = node.parse().map_err(|_| format!("{node:?} is no number of a node"))?;
+    let node = node.parse().map_err(|_| format!("{node:?} is not a valid node id"))?;
     Ok((node, address))
 }
 
@@ -74,7 +74,7 @@ pub(super) async fn run(args: &DebugBundle) -> anyhow::Result<()> {
     match args.connection.format {
         Format::Text => {
             for (what, why) in &made.missing {
-                diagnose(&format!("ottla: without {what}: {why}"));
+                diagnose(&format!("ottla: omitted {what}: {why}"));
             }
             let (path, size) = (path.display(), output::size(made.bytes as u64));
             let (files, masked) =
