@@ -203,7 +203,17 @@ async fn wrong_requests_are_refused_by_name() -> anyhow::Result<()> {
     new.begin().await?.commit().await?;
     let fenced = transaction.commit().await;
     assert!(matches!(fenced, Err(TransactionError::Fenced(_))), "{fenced:?}");
+    let again = transaction.commit().await;
+    assert!(matches!(again, Err(TransactionError::Fenced(_))), "{again:?}");
     assert!(matches!(old.begin().await, Err(TransactionError::Fenced(_))), "for good");
+
+    // The handle of an ended transaction has no effect on the next one.
+    let mut ended = new.begin().await?;
+    ended.abort().await?;
+    let mut next = new.begin().await?;
+    assert!(matches!(ended.commit().await, Err(TransactionError::Aborted(_))));
+    ended.abort().await?;
+    next.commit().await?;
     let none = values(&client, "accounts", 1, IsolationLevel::ReadCommitted).await?;
     assert_eq!(none, Vec::<String>::new());
     let all = values(&client, "accounts", 1, IsolationLevel::ReadUncommitted).await?;

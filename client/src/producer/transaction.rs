@@ -214,7 +214,7 @@ fn to_wire((producer_id, epoch): Identity) -> v1::ProducerIdentity {
 
 fn from_wire(told: Option<v1::ProducerIdentity>) -> Result<Identity, ClientError> {
     let told = told.and_then(|told| Some((told.producer_id, told.producer_epoch.try_into().ok()?)));
-    told.ok_or_else(|| ClientError::UnexpectedAnswer("no producer in it".to_owned()))
+    told.ok_or_else(|| ClientError::UnexpectedAnswer("the producer is missing".to_owned()))
 }
 
 /// An open transaction.
@@ -226,6 +226,15 @@ pub struct Transaction {
     producer: Producer,
     /// `None` once it has ended.
     turn: Option<OwnedMutexGuard<()>>,
+    /// Set when it ends. From then on, the shared state may belong to the next transaction.
+    outcome: Option<Outcome>,
+}
+
+#[derive(Clone)]
+enum Outcome {
+    Committed,
+    Aborted,
+    Failed(TransactionError),
 }
 
 impl Producer {
@@ -248,7 +257,7 @@ impl Producer {
         };
         let turn = Arc::clone(&transactions.turn).lock_owned().await;
         match transactions.begin().await {
-            Ok(()) => Ok(Transaction { producer: self.clone(), turn: Some(turn) }),
+            Ok(()) => Ok(Transaction { producer: self.clone(), turn: Some(turn), outcome: None }),
             Err(error) if error.reason() == Some(R::ProducerFenced) => {
                 Err(TransactionError::Fenced(error))
             }
@@ -276,7 +285,8 @@ impl Transaction {
     /// Returns `Refused` if no transaction is open.
     pub async fn send_offsets(&self, consumer: &Consumer) -> Result<(), TransactionError> {
         let transactions = self.transactions();
-        let Some(Open { producer: (producer_id, epoch), .. }) = transactions.open() else {
+        let open = transactions.open().filter(|_| self.outcome.is_none());
+        let Some(Open { producer: (producer_id, epoch), .. }) = open else {
             return Err(TransactionError::Refused(ClientError::Closed));
         };
         transactions.uses();
@@ -296,6 +306,12 @@ impl Transaction {
     /// not be written, and `Fenced` if another producer has taken over. Returns `Unknown` if the
     /// outcome is not known yet; call `commit` again to find out.
     pub async fn commit(&mut self) -> Result<(), TransactionError> {
+        match &self.outcome {
+            Some(Outcome::Committed) => return Ok(()),
+            Some(Outcome::Aborted) => return Err(TransactionError::Aborted(aborted())),
+            Some(Outcome::Failed(error)) => return Err(error.clone()),
+            None => {}
+        }
         self.transactions().state.lock().is_taking = false;
         self.producer.flush().await;
         if let Some(error) = self.transactions().doomed() {
@@ -304,12 +320,14 @@ impl Transaction {
         }
         let ended = self.transactions().end(true).await;
         if !matches!(ended, Err(TransactionError::Unknown(_))) {
-            self.turn = None;
+            self.finish(&ended, Outcome::Committed);
         }
         ended
     }
 
     /// Aborts the transaction, so that none of its records or offsets are committed.
+    ///
+    /// Does nothing if the transaction has already ended.
     ///
     /// If it processed records from a consumer, rewind that consumer with [`Consumer::seek`].
     ///
@@ -322,17 +340,33 @@ impl Transaction {
     ///   next one starts or when this one times out.
     /// - `Unknown` if an earlier call to [`commit`](Self::commit) may have succeeded.
     pub async fn abort(&mut self) -> Result<(), TransactionError> {
+        match &self.outcome {
+            Some(Outcome::Failed(error @ TransactionError::Unknown(_))) => {
+                return Err(error.clone());
+            }
+            Some(_) => return Ok(()),
+            None => {}
+        }
         let ended = end_aborted(&self.producer).await;
-        self.turn = None;
+        self.finish(&ended, Outcome::Aborted);
         ended
     }
+
+    fn finish(&mut self, ended: &Result<(), TransactionError>, success: Outcome) {
+        self.outcome = Some(ended.clone().map_or_else(Outcome::Failed, |()| success));
+        self.turn = None;
+    }
+}
+
+fn aborted() -> ClientError {
+    ClientError::InvalidArgument("its transaction is aborted".to_owned())
 }
 
 async fn end_aborted(producer: &Producer) -> Result<(), TransactionError> {
     let Some(transactions) = &producer.shared.context.transactions else { return Ok(()) };
     transactions.state.lock().is_taking = false;
     // What is not sent yet need not be.
-    transactions.doom(&ClientError::InvalidArgument("its transaction is aborted".to_owned()));
+    transactions.doom(&aborted());
     producer.flush().await;
     transactions.end(false).await
 }
