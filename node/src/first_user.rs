@@ -36,7 +36,8 @@ pub fn leave_first_user(config: &NodeConfig, user: &AlterUserRequest) -> io::Res
     let mut file = file.write(true).create(true).truncate(true).mode(0o600).open(&new)?;
     file.write_all(&user.encode_to_vec())?;
     file.sync_all()?;
-    fs::rename(new, path)
+    fs::rename(new, path)?;
+    fs::File::open(&config.data_dir)?.sync_all()
 }
 
 /// Creates the user that was left, if there is one. Of a name that is taken nothing changes.
