@@ -30,6 +30,7 @@ use listener_options::{ListenerTables, split_variable};
 use options::{check_bounds, default, of_file, typed};
 use ottla_metadata::records::{ClientQuotas, node_option};
 use ottla_proto::NodeId;
+use ottla_schemas::{Decoder, Registry};
 use serde::Deserialize;
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -158,6 +159,10 @@ pub struct NodeConfig {
     pub oauth_user_claim: String,
     /// Where spans of traced writes are sent: an OTLP collector, `http://HOST:PORT`.
     pub otlp_endpoint: Option<String>,
+    /// The schema registry with which the console decodes records.
+    pub schema_registry_url: Option<String>,
+    /// A file with its user and password.
+    pub schema_registry_credentials: Option<PathBuf>,
     /// Failure domain of this node. Replicas are spread over racks.
     pub rack: Option<String>,
     /// The initial voters of a new cluster, the same on each of them: id to address. A node
@@ -397,6 +402,10 @@ impl NodeConfig {
             );
         }
         self.check_listeners()?;
+        if let Some(Err(error)) = self.schema_registry_url.as_deref().map(ottla_schemas::check_url)
+        {
+            return invalid("schema_registry_url", error.to_string());
+        }
         if let Some(keys) = &self.oauth_jwks {
             let takes_tokens =
                 |it: &ListenerConfig| it.mode != TlsMode::Off || it.lists(AuthMethod::Oauth);
@@ -461,6 +470,18 @@ impl NodeConfig {
     #[must_use]
     pub fn has_console(&self) -> bool {
         self.console.unwrap_or(self.dev)
+    }
+
+    /// Returns the console's decoder, if there is a schema registry. Blocks.
+    pub(crate) fn schema_decoder(&self) -> Result<Option<Decoder>, ConfigError> {
+        let Some(url) = &self.schema_registry_url else { return Ok(None) };
+        let (credentials, ca) = (&self.schema_registry_credentials, &self.tls_ca);
+        match Registry::new(url, credentials.as_deref(), ca.as_deref()) {
+            Ok(registry) => Ok(Some(Decoder::new(registry))),
+            Err(error) => {
+                Err(ConfigError::invalid("schema_registry_credentials", error.to_string()))
+            }
+        }
     }
 
     /// All data directories, the one with the metadata first.

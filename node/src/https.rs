@@ -24,12 +24,8 @@ pub(crate) enum FetchError {
 /// Gets a text over HTTPS, or over HTTP from this host. Trusts the authorities that the machine
 /// trusts, and those in the file `ca`. Blocks.
 pub(crate) fn fetch(url: &str, ca: Option<&Path>) -> Result<String, FetchError> {
-    let own = ca.map(ottla_tls::authorities).transpose()?;
-    // A machine without certificates of its own may have an authority in `ca`.
-    let trusted = rustls_native_certs::load_native_certs().certs;
-    let tls = ottla_tls::ureq_config(trusted.iter().chain(own.iter().flatten()));
     let agent: Agent = Agent::config_builder()
-        .tls_config(tls)
+        .tls_config(ottla_tls::ureq_system_config(ca)?)
         .https_only(!is_of_this_host(url))
         .timeout_global(Some(PATIENCE))
         .build()

@@ -22,5 +22,6 @@ pub fn check(config: &NodeConfig) -> anyhow::Result<Vec<PathBuf>> {
     let defects = BTreeSet::from_iter(defects.map(|defect| defect.to_string()));
     anyhow::ensure!(defects.is_empty(), "{}", Vec::from_iter(defects).join("; "));
     identity_provider::check(config)?;
+    config.schema_decoder()?;
     Ok(storage::blank(config)?)
 }

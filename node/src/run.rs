@@ -95,7 +95,7 @@ async fn open_when_there_is_room(
             opened => return opened,
         };
         if !std::mem::replace(&mut told, true) {
-            warn!("no room on a disk to start; waiting for it: {error:#}");
+            warn!("waiting for free disk space to start: {error:#}");
         }
         tokio::select! {
             () = stop.cancelled() => return Err(error),
@@ -126,7 +126,9 @@ impl Node {
             .add_service(self.metadata.controller_service())
             .add_service(self.replicas.service())
             .add_service(health_service);
+        let decoder = self.config.schema_decoder()?;
         let console = self.config.has_console().then(|| Console {
+            decoder,
             broker: Arc::clone(broker),
             peers: Arc::clone(&self.peers),
             routes: routes.clone(),

@@ -74,6 +74,7 @@ pub(crate) const DEPENDENCIES: Table = &[
     ("crates/kafka", &[]),
     ("crates/tls", &["host", "input"]),
     ("crates/profiles", &["input"]),
+    ("crates/schemas", &["input", "tls"]),
     ("crates/commitlog", &["proto"]),
     ("metadata", &["access", "commitlog", "host", "input", "proto"]),
     ("replication", &["commitlog", "grpc", "host", "metadata", "proto", "trace"]),
@@ -96,7 +97,7 @@ pub(crate) const DEPENDENCIES: Table = &[
     // for data types and formats.
     ("crates/grpc-api", &["broker", "grpc", "host", "kafka", "proto"]),
     ("crates/kafka-api", &["access", "broker", "commitlog", "kafka", "proto"]),
-    ("crates/console", &["broker", "grpc-api", "proto"]),
+    ("crates/console", &["access", "broker", "grpc-api", "proto", "schemas"]),
     (
         "node",
         &[
@@ -112,6 +113,7 @@ pub(crate) const DEPENDENCIES: Table = &[
             "metadata",
             "proto",
             "replication",
+            "schemas",
             "tls",
             "trace",
         ],
@@ -120,7 +122,10 @@ pub(crate) const DEPENDENCIES: Table = &[
         "client",
         &["access", "commitlog", "grpc", "host", "input", "profiles", "proto", "tls", "trace"],
     ),
-    ("crates/cli", &["access", "client", "host", "input", "node", "profiles", "proto", "tls"]),
+    (
+        "crates/cli",
+        &["access", "client", "host", "input", "node", "profiles", "proto", "schemas", "tls"],
+    ),
     (
         "chaos-tests",
         &[

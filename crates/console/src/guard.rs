@@ -11,30 +11,30 @@ const READ_ONLY_PREFIXES: [&str; 9] =
     ["Check", "Consume", "Describe", "Fetch", "Find", "Get", "List", "Search", "Watch"];
 
 pub(super) struct Guard {
-    is_read_only: bool,
+    pub(super) is_read_only: bool,
+    pub(super) requires_certificate: bool,
     /// The advertised host name. Set only without access control.
-    name: Option<String>,
+    pub(super) name: Option<String>,
     /// The `HOST[:PORT]` of each reverse proxy.
-    proxies: Vec<String>,
+    pub(super) proxies: Vec<String>,
 }
 
 impl Guard {
-    pub(super) fn new(
-        has_logins: bool,
-        allows_writes: bool,
-        host: String,
-        proxies: Vec<String>,
-    ) -> Self {
-        let (is_read_only, name) = (!has_logins && !allows_writes, (!has_logins).then_some(host));
-        Self { is_read_only, name, proxies }
+    /// Checks who sends a request.
+    pub(super) fn check_caller(
+        &self,
+        headers: &HeaderMap,
+        has_certificate: bool,
+    ) -> Result<(), ApiError> {
+        if self.requires_certificate && !has_certificate {
+            let message = "the console requires HTTPS and a client certificate (`tls_client_auth`)";
+            return Err(ApiError::new(ErrorReason::AccessDenied, message));
+        }
+        self.check_origin(headers)
     }
 
-    pub(super) fn is_read_only(&self) -> bool {
-        self.is_read_only
-    }
-
-    pub(super) fn check(&self, headers: &HeaderMap, path: &str) -> Result<(), ApiError> {
-        self.check_origin(headers)?;
+    /// Checks which RPC a request calls.
+    pub(super) fn check_call(&self, path: &str) -> Result<(), ApiError> {
         let public = path.strip_prefix("/ottla.v1.").and_then(|call| call.split_once('/'));
         let Some((_, method)) = public else {
             let message = "the console serves only the ottla.v1 API";
@@ -82,6 +82,7 @@ mod tests {
     fn guard(is_read_only: bool, name: Option<&str>) -> Guard {
         Guard {
             is_read_only,
+            requires_certificate: false,
             name: name.map(str::to_owned),
             proxies: vec!["tools.example.org".to_owned()],
         }
@@ -97,15 +98,14 @@ mod tests {
         let all = prost_types::FileDescriptorSet::decode(FILE_DESCRIPTOR_SET).expect("ours");
         let public = all.file.iter().filter(|file| file.package() == "ottla.v1");
         let methods = public.flat_map(|file| &file.service).flat_map(|service| &service.method);
-        let from = headers(&[(header::HOST, "127.0.0.1:7501")]);
         let (read_only, all) = (guard(true, Some("one")), guard(false, Some("one")));
         let between_nodes = "/ottla.internal.v1.ReplicationService/FetchLog";
-        assert!(all.check(&from, between_nodes).is_err(), "it is for nodes only");
+        assert!(all.check_call(between_nodes).is_err(), "it is for nodes only");
         let mut rejected = Vec::new();
         for method in methods {
             let path = format!("/ottla.v1.Service/{}", method.name());
-            all.check(&from, &path).expect("everything is let in");
-            if read_only.check(&from, &path).is_err() {
+            all.check_call(&path).expect("everything is let in");
+            if read_only.check_call(&path).is_err() {
                 rejected.push(method.name().to_owned());
             }
         }
@@ -126,7 +126,7 @@ mod tests {
         let is_allowed = |guard: &Guard, host, origin: Option<&'static str>| {
             let origin = origin.map(|origin| (header::ORIGIN, origin));
             let all: Vec<_> = [(header::HOST, host)].into_iter().chain(origin).collect();
-            guard.check(&headers(&all), "/ottla.v1.TopicService/ListTopics").is_ok()
+            guard.check_caller(&headers(&all), false).is_ok()
         };
         for guard in [&open, &secured] {
             assert!(is_allowed(guard, "localhost:7501", Some("http://localhost:7501")));

@@ -4,6 +4,7 @@
 //! user's login. A browser can reach only the page's own host, so this node forwards the calls that
 //! name another node.
 
+mod decode;
 mod forward;
 mod guard;
 mod page;
@@ -15,14 +16,14 @@ use axum::extract::{Request, State};
 use axum::http::{StatusCode, header};
 use axum::middleware::{self, Next};
 use axum::response::{IntoResponse as _, Response};
-use axum::routing::get;
+use axum::routing::{get, post};
+use decode::DecodeState;
 use forward::Forward;
 use guard::Guard;
 use ottla_broker::Broker;
 use ottla_broker::auth::Session;
 use ottla_grpc_api::{GrpcPeers, Identified, Timed};
-use ottla_proto::ApiError;
-use ottla_proto::v1::ErrorReason;
+use ottla_schemas::Decoder;
 use std::sync::Arc;
 use tonic::service::Routes;
 use tonic_web::GrpcWebLayer;
@@ -40,63 +41,60 @@ pub struct Console {
     pub proxy_hosts: Vec<String>,
     /// Whether the gRPC port admits only clients with a certificate.
     pub requires_certificate: bool,
+    /// Set if there is a schema registry.
+    pub decoder: Option<Decoder>,
 }
 
 impl Console {
     /// The server must add the `Arc<Session>` of its connection to each request.
     pub fn router(self) -> Router {
-        let Self {
-            broker,
-            peers,
-            routes,
-            allows_writes,
-            advertised_host,
-            proxy_hosts,
-            requires_certificate,
-        } = self;
+        let Self { broker, peers, routes, .. } = self;
         let authorizer = Arc::clone(broker.authorizer());
-        let guard =
-            Guard::new(authorizer.is_enforced(), allows_writes, advertised_host, proxy_hosts);
+        let has_logins = authorizer.is_enforced();
+        let guard = Arc::new(Guard {
+            is_read_only: !has_logins && !self.allows_writes,
+            requires_certificate: self.requires_certificate,
+            name: (!has_logins).then_some(self.advertised_host),
+            proxies: self.proxy_hosts,
+        });
         // Settings that the page needs before its first call.
         let settings = serde_json::json!({
             "cluster_id": broker.cluster_id(),
             "node_id": broker.node_id().0,
             "version": env!("CARGO_PKG_VERSION"),
-            "login": authorizer.is_enforced(),
-            "read_only": guard.is_read_only(),
+            "login": has_logins,
+            "read_only": guard.is_read_only,
+            "schemas": self.decoder.is_some(),
         });
         let settings = settings.to_string();
+        let decode = self.decoder.map(|decoder| {
+            let (guard, authorizer) = (Arc::clone(&guard), Arc::clone(&authorizer));
+            let state = DecodeState { guard, authorizer, decoder: Arc::new(decoder.into()) };
+            Router::new().route("/console/decode", post(decode::handle)).with_state(Arc::new(state))
+        });
         let calls = Timed { inner: routes, metrics: Arc::clone(broker.metrics()) };
         let calls = Identified { inner: Forward { inner: calls, broker, peers }, authorizer };
         let calls = GrpcWebLayer::new().layer(calls);
         Router::new()
             .route_service("/{service}/{method}", calls)
-            .route_layer(middleware::from_fn_with_state(
-                (Arc::new(guard), requires_certificate),
-                admit,
-            ))
+            .route_layer(middleware::from_fn_with_state(guard, admit))
+            .merge(decode.unwrap_or_default())
             .route("/console/settings", get(move || std::future::ready(settings.clone())))
             .merge(page::router())
     }
 }
 
 /// Admits the calls that the page may make.
-async fn admit(
-    State((guard, requires_certificate)): State<(Arc<Guard>, bool)>,
-    request: Request,
-    next: Next,
-) -> Response {
+async fn admit(State(guard): State<Arc<Guard>>, request: Request, next: Next) -> Response {
     let kind = request.headers().get(header::CONTENT_TYPE);
     // A 404 lets plain gRPC clients report that they are using the wrong port.
     if !kind.is_some_and(|kind| kind.as_bytes().starts_with(b"application/grpc-web")) {
         return StatusCode::NOT_FOUND.into_response();
     }
     let session = request.extensions().get::<Arc<Session>>();
-    if requires_certificate && !session.is_some_and(|session| session.has_certificate()) {
-        let message = "the console requires HTTPS and a client certificate (`tls_client_auth`)";
-        return tonic::Status::from(ApiError::new(ErrorReason::AccessDenied, message)).into_http();
-    }
-    if let Err(error) = guard.check(request.headers(), request.uri().path()) {
+    let has_certificate = session.is_some_and(|session| session.has_certificate());
+    let caller = guard.check_caller(request.headers(), has_certificate);
+    if let Err(error) = caller.and_then(|()| guard.check_call(request.uri().path())) {
         return tonic::Status::from(error).into_http();
     }
     next.run(request).await

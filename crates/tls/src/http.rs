@@ -1,12 +1,23 @@
 //! TLS settings for outgoing HTTP requests.
 
-use crate::{TlsError, TlsFiles, TlsOptions};
+use crate::{TlsError, TlsFiles, TlsOptions, authorities};
 use rustls::pki_types::CertificateDer;
+use std::path::Path;
 use ureq::tls::{Certificate, ClientCert, PrivateKey, TlsConfig, TlsProvider};
 
 /// Returns settings for a ureq agent that trusts exactly `roots`.
 pub fn ureq_config<'a>(roots: impl Iterator<Item = &'a CertificateDer<'a>>) -> TlsConfig {
     config(roots.map(certificate).collect(), None)
+}
+
+/// Returns settings that trust the system's CAs, and those in the file `ca`. Blocks.
+///
+/// # Errors
+/// The file cannot be used.
+pub fn ureq_system_config(ca: Option<&Path>) -> Result<TlsConfig, TlsError> {
+    let own = ca.map(authorities).transpose()?;
+    let system = rustls_native_certs::load_native_certs().certs;
+    Ok(ureq_config(system.iter().chain(own.iter().flatten())))
 }
 
 /// Returns settings with the CAs and the client certificate in `files`. Blocks.

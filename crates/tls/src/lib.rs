@@ -32,7 +32,7 @@ pub use authority::{Authority, Issued};
 pub use errors::TlsError;
 pub use files::{ClientAuth, OwnFiles, TlsFiles, TlsOptions, authorities};
 #[cfg(feature = "server")]
-pub use http::{ureq_config, ureq_config_of};
+pub use http::{ureq_config, ureq_config_of, ureq_system_config};
 pub use incoming::incoming;
 #[cfg(feature = "server")]
 pub use inspect::{Expiry, is_valid_for};

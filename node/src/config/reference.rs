@@ -38,7 +38,7 @@ const LISTENER: &str = "\
 ";
 
 /// Examples for optional options without a default.
-const EXAMPLES: [(&str, &str); 22] = [
+const EXAMPLES: [(&str, &str); 24] = [
     ("advertise", "\"ottla-1.example.net:7401\""),
     ("authentication", "[\"scram\", \"certificate\"]"),
     ("console", "true"),
@@ -54,6 +54,8 @@ const EXAMPLES: [(&str, &str); 22] = [
     ("oauth_jwks", "\"https://id.example.net/realms/staff/protocol/openid-connect/certs\""),
     ("otlp_endpoint", "\"http://localhost:4317\""),
     ("rack", "\"rack-1\""),
+    ("schema_registry_credentials", "\"/etc/ottla/registry-credentials\""),
+    ("schema_registry_url", "\"http://localhost:8081\""),
     ("tls_ca", "\"/etc/ottla/certs/ca.pem\""),
     ("tls_certificate", "\"/etc/ottla/certs/ottla-1.pem\""),
     ("tls_client_ca", "\"/etc/ottla/certs/clients-ca.pem\""),

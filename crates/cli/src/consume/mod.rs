@@ -5,6 +5,7 @@ mod group;
 mod position;
 mod printer;
 pub(crate) mod render;
+mod schemas;
 mod template;
 
 pub(crate) use position::{doubt, parse_from};
@@ -112,6 +113,9 @@ pub(crate) struct Args {
     /// open transaction.
     #[arg(long, value_name = "LEVEL", default_value = "read-uncommitted")]
     isolation: Isolation,
+
+    #[command(flatten)]
+    schemas: schemas::SchemaArgs,
 
     #[command(flatten)]
     connection: Connection,

@@ -1,11 +1,13 @@
 //! Prints records to standard output, in the requested format and up to the requested number.
 
 use super::template::Template;
-use super::{Args, render};
+use super::{Args, render, schemas};
 use anyhow::Context as _;
 use ottla_cli::output::Format;
 use ottla_cli::progress::{Progress, Unit, output_is_elsewhere};
 use ottla_client::{ReadBatch, Record};
+use ottla_schemas::Decoder;
+use std::borrow::Cow;
 use std::io::{self, BufWriter, Write};
 
 /// Bytes buffered before a write. When no record is waiting, the buffer is flushed earlier.
@@ -28,6 +30,7 @@ enum Shape {
 pub(super) struct Printer<W> {
     out: W,
     shape: Shape,
+    decoder: Option<Decoder>,
     progress: Progress,
     /// Records still to print; `None` for no limit.
     pub(super) left: Option<u64>,
@@ -35,7 +38,7 @@ pub(super) struct Printer<W> {
 
 impl Printer<BufWriter<io::StdoutLock<'static>>> {
     /// `total` is the number of records to expect, if known.
-    pub(super) fn new(args: &Args, total: Option<u64>) -> Self {
+    pub(super) fn new(args: &Args, total: Option<u64>) -> anyhow::Result<Self> {
         let out = BufWriter::with_capacity(OUTPUT_BUFFER_BYTES, io::stdout().lock());
         let shape = match (args.format(), args.output.clone()) {
             (Format::Json, _) => Shape::Json,
@@ -43,7 +46,7 @@ impl Printer<BufWriter<io::StdoutLock<'static>>> {
             (Format::Text, Some(template)) => Shape::Template(template, args.null.clone()),
         };
         let progress = Progress::new(Unit::Things("records"), total, output_is_elsewhere());
-        Self { out, shape, left: args.max, progress }
+        Ok(Self { out, shape, decoder: args.schemas.decoder()?, left: args.max, progress })
     }
 }
 
@@ -64,10 +67,17 @@ impl<W: Write> Printer<W> {
         record: &Record,
     ) -> anyhow::Result<Enough> {
         let out = &mut self.out;
+        let decoded = self.decoder.as_mut().map(|decoder| schemas::decode(decoder, record));
+        let as_text = |decoded: Option<_>| {
+            let replace = |it| Cow::Owned(schemas::replaced(topic, partition, record, it));
+            decoded.map_or(Cow::Borrowed(record), replace)
+        };
         match &self.shape {
-            Shape::Raw => render::raw(out, record),
-            Shape::Json => render::json(out, topic, partition, record),
-            Shape::Template(template, null) => template.write(out, topic, partition, record, null),
+            Shape::Raw => render::raw(out, &as_text(decoded)),
+            Shape::Json => render::json(out, topic, partition, record, decoded),
+            Shape::Template(template, null) => {
+                template.write(out, topic, partition, &as_text(decoded), null)
+            }
         }
         .context("writing to standard output")?;
         self.progress.add(1);
@@ -103,7 +113,8 @@ mod tests {
         };
         let progress = Progress::new(Unit::Things("records"), None, false);
         let shape = Shape::Raw;
-        let mut printer = Printer { out: Vec::new(), shape, left: Some(7), progress };
+        let mut printer =
+            Printer { out: Vec::new(), shape, decoder: None, left: Some(7), progress };
         assert_eq!(printer.print("t", &batch).expect("a vector takes it"), Enough::No);
         assert_eq!(printer.print("t", &batch).expect("a vector takes it"), Enough::Yes);
         assert_eq!(printer.out, b"0\n1\n2\n3\n4\n0\n1\n");

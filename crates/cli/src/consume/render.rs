@@ -1,11 +1,14 @@
 //! Formats of a record on standard output: the raw bytes of its value and a newline, or a JSON
 //! object.
 
+use super::schemas::Decoded;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
 use ottla_client::Record;
+use serde_json::value::{RawValue, to_raw_value};
 use serde_json::{Value, json};
+use std::collections::BTreeMap;
 use std::io::{self, Write};
 
 /// The raw value and a newline. A null value is an empty line.
@@ -20,6 +23,7 @@ pub(crate) fn json(
     topic: &str,
     partition: u32,
     record: &Record,
+    decoded: Option<Decoded>,
 ) -> io::Result<()> {
     let header = |header: &ottla_client::RecordHeader| json!({ "name": bytes(&header.name), "value": optional(header.value.as_ref()) });
     let object = json!({
@@ -31,8 +35,25 @@ pub(crate) fn json(
         "value": optional(record.value.as_ref()),
         "headers": record.headers.iter().map(header).collect::<Vec<_>>(),
     });
-    serde_json::to_writer(&mut *out, &object)?;
+    let mut extra = BTreeMap::new();
+    for (part, result) in decoded.into_iter().flatten() {
+        // Raw, to keep the order of fields and the digits of numbers.
+        extra.extend(match result {
+            Some(Ok(json)) => Some((format!("decoded_{part}"), RawValue::from_string(json)?)),
+            Some(Err(reason)) => Some((format!("{part}_error"), to_raw_value(&reason)?)),
+            None => None,
+        });
+    }
+    serde_json::to_writer(&mut *out, &Line { object, extra })?;
     out.write_all(b"\n")
+}
+
+#[derive(serde::Serialize)]
+struct Line {
+    #[serde(flatten)]
+    object: Value,
+    #[serde(flatten)]
+    extra: BTreeMap<String, Box<RawValue>>,
 }
 
 /// Null, a string, or `{"base64": …}`.
@@ -67,7 +88,7 @@ mod tests {
     #[test]
     fn json_keeps_null_empty_and_binary_apart() {
         let mut out = Vec::new();
-        json(&mut out, "t", 3, &record()).expect("a vector takes it");
+        json(&mut out, "t", 3, &record(), None).expect("a vector takes it");
         let read: Value = serde_json::from_slice(&out).expect("JSON");
         assert_eq!(
             read,

@@ -139,6 +139,11 @@ struct Record {
     _partition: IgnoredAny,
     #[serde(default, rename = "offset")]
     _offset: IgnoredAny,
+    /// Added by `--schema-registry`. Also ignored.
+    #[serde(default, rename = "decoded_key", alias = "key_error")]
+    _decoded_key: IgnoredAny,
+    #[serde(default, rename = "decoded_value", alias = "value_error")]
+    _decoded_value: IgnoredAny,
 }
 
 fn bytes(data: Data) -> anyhow::Result<Bytes> {

@@ -61,7 +61,7 @@ async fn show(
         for record in batch.records.iter().take(usize::try_from(most - shown)?) {
             match args.connection.format {
                 Format::Text => render::raw(out, record),
-                Format::Json => render::json(out, topic, partition, record),
+                Format::Json => render::json(out, topic, partition, record, None),
             }
             .context("writing to standard output")?;
             shown += 1;

@@ -269,6 +269,19 @@ pub(super) const FIXED: &[NodeOption] = &[
         "The interval between the Raft leader's heartbeats.",
     ),
     fixed(
+        "schema_registry_credentials",
+        NodeValue::Text,
+        NodeDefault::None,
+        "File that contains USER:PASSWORD for the schema registry.",
+    ),
+    fixed(
+        "schema_registry_url",
+        NodeValue::Text,
+        NodeDefault::None,
+        "The URL of a Confluent-compatible schema registry, with which the console shows Avro, \
+         Protobuf and JSON Schema records as JSON.",
+    ),
+    fixed(
         "session_timeout_ms",
         MS,
         NodeDefault::Number(500),

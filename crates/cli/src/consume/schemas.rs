@@ -1,0 +1,55 @@
+//! Decodes keys and values with a schema registry.
+
+use ottla_client::Record;
+use ottla_schemas::{Decoder, KEY_HEADER, Registry, VALUE_HEADER};
+use std::path::PathBuf;
+
+#[derive(clap::Args)]
+pub(super) struct SchemaArgs {
+    /// URL of a Confluent-compatible schema registry. Avro, Protobuf and JSON Schema keys and values
+    /// are then printed as JSON. With --format json they are added as decoded_key and
+    /// decoded_value.
+    #[arg(long, value_name = "URL", env = "OTTLA_SCHEMA_REGISTRY", hide_env_values = true)]
+    schema_registry: Option<String>,
+
+    /// File that contains USER:PASSWORD for the schema registry.
+    #[arg(long, value_name = "FILE", env = "OTTLA_SCHEMA_REGISTRY_CREDENTIALS")]
+    schema_registry_credentials: Option<PathBuf>,
+}
+
+impl SchemaArgs {
+    pub(super) fn decoder(&self) -> anyhow::Result<Option<Decoder>> {
+        let Some(url) = &self.schema_registry else { return Ok(None) };
+        let registry = Registry::new(url, self.schema_registry_credentials.as_deref(), None)?;
+        Ok(Some(Decoder::new(registry)))
+    }
+}
+
+/// For `key` and `value`: the JSON or the reason for its absence, if it has a schema.
+pub(crate) type Decoded = [(&'static str, Option<Result<String, String>>); 2];
+
+pub(super) fn decode(decoder: &mut Decoder, record: &Record) -> Decoded {
+    [("key", KEY_HEADER, &record.key), ("value", VALUE_HEADER, &record.value)].map(
+        |(part, name, data)| {
+            let header = record.headers.iter().rfind(|header| header.name == name);
+            let header = header.and_then(|header| header.value.as_deref());
+            (part, data.as_ref().and_then(|data| decoder.decode(data, header)))
+        },
+    )
+}
+
+/// Replaces the key and the value with their JSON. Reports those that stay raw on standard error.
+pub(super) fn replaced(topic: &str, partition: u32, record: &Record, decoded: Decoded) -> Record {
+    let mut record = record.clone();
+    let offset = record.offset;
+    for (data, (part, result)) in [&mut record.key, &mut record.value].into_iter().zip(decoded) {
+        match result {
+            Some(Ok(json)) => *data = Some(json.into()),
+            Some(Err(reason)) => {
+                eprintln!("cannot decode the {part} of {topic}-{partition}@{offset}: {reason}");
+            }
+            None => {}
+        }
+    }
+    record
+}

@@ -1,0 +1,162 @@
+//! Avro records as JSON.
+
+use crate::json;
+use anyhow::ensure;
+use apache_avro::reader::datum::GenericDatumReader;
+use apache_avro::schema::{NamesRef, ResolvedSchema};
+use apache_avro::types::Value;
+use apache_avro::{BigDecimal, Schema, util};
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use serde::ser::{Error as _, Serialize, Serializer};
+
+/// The memory for one decoded record.
+const MAX_ALLOCATION_BYTES: usize = 64 * 1024 * 1024;
+const MAX_DEPTH: usize = 64;
+/// Formatting a decimal takes quadratic time.
+const MAX_DECIMAL_BITS: u64 = 4096;
+
+pub(crate) struct AvroSchema {
+    root: Schema,
+    references: Vec<Schema>,
+}
+
+impl AvroSchema {
+    /// Each reference must follow those that it uses.
+    pub(crate) fn parse(root: &str, references: &[(String, String)]) -> anyhow::Result<Self> {
+        // Both limits are global, and only the first call sets them.
+        util::max_allocation_bytes(MAX_ALLOCATION_BYTES);
+        util::max_decode_recursion_depth(MAX_DEPTH);
+        let texts = references.iter().map(|(_, text)| text);
+        let (root, references) = Schema::parse_str_with_list(root, texts)?;
+        Ok(Self { root, references })
+    }
+
+    pub(crate) fn decode(&self, mut payload: &[u8]) -> anyhow::Result<String> {
+        let all = self.references.iter().chain([&self.root]);
+        let resolved = ResolvedSchema::new_with_schemata(all.collect())?;
+        let names = resolved.get_names().clone();
+        let reader = GenericDatumReader::builder(&self.root).resolved_writer_schemata(resolved);
+        let value = reader.build()?.read_value(&mut payload)?;
+        ensure!(payload.is_empty(), "{} bytes follow the record", payload.len());
+        json::to_string(|out| {
+            Datum { value: &value, schema: &self.root, names: &names }.serialize(out)
+        })
+    }
+}
+
+/// A value with its schema, which has the scale of a decimal.
+struct Datum<'a> {
+    value: &'a Value,
+    schema: &'a Schema,
+    names: &'a NamesRef<'a>,
+}
+
+impl Serialize for Datum<'_> {
+    fn serialize<S: Serializer>(&self, out: S) -> Result<S::Ok, S::Error> {
+        let child = |value, schema| Datum { value, schema, names: self.names };
+        let mismatch = || S::Error::custom("the value does not match its schema");
+        match (self.value, self.schema) {
+            (value, Schema::Ref { name }) => {
+                child(value, self.names.get(name).ok_or_else(mismatch)?).serialize(out)
+            }
+            (Value::Union(index, value), Schema::Union(union)) => {
+                let variant = union.variants().get(*index as usize).ok_or_else(mismatch)?;
+                child(value, variant).serialize(out)
+            }
+            (Value::Record(values), Schema::Record(record)) => {
+                let fields = values.iter().zip(&record.fields);
+                out.collect_map(fields.map(|((name, value), it)| (name, child(value, &it.schema))))
+            }
+            (Value::Array(items), Schema::Array(array)) => {
+                out.collect_seq(items.iter().map(|item| child(item, &array.items)))
+            }
+            (Value::Map(entries), Schema::Map(map)) => {
+                let mut entries: Vec<_> = entries.iter().collect();
+                entries.sort_by_key(|(key, _)| *key);
+                out.collect_map(entries.into_iter().map(|(key, it)| (key, child(it, &map.types))))
+            }
+            (Value::Decimal(digits), Schema::Decimal(schema)) => {
+                let scale = i64::try_from(schema.scale).map_err(S::Error::custom)?;
+                decimal(&BigDecimal::new(digits.clone().into(), scale), out)
+            }
+            (Value::BigDecimal(number), _) => decimal(number, out),
+            (Value::Null, _) => out.serialize_unit(),
+            (Value::Boolean(value), _) => value.serialize(out),
+            (Value::Int(value) | Value::Date(value) | Value::TimeMillis(value), _) => {
+                value.serialize(out)
+            }
+            (
+                Value::Long(value)
+                | Value::TimeMicros(value)
+                | Value::TimestampMillis(value)
+                | Value::TimestampMicros(value)
+                | Value::TimestampNanos(value)
+                | Value::LocalTimestampMillis(value)
+                | Value::LocalTimestampMicros(value)
+                | Value::LocalTimestampNanos(value),
+                _,
+            ) => value.serialize(out),
+            (Value::Float(value), _) if value.is_finite() => value.serialize(out),
+            (Value::Double(value), _) if value.is_finite() => value.serialize(out),
+            // JSON has no such numbers, and they would be written as null.
+            (Value::Float(value), _) => out.collect_str(value),
+            (Value::Double(value), _) => out.collect_str(value),
+            (Value::String(text) | Value::Enum(_, text), _) => text.serialize(out),
+            (Value::Uuid(uuid), _) => out.collect_str(uuid),
+            (Value::Bytes(bytes) | Value::Fixed(_, bytes), _) => {
+                STANDARD.encode(bytes).serialize(out)
+            }
+            (Value::Duration(it), _) => out.collect_map([
+                ("months", u32::from(it.months())),
+                ("days", it.days().into()),
+                ("millis", it.millis().into()),
+            ]),
+            _ => Err(mismatch()),
+        }
+    }
+}
+
+/// Writes a string, because readers of JSON round numbers.
+fn decimal<S: Serializer>(number: &BigDecimal, out: S) -> Result<S::Ok, S::Error> {
+    let (digits, scale) = number.as_bigint_and_scale();
+    if digits.bits().max(scale.unsigned_abs()) > MAX_DECIMAL_BITS {
+        return Err(S::Error::custom("a decimal has too many digits"));
+    }
+    number.to_plain_string().serialize(out)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn decode(schema: &str, payload: &[u8]) -> anyhow::Result<String> {
+        AvroSchema::parse(schema, &[])?.decode(payload)
+    }
+
+    #[test]
+    fn a_referenced_decimal_keeps_its_scale() {
+        let money = r#"{"type": "record", "name": "Money", "namespace": "shop", "fields": [{"name":
+            "amount", "type": {"type": "bytes", "logicalType": "decimal", "precision": 9, "scale": 2}}]}"#;
+        let order = r#"{"type": "record", "name": "Order", "namespace": "shop", "fields": [
+            {"name": "total", "type": ["null", "Money"]}, {"name": "rate", "type": "float"}]}"#;
+        let schema = AvroSchema::parse(order, &[("Money".into(), money.into())]).expect("valid");
+        let json = schema.decode(b"\x02\x04\x04\xd2\0\0\xc0\x7f").expect("decoded");
+        assert_eq!(json, r#"{"total":{"amount":"12.34"},"rate":"NaN"}"#);
+    }
+
+    #[test]
+    fn malformed_and_oversized_records_are_errors() {
+        let list = r#"{"type": "record", "name": "L", "fields": [{"name": "next", "type": ["null", "L"]}]}"#;
+        assert_eq!(decode(list, b"\x02\0").expect("shallow"), r#"{"next":{"next":null}}"#);
+        for (schema, payload) in [
+            (list, &[2; 100_000][..]),
+            (list, b"\x02"),
+            (list, b"\0\0"),
+            (r#""string""#, b"\x08ab"),
+            (r#"{"type": "array", "items": "null"}"#, b"\xfe\xff\xff\xff\x0f\0"),
+        ] {
+            assert!(decode(schema, payload).is_err(), "{schema}: {} bytes", payload.len());
+        }
+    }
+}
