@@ -1,8 +1,9 @@
 // Users, what they may do, and how much.
 
 import { call, requestId } from "./call.js";
+import { UNITS, parseInteger, withUnit } from "./parse.js";
 import { enums } from "./schema.js";
-import { count, number, plain } from "./text.js";
+import { number } from "./text.js";
 import { List, button, confirmed, field, form, h, input, select, table } from "./ui.js";
 
 const ITERATIONS = 8192;
@@ -26,7 +27,7 @@ const choices = (name) =>
 /** What is sent of a password. Browsers do the sums only where nobody can read along. */
 async function salted(password) {
   if (!crypto.subtle) {
-    throw new Error("passwords can be set by HTTPS or from the node's own host only");
+    throw new Error("Setting a password requires HTTPS or a connection to localhost.");
   }
   const typed = new TextEncoder().encode(password);
   const key = await crypto.subtle.importKey("raw", typed, "PBKDF2", false, ["deriveBits"]);
@@ -53,7 +54,7 @@ export async function access(page, settings) {
       call("DescribeConfig"),
     ]);
     [users, acls] = [all.users, rules.acls];
-    quotas = parse(config.options.find((one) => one.name === "client_quotas")?.value ?? "");
+    quotas = parse(quotaEntries(config));
     page.draw();
   };
   const change = (task) =>
@@ -70,20 +71,21 @@ export async function access(page, settings) {
       if (values.password) request.passwords = await salted(values.password);
       await call("AlterUser", request);
       form.reset();
-      return `User ${values.name} is saved.`;
+      return `Saved user ${values.name}.`;
     });
   const remove = (name) => async () => {
-    if (!(await confirmed(`User ${name} is deleted. Its ACLs stay.`, "Delete the user"))) return;
+    if (!(await confirmed(`Delete user ${name}? The user's ACLs are kept.`, "Delete user"))) return;
     await change(async () => {
       await call("DeleteUser", { name, request_id: requestId() });
-      return `User ${name} is deleted.`;
+      return `Deleted user ${name}.`;
     });
   };
   const userColumns = [
     { title: "User", cell: (one) => one.name },
-    { title: "May do everything", cell: (one) => (one.superuser ? "yes" : "no") },
+    { title: "Superuser", cell: (one) => (one.superuser ? "yes" : "no") },
     page.mayWrite && {
-      title: "Change",
+      title: "Actions",
+      sortKey: false,
       cell: ({ name }) => button("Delete…", remove(name), { "aria-label": `Delete ${name}` }),
     },
   ];
@@ -91,76 +93,84 @@ export async function access(page, settings) {
   const allow = (values) =>
     change(async () => {
       const { added } = await call("AlterAcls", { add: [values], request_id: requestId() });
-      return added ? "The ACL is added." : "It was there already.";
+      return added ? "Added the ACL." : "The ACL already exists.";
     });
-  const revoke = (acl) => () =>
-    change(async () => {
-      await call("AlterAcls", { remove: [acl], request_id: requestId() });
-      return "The ACL is removed.";
+  const revoke = (acl) => async () => {
+    const rule = `${word(acl.permission)} ${acl.user} to ${word(acl.operation)} ${resource(acl)}`;
+    if (!(await confirmed(`Remove the ACL "${rule}"?`, "Remove ACL"))) return;
+    await change(async () => {
+      const { removed } = await call("AlterAcls", { remove: [acl], request_id: requestId() });
+      return removed ? "Removed the ACL." : "The ACL no longer exists.";
     });
+  };
   const check = (values) =>
     page.act(async () => {
       const { allowed, because } = await call("CheckAccess", values);
-      answer = `${allowed ? "Yes" : "No"}: ${because}`;
+      answer = `${allowed ? "Allowed" : "Denied"}: ${because}`;
     });
   const resource = (one) =>
-    `${word(one.kind)} ${one.name}${one.pattern === "PREFIXED" ? "*" : ""}`;
+    `${word(one.kind)} ${one.name}${one.pattern === "PREFIXED" ? " (prefix)" : ""}`;
   const aclColumns = [
     { title: "User", cell: (one) => one.user },
-    { title: "May", cell: (one) => (one.permission === "DENY" ? h("b", {}, "not") : "") },
-    { title: "Do", cell: (one) => word(one.operation) },
-    { title: "With", cell: resource },
-    { title: "From", wide: true, cell: (one) => one.host || "*" },
-    page.mayWrite && { title: "Change", cell: (one) => button("Remove", revoke(one)) },
+    { title: "Permission", cell: (one) => (one.permission === "DENY" ? h("b", {}, "deny") : "allow") },
+    { title: "Operation", cell: (one) => word(one.operation) },
+    { title: "Resource", cell: resource },
+    { title: "Host", wide: true, cell: (one) => one.host || "*" },
+    page.mayWrite && { title: "Actions", sortKey: false, cell: (one) => button("Remove…", revoke(one)) },
   ];
   const about = () => [
     field("User", input("user", { required: true })),
     field("Operation", select("operation", choices("AclOperation"))),
-    field("Kind", select("kind", choices("ResourceKind"))),
-    field("Name", input("name", { required: true })),
+    field("Resource type", select("kind", choices("ResourceKind"))),
+    field("Resource name", input("name", { required: true })),
   ];
 
   const limit = (values) =>
     change(async () => {
-      const others = quotas.filter((one) => one.id !== values.id);
-      const set = QUOTAS.filter((name) => Number(plain("quota.bytes", values[name] || "0")) > 0);
-      const rates = Object.fromEntries(set.map((name) => [name, plain("quota.bytes", values[name])]));
-      const all = set.length ? [...others, { id: values.id, ...rates }] : others;
-      const text = all.flatMap(({ id, ...rates }) =>
-        Object.entries(rates).map(([name, rate]) => `${id}:${name}=${rate}`),
-      );
+      const id = values.id.trim();
+      if (!id || id.includes(",")) throw new Error(`Invalid client ID "${values.id}": it must not be blank or contain a comma.`);
+      const rates = QUOTAS.filter((name) => values[name].trim()).map((name) => {
+        const rate = (name !== "request_rate" && withUnit(values[name], UNITS.bytes)) || parseInteger(values[name], "rate");
+        return `${id}:${name}=${rate}`;
+      });
+      // Other clients' entries are kept verbatim, including those added since the page loaded.
+      const others = quotaEntries(await call("DescribeConfig")).filter((entry) => entry.match(QUOTA)?.[1] !== id);
+      const text = [...others, ...rates];
       const request = text.length ? { set: { client_quotas: text.join(",") } } : { unset: ["client_quotas"] };
       await call("AlterConfig", { ...request, request_id: requestId() });
-      return `The quota of ${values.id} is set.`;
+      return `${rates.length ? "Saved" : "Removed"} the quota for ${id}.`;
     });
-  const rate = (name) => (one) => (one[name] ? number(Number(one[name])) : "no limit");
+  const rate = (name) => (one) => {
+    const value = one[name] ?? quotas.find(({ id }) => id === "*")?.[name] ?? "0";
+    return value === "0" ? "unlimited" : /^\d+$/.test(value) ? number(Number(value)) : value;
+  };
   const quotaColumns = [
-    { title: "Client id", cell: (one) => (one.id === "*" ? "all others" : one.id) },
-    { title: "Writes, bytes/s", number: true, cell: rate(QUOTAS[0]) },
-    { title: "Reads, bytes/s", number: true, cell: rate(QUOTAS[1]) },
+    { title: "Client ID", cell: (one) => (one.id === "*" ? "* (default)" : one.id) },
+    { title: "Produce (bytes/s)", number: true, cell: rate(QUOTAS[0]) },
+    { title: "Consume (bytes/s)", number: true, cell: rate(QUOTAS[1]) },
     { title: "Requests/s", number: true, cell: rate(QUOTAS[2]) },
   ];
 
   page.show("Access", () => {
-    const [shown, controls] = list.part(acls, (one) => `${one.user} ${resource(one)} ${one.operation}`);
-    const off = !settings.login && "Access control is off: this can be prepared, and holds once it is on.";
+    const [shown, controls] = list.part(acls, (one) => `${one.user} ${resource(one)} ${one.operation}`, aclColumns.filter(Boolean));
+    const off = !settings.login && "Access control is disabled. Users and ACLs take effect once it is enabled.";
     return [
       off && h("p", { class: "warn" }, off),
       table("Users", userColumns.filter(Boolean), users, { key: (one) => one.name }),
       page.mayWrite &&
         section(
-          "Create or change a user",
+          "Create or update a user",
           form(
             alter,
             field("Name", input("name", { required: true })),
-            field("Password", input("password", { type: "password", autocomplete: "new-password" }), "Empty: as it was"),
-            field("May do everything", select("superuser", [["", "As it was"], "yes", "no"])),
-            h("div", { class: "bar" }, h("button", { class: "main" }, "Save")),
+            field("Password", input("password", { type: "password", autocomplete: "new-password" }), "Leave empty to keep the current password"),
+            field("Superuser", select("superuser", [["", "Unchanged"], "yes", "no"])),
+            h("div", { class: "bar" }, h("button", { class: "main" }, "Save user")),
           ),
         ),
       h("h2", {}, "ACLs"),
       controls,
-      table("ACLs", aclColumns.filter(Boolean), shown),
+      table("ACLs", aclColumns.filter(Boolean), shown, { empty: "No ACLs found." }),
       page.mayWrite &&
         section(
           "Add an ACL",
@@ -169,27 +179,27 @@ export async function access(page, settings) {
             about(),
             field("Pattern", select("pattern", choices("AclPattern"))),
             field("Permission", select("permission", choices("AclPermission"), "ALLOW")),
-            field("Host", input("host"), "Empty: any"),
-            h("div", { class: "bar" }, h("button", { class: "main" }, "Add it")),
+            field("Host", input("host"), "Leave empty for any host"),
+            h("div", { class: "bar" }, h("button", { class: "main" }, "Add ACL")),
           ),
         ),
       section(
-        "Check what a user may do",
+        "Check a user's access",
         form(check, about(), h("div", { class: "bar" }, h("button", {}, "Check")), h("p", { role: "status" }, answer)),
       ),
       h("h2", {}, "Quotas"),
-      h("p", {}, "For each client id, on each node."),
-      table("Quotas", quotaColumns, quotas, { key: (one) => one.id, empty: "There is no limit." }),
+      h("p", {}, "Each node enforces quotas separately, per client ID."),
+      table("Quotas", quotaColumns, quotas, { key: (one) => one.id, empty: "No quotas are set." }),
       page.mayWrite &&
         section(
           "Set a quota",
           form(
             limit,
-            field("Client id", input("id", { required: true }), "* is each one without a quota of its own; user:NAME is a user"),
-            field("Writes, bytes/s", input(QUOTAS[0]), "Such as 10MB; empty: no limit"),
-            field("Reads, bytes/s", input(QUOTAS[1])),
+            field("Client ID", input("id", { required: true }), "Use * for the default quota, or user:NAME for a user. Saving replaces all three rates."),
+            field("Produce (bytes/s)", input(QUOTAS[0]), "For example 10MB. Empty uses the default quota; 0 is unlimited."),
+            field("Consume (bytes/s)", input(QUOTAS[1])),
             field("Requests/s", input(QUOTAS[2])),
-            h("div", { class: "bar" }, h("button", { class: "main" }, "Set it")),
+            h("div", { class: "bar" }, h("button", { class: "main" }, "Save quota")),
           ),
         ),
     ];
@@ -199,10 +209,17 @@ export async function access(page, settings) {
 
 const section = (title, content) => h("details", {}, h("summary", {}, title), content);
 
+const QUOTA = /^(.+?)\s*:\s*(\w+)\s*=\s*([^:=]+)$/;
+
+function quotaEntries(config) {
+  const text = config.options.find((one) => one.name === "client_quotas")?.value ?? "";
+  return text.split(",").map((entry) => entry.trim()).filter(Boolean);
+}
+
 /** `client_quotas` by client id. */
-function parse(text) {
+function parse(entries) {
   const all = new Map();
-  for (const [, id, name, rate] of text.matchAll(/([^,]+):(\w+)=(\d+)/g)) {
+  for (const [, id, name, rate] of entries.map((entry) => entry.match(QUOTA)).filter(Boolean)) {
     all.set(id, { ...(all.get(id) ?? { id }), [name]: rate });
   }
   return [...all.values()];

@@ -13,9 +13,9 @@ const PAGES = { cluster, topics, groups, queues, access };
 const WITHIN = { topics: topic, groups: group, queues: queue, runbooks: runbook };
 
 const TITLES = {
-  cluster: "Cluster",
+  cluster: "Overview",
   topics: "Topics",
-  groups: "Groups",
+  groups: "Consumer groups",
   queues: "Queues",
   access: "Access",
 };
@@ -120,7 +120,7 @@ function frame(current) {
   return [
     h("a", { href: "#/cluster", class: "name" }, "Ottla"),
     h("nav", { "aria-label": "Console" }, links),
-    h("span", { class: "of" }, `${settings.cluster_id}, node ${settings.node_id}`),
+    h("span", { class: "of" }, `Cluster ${settings.cluster_id}, node ${settings.node_id}`),
     settings.read_only && h("span", { class: "tag" }, "read-only"),
     user && button(`Log out ${user.name}`, leave),
   ];
@@ -146,10 +146,10 @@ function logIn(why) {
     session.useCertificate();
     route();
   };
-  const certificate = button("Use this browser's certificate", withCertificate);
+  const certificate = button("Use a client certificate", withCertificate);
   page.show("Log in", () => [
     why && h("p", {}, why),
-    isOpen && h("p", { class: "warn" }, "This connection is not encrypted: others may read the password."),
+    isOpen && h("p", { class: "warn" }, "This connection is not encrypted. The password is sent in plain text."),
     form(
       send,
       field("User", input("user", { required: true, autocomplete: "username" })),
@@ -172,22 +172,23 @@ async function route() {
   document.getElementById("main").focus({ preventScroll: true });
   scrollTo(0, 0);
   await page.attempt(async () => {
-    if (!view) throw new Error("there is no such page");
+    if (!view) throw new Error("Page not found.");
     await (rest.length ? view(page, ...rest) : view(page, settings));
   });
 }
 
 const skip = () => document.getElementById("main").focus();
 document.body.append(
-  button("Skip to the content", skip, { class: "skip" }),
+  button("Skip to content", skip, { class: "skip" }),
   h("header"),
   h("div", { id: "said", role: "status" }),
   h("main", { id: "main", tabindex: -1 }),
 );
+addEventListener("sort", () => shown.draw());
 addEventListener("hashchange", () => {
   if (!staysSaid) document.getElementById("said").replaceChildren();
   staysSaid = false;
   route();
 });
-settings = await (await fetch("/console/settings")).json();
+settings = await (await fetch("settings")).json();
 await route();

@@ -56,7 +56,7 @@ export class CallError extends Error {
   static of(headers) {
     const message = decodeURIComponent(headers.get("grpc-message") ?? "");
     const details = headers.get("grpc-status-details-bin");
-    if (!details) return new CallError(message || "the call failed");
+    if (!details) return new CallError(message || "The request failed.");
     const bytes = Uint8Array.from(atob(details), (letter) => letter.charCodeAt(0));
     const all = decode("RpcStatus", bytes).details;
     const info = all.find((one) => one.type_url.endsWith("ErrorInfo"));
@@ -99,10 +99,10 @@ async function* once(method, request, { node, signal }) {
   headers["ottla-client-id"] = "console";
   if (node) headers["ottla-node"] = String(node);
   if (session.user?.header) headers.authorization = session.user.header;
-  const path = `/ottla.v1.${service}/${method}`;
+  const path = `../ottla.v1.${service}/${method}`;
   const response = await fetch(path, { method: "POST", headers, body: framed, signal });
   check(response.headers);
-  if (!response.ok) throw new CallError(`the node answered with HTTP status ${response.status}`);
+  if (!response.ok) throw new CallError(`The node returned HTTP status ${response.status}.`);
   let ended = false;
   for await (const [kind, bytes] of frames(response)) {
     if (kind & 128) {
@@ -113,7 +113,7 @@ async function* once(method, request, { node, signal }) {
       yield decode(`${method}Response`, bytes);
     }
   }
-  if (!ended) throw new CallError("the answer was cut short");
+  if (!ended) throw new CallError("The response was truncated.");
 }
 
 /** The answers of a call as they come. */
@@ -121,14 +121,15 @@ export async function* stream(method, request, { node, signal } = {}) {
   try {
     yield* once(method, request, { node, signal });
   } catch (error) {
-    throw told(error);
+    throw told(error, method);
   }
 }
 
-function told(error) {
+function told(error, method) {
   if (error instanceof CallError || error.name === "AbortError") return error;
   const late = error.name === "TimeoutError";
-  return new CallError(late ? "no answer in time" : "this node does not answer");
+  const outcome = READING.test(method) ? "" : " The change may have been applied; check before retrying.";
+  return new CallError((late ? "The request timed out." : "The node is unreachable.") + outcome);
 }
 
 /**
@@ -143,9 +144,9 @@ export async function call(method, request = {}, options = {}) {
     const to = node ?? leaders.get(leads);
     try {
       for await (const answer of once(method, request, { node: to, signal: until })) return answer;
-      throw new CallError("there was no answer");
+      throw new CallError("The response was empty.");
     } catch (failed) {
-      const error = told(failed);
+      const error = told(failed, method);
       leaders.delete(leads);
       const { leader_id: leader, retriable, indefinite } = error.metadata ?? {};
       const again = retriable === "true" ? indefinite !== "true" : error.reason === "UNAVAILABLE";

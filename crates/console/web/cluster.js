@@ -2,18 +2,22 @@
 
 import { call, everywhere, known } from "./call.js";
 import { silentNodes } from "./groups.js";
-import { count, size } from "./text.js";
+import { Overview } from "./overview.js";
+import { count, size, time } from "./text.js";
 import { button, h, table } from "./ui.js";
 
 const REFRESH_MS = 3_000;
+
+/** Outlives the page, so that the charts keep their history. */
+const overview = new Overview();
 
 /** What may be wrong, and the runbook for it. */
 const NODES = [
   ["fenced_nodes", "fenced", "OttlaBrokerFenced"],
   ["starting_nodes", "starting", "OttlaNodeRestarts"],
   ["unregistered_nodes", "never registered", "OttlaNodeDown"],
-  ["silent_voters", "not heard by the metadata quorum", "OttlaNodeDown"],
-  ["learners_behind", "behind with the metadata", "OttlaBrokerFenced"],
+  ["silent_voters", "unreachable from the metadata quorum", "OttlaNodeDown"],
+  ["learners_behind", "lagging behind the metadata log", "OttlaBrokerFenced"],
 ];
 const PARTITIONS = [
   ["leaderless_partitions", "without a leader", "OttlaPartitionsLeaderless"],
@@ -21,8 +25,8 @@ const PARTITIONS = [
   ["under_replicated_partitions", "under-replicated", "OttlaPartitionsUnderReplicated"],
 ];
 const FULL = {
-  NO_WRITES: "full: writes are refused",
-  NO_COPIES: "full: writes and copies are refused",
+  NO_WRITES: "disk full, rejecting writes",
+  NO_COPIES: "disk full, rejecting writes and replication",
 };
 
 /** Partitions that are named; of others only their number. */
@@ -37,18 +41,18 @@ function describePartitions(partitions, state) {
 
 /** A `CheckRestart` response as a sentence. */
 function restartVerdict({ safe, without_leader: leaderless, without_min_isr: rejecting, without_quorum }) {
-  if (safe) return "Yes: nothing stops working";
+  if (safe) return "Safe to restart";
   const reasons = [
     leaderless.length > 0 && describePartitions(leaderless, "would have no leader"),
-    rejecting.length > 0 && describePartitions(rejecting, "would refuse acks=all"),
-    without_quorum && "the metadata quorum would have no majority",
+    rejecting.length > 0 && describePartitions(rejecting, "would reject acks=all writes"),
+    without_quorum && "the metadata quorum would lose its majority",
   ];
-  return `No: ${reasons.filter(Boolean).join("; ")}`;
+  return `Not safe: ${reasons.filter(Boolean).join("; ")}`;
 }
 
 /** What does not work, each with its runbook. */
 function problems(health, disks) {
-  if (!health) return [["No controller can be asked", "OttlaNoController"]];
+  if (!health) return [["No controller is available", "OttlaNoController"]];
   const found = [];
   for (const [key, state, runbook] of NODES) {
     if (health[key].length) found.push([`Node ${health[key].join(", ")}: ${state}`, runbook]);
@@ -67,7 +71,7 @@ function problems(health, disks) {
 /** What works, but not for ever. */
 function warnings(disks) {
   const low = disks.filter(({ room }) => room === "LOW");
-  return low.map(({ name }) => [`${name}: almost full`, "OttlaDiskAlmostFull"]);
+  return low.map(({ name }) => [`${name}: low on free space`, "OttlaDiskAlmostFull"]);
 }
 
 export async function cluster(page) {
@@ -80,13 +84,14 @@ export async function cluster(page) {
     page.act(async () => {
       checks.set(id, "…");
       page.draw();
-      checks.set(id, restartVerdict(await call("CheckRestart", { node_id: id })));
+      const response = await call("CheckRestart", { node_id: id }).finally(() => checks.delete(id));
+      checks.set(id, `${restartVerdict(response)} (checked at ${time(Date.now()).slice(11, 19)})`);
     });
   const address = ({ endpoint }) => (endpoint ? `${endpoint.host}:${endpoint.port}` : "");
   const state = (one) => {
     if (!one.registered) return h("b", {}, "not registered");
     if (one.fenced) return h("b", {}, "fenced");
-    return one.draining ? `leaving: ${one.leaving_replicas} replicas move` : "up";
+    return one.draining ? `draining, ${count(one.leaving_replicas, "replica")} left` : "up";
   };
   const room = ({ node_id: id }) => {
     const found = nodes.answers.find((one) => one.header.node_id === id);
@@ -98,12 +103,13 @@ export async function cluster(page) {
     { title: "State", cell: state },
     { title: "Address", wide: true, cell: address },
     { title: "Rack", wide: true, cell: (one) => one.rack },
-    { title: "Role", cell: (one) => (one.node_id === info.controller_id ? "controller" : "") },
-    { title: "Leads", number: true, cell: (one) => one.leaders },
+    { title: "Role", cell: (one) => (one.node_id === info.controller_id ? "controller" : "broker") },
+    { title: "Leaders", number: true, cell: (one) => one.leaders },
     { title: "Replicas", number: true, wide: true, cell: (one) => one.replicas },
-    { title: "Free", number: true, cell: room },
+    { title: "Free space", number: true, sortKey: false, cell: room },
     {
-      title: "May it be restarted?",
+      title: "Restart check",
+      sortKey: false,
       cell: (one) =>
         h(
           "div",
@@ -114,7 +120,7 @@ export async function cluster(page) {
         ),
     },
   ];
-  page.show("Cluster", () => {
+  page.show("Overview", () => {
     if (!info) return [];
     const disks = nodes.answers.flatMap(({ header, data_directories: directories }) =>
       directories.map((one) => ({ ...one, name: `Node ${header.node_id}, ${one.path}` })),
@@ -125,7 +131,7 @@ export async function cluster(page) {
     );
     const found = [...wrong, ...warnings(disks), ...ofNodes];
     const row = ([text, runbook]) =>
-      h("li", {}, text, " ", runbook && h("a", { href: `#/runbooks/${runbook}` }, "What to do"));
+      h("li", {}, text, " ", runbook && h("a", { href: `#/runbooks/${runbook}` }, "Runbook"));
     return [
       h(
         "section",
@@ -133,7 +139,8 @@ export async function cluster(page) {
         h("h2", {}, wrong.length ? "Unhealthy" : "Healthy"),
         found.length ? h("ul", {}, found.map(row)) : null,
       ),
-      silentNodes(nodes.silent, "what it knows of its disks"),
+      silentNodes(nodes.silent, "Disk information"),
+      overview.view(nodes),
       table("Nodes", columns, info.nodes, { key: (one) => one.node_id }),
     ];
   });
@@ -144,6 +151,9 @@ export async function cluster(page) {
     });
     const local = everywhere("GetClusterInfo", { local: true });
     [info, health, nodes] = await Promise.all([known("GetClusterInfo"), asked, local]);
+    overview.sample(nodes);
+    page.draw();
+    await overview.loadTotals();
     page.draw();
   });
 }

@@ -1,13 +1,15 @@
 // Consumer groups: how far behind they are, how that went, and where they are to go on.
 
 import { call, each, everywhere } from "./call.js";
+import { chart } from "./chart.js";
+import { parseInteger, parseTime, timeHint, timeZone } from "./parse.js";
 import { ends } from "./records.js";
-import { count, duration, moment, number, time } from "./text.js";
-import { List, button, chart, confirmed, field, form, h, input, select, table } from "./ui.js";
+import { count, duration, number, time } from "./text.js";
+import { List, button, confirmed, field, form, h, input, select, table } from "./ui.js";
 
 const REFRESH_MS = 5_000;
 
-const STATES = { EMPTY: "no members", RECONCILING: "rebalancing", STABLE: "stable" };
+const STATES = { EMPTY: "empty", RECONCILING: "rebalancing", STABLE: "stable" };
 
 const total = (lags) => lags.reduce((sum, one) => sum + one.records, 0);
 const oldest = (lags) => Math.max(0, ...lags.map((one) => one.seconds));
@@ -17,36 +19,42 @@ const age = (seconds) => (seconds ? duration(seconds) : "");
 /** Says which nodes gave no answer. */
 export const silentNodes = (silent, things) =>
   silent.length > 0 &&
-  h("p", { class: "warn" }, `No answer from node ${silent.join(", ")}: ${things} may be missing.`);
+  h("p", { class: "warn" }, `No response from node ${silent.join(", ")}. ${things} may be incomplete.`);
 
-export async function groups(page) {
-  let all = [];
+/** All groups with their lag, or with `topic` only those that read it. */
+export async function groups(page, { topic, show = (content) => page.show("Consumer groups", content) }) {
+  let all = null;
   let silent = [];
+  let unmeasured = 0;
   const list = new List("groups", () => page.draw());
   const link = (name) => `#/groups/${encodeURIComponent(name)}`;
   const columns = [
     { title: "Group", cell: (one) => h("a", { href: link(one.group) }, one.group) },
     { title: "State", wide: true, cell: (one) => STATES[one.state] },
     { title: "Members", number: true, cell: (one) => one.members },
-    { title: "Lag", number: true, cell: (one) => number(total(one.lags)) },
-    { title: "Behind", number: true, cell: (one) => age(oldest(one.lags)) },
+    { title: "Lag", number: true, cell: (one) => (one.lags.length ? number(total(one.lags)) : "–") },
+    { title: "Time lag", number: true, sortKey: (one) => oldest(one.lags), cell: (one) => age(oldest(one.lags)) },
   ];
-  page.show("Groups", () => {
-    const [shown, controls] = list.part(all, (one) => one.group);
-    const empty = "No group reads here.";
+  show(() => {
+    if (!all) return [];
+    const [shown, controls] = list.part(all, (one) => one.group, columns);
+    const empty = topic ? "No group with committed offsets for this topic was found." : "No groups found.";
     return [
-      silentNodes(silent, "groups"),
+      silentNodes(silent, "The list"),
+      unmeasured > 0 && h("p", { class: "warn" }, `Lag excludes ${count(unmeasured, "partition")} over max_lag_partitions.`),
       controls,
       table("Groups", columns, shown, { key: (one) => one.group, empty }),
     ];
   });
   await page.repeat(REFRESH_MS, async () => {
     const [listed, lags] = await Promise.all([everywhere("ListGroups"), everywhere("DescribeLag")]);
-    const behind = Map.groupBy(lags.answers.flatMap((one) => one.partitions), (one) => one.group);
-    const found = listed.answers.flatMap((one) => one.groups);
+    const partitions = lags.answers.flatMap((one) => one.partitions).filter((one) => !topic || one.topic === topic);
+    const behind = Map.groupBy(partitions, (one) => one.group);
+    const found = listed.answers.flatMap((one) => one.groups).filter((one) => !topic || behind.has(one.group));
     all = found.map((one) => ({ ...one, lags: behind.get(one.group) ?? [] }));
     all.sort((one, other) => total(other.lags) - total(one.lags) || (one.group < other.group ? -1 : 1));
-    silent = listed.silent;
+    silent = [...new Set([...listed.silent, ...lags.silent])];
+    unmeasured = lags.answers.reduce((sum, one) => sum + one.left_out, 0);
     page.draw();
   });
 }
@@ -68,14 +76,14 @@ export async function group(page, name) {
 
   const partitions = [
     { title: "Partition", cell: (one) => `${one.topic}/${one.partition}` },
-    { title: "Committed", number: true, cell: (one) => number(one.offset) },
+    { title: "Committed offset", number: true, cell: (one) => number(one.offset) },
     { title: "Lag", number: true, cell: (one) => (one.lag ? number(one.lag.records) : "?") },
-    { title: "Behind", number: true, cell: (one) => age(one.lag?.seconds) },
-    { title: "Committed at", wide: true, cell: (one) => time(one.committed_at_ms) },
+    { title: "Time lag", number: true, sortKey: (one) => one.lag?.seconds, cell: (one) => age(one.lag?.seconds) },
+    { title: `Last commit (${timeZone()})`, wide: true, cell: (one) => time(one.committed_at_ms) },
     { title: "Member", wide: true, cell: (one) => one.member },
   ];
   const members = [
-    { title: "Client id", cell: (one) => one.client_id || one.member_id },
+    { title: "Client ID", cell: (one) => one.client_id || one.member_id },
     { title: "Host", cell: (one) => one.host },
     {
       title: "Partitions",
@@ -95,51 +103,61 @@ export async function group(page, name) {
     });
   };
 
+  const discard = () => {
+    plan = null;
+    page.draw();
+  };
+
   /** Shows what would be set; nothing changes yet. */
   const prepare = (values) =>
     page.act(async () => {
+      discard();
       const of = described.offsets.filter((one) => values.topic === one.topic);
       const wanted = values.partition === "" ? of : of.filter((one) => one.partition === Number(values.partition));
+      if (!wanted.length) throw new Error(`The group has no offset for ${values.topic}/${values.partition}.`);
+      const at = values.to === "time" ? parseTime(values.at, Date.now()) : null;
+      const exact = values.to === "offset" && parseInteger(values.at, "offset");
+      const shift = values.to === "by" && parseInteger(values.at, "shift", { signed: true });
       const places = await ends(values.topic, wanted.map((one) => one.partition));
-      const at = values.to === "time" ? moment(values.at, Date.now()) : null;
-      plan = await each(places, async ({ partition, first, last }) => {
+      const offsets = await each(places, async ({ partition, first, last }) => {
         const before = wanted.find((one) => one.partition === partition).offset;
-        let offset = { start: first, end: last, offset: Number(values.at), by: before + Number(values.at) }[values.to];
+        let offset = { start: first, end: last, offset: exact, by: before + shift }[values.to];
         if (at !== null) {
           const request = { topic: values.topic, partition, position: "TIMESTAMP", timestamp_ms: at };
           const found = await call("ListOffsets", request, { leads: `${values.topic}/${partition}` });
           offset = found.offset;
         }
-        if (!Number.isInteger(offset)) throw new Error(`${values.at} is no number`);
         const inside = Math.min(last, Math.max(first, offset));
-        return { topic: values.topic, partition, before, offset: inside };
+        const note = inside !== offset && `${number(offset)} is out of range`;
+        return { topic: values.topic, partition, before, offset: inside, note };
       });
+      plan = { offsets, caption: at === null ? "New offsets" : `Offsets at ${time(at)} (${timeZone()})` };
     });
   const commit = () =>
     page.act(async () => {
-      const offsets = plan.map(({ topic, partition, offset }) => ({ topic, partition, offset }));
+      const offsets = plan.offsets.map(({ topic, partition, offset }) => ({ topic, partition, offset }));
       await call("CommitOffsets", { group: name, offsets }, { leads });
       plan = null;
       await load();
-      return `${count(offsets.length, "offset")} set.`;
+      return `${count(offsets.length, "offset")} reset.`;
     });
   const planned = [
     { title: "Partition", cell: (one) => `${one.topic}/${one.partition}` },
-    { title: "Is", number: true, cell: (one) => number(one.before) },
-    { title: "Would be", number: true, cell: (one) => number(one.offset) },
+    { title: "Current offset", number: true, cell: (one) => number(one.before) },
+    { title: "New offset", number: true, cell: (one) => [number(one.offset), one.note && h("small", {}, one.note)] },
     {
-      title: "Records",
+      title: "Effect",
       number: true,
       cell: ({ before, offset }) =>
-        offset < before ? `${number(before - offset)} again` : `${number(offset - before)} skipped`,
+        offset < before ? `${number(before - offset)} replayed` : `${number(offset - before)} skipped`,
     },
   ];
   const places = [
-    ["start", "The start"],
-    ["end", "The end"],
-    ["time", "A time"],
-    ["offset", "An offset"],
-    ["by", "So many records on, or back"],
+    ["start", "Earliest"],
+    ["end", "Latest"],
+    ["time", "Time"],
+    ["offset", "Offset"],
+    ["by", "Shift by N records"],
   ];
   let to = "start";
   const seek = () => {
@@ -147,49 +165,53 @@ export async function group(page, name) {
     const all = [...new Set(described.offsets.map((one) => one.partition))].sort((a, b) => a - b);
     const choose = (event) => {
       to = event.target.value;
-      page.draw();
+      discard();
     };
-    const hint = { time: "2026-01-31 12:00, or 10m for ten minutes ago", by: "-100 goes back" }[to];
+    const label = { time: "Time", offset: "Offset", by: "Records" }[to];
+    const hint = { time: timeHint(), by: "A negative number moves back" }[to];
     return [
-      h("h2", {}, "Set offsets"),
+      h("h2", {}, "Reset offsets"),
       described.members.length > 0 &&
-        h("p", { class: "warn" }, `It has ${count(described.members.length, "member")}. Stop them first: only then offsets can be set.`),
+        h("p", { class: "warn" }, `The group has ${count(described.members.length, "active member")}. Stop all consumers before resetting offsets.`),
       form(
         prepare,
         h(
           "div",
-          { class: "bar" },
+          // A preview is valid only for the values that produced it.
+          { class: "bar", oninput: discard },
           field("Topic", select("topic", topics)),
           field("Partition", select("partition", [["", "All"], ...all])),
-          field("To", select("to", places, to, { onchange: choose })),
-          ["time", "offset", "by"].includes(to) && field("Which", input("at", { required: true }), hint),
-          h("button", {}, "Show what would be set"),
+          field("Reset to", select("to", places, to, { onchange: choose })),
+          label && field(label, input("at", { required: true }), hint),
+          h("button", {}, "Preview"),
         ),
       ),
-      plan && table("What would be set", planned, plan),
-      plan && h("div", { class: "bar" }, button("Set these offsets", commit, { class: "main" })),
+      plan && table(plan.caption, planned, plan.offsets),
+      plan && h("div", { class: "bar" }, button("Apply new offsets", commit, { class: "main" })),
     ];
   };
   const remove = async () => {
-    if (!(await confirmed(`Group ${name} is deleted, with its offsets.`, "Delete the group"))) return;
+    if (!(await confirmed(`Delete group ${name} and its committed offsets?`, "Delete group"))) return;
     await page.act(async () => {
       await call("DeleteGroup", { group: name }, { leads });
       page.go("#/groups");
-      return `Group ${name} is deleted.`;
+      return `Deleted group ${name}.`;
     });
   };
 
   page.show(name, () => {
     const records = [...history(lags), [Date.now(), total(lags)]];
-    const behind = `${count(total(lags), "record")} behind`;
-    const since = oldest(lags) ? `, the oldest written ${age(oldest(lags))} ago` : "";
+    if (!described.state) return [];
+    const isMeasured = rows().every((one) => one.lag);
+    const behind = `${isMeasured ? "" : "at least "}${count(total(lags), "record")}`;
+    const since = oldest(lags) ? ` The oldest unread record is ${age(oldest(lags))} old.` : "";
     return [
-      h("p", {}, `${STATES[described.state] ?? ""}, ${behind}${since}.`),
-      records.length > 1 && chart("Records behind in the last hour", records, number),
+      h("p", {}, `State: ${STATES[described.state] ?? "unknown"}. Lag: ${behind}.${since}`),
+      records.length > 1 && isMeasured && chart("Lag in the last hour (records)", records, number),
       table("Partitions", partitions, rows(), { key: (one) => `${one.topic}/${one.partition}` }),
-      table("Members", members, described.members, { key: (one) => one.member_id, empty: "It has no members." }),
+      table("Members", members, described.members, { key: (one) => one.member_id, empty: "The group has no active members." }),
       page.mayWrite && described.offsets.length > 0 && seek(),
-      page.mayWrite && button("Delete the group…", remove, { class: "danger" }),
+      page.mayWrite && button("Delete group…", remove, { class: "danger" }),
     ];
   });
   const load = async () => {

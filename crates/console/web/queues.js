@@ -22,16 +22,16 @@ export async function queues(page) {
     { title: "Queue", cell: (one) => h("a", { href: link(one.group) }, one.group) },
     { title: "Workers", number: true, cell: (one) => one.workers },
     { title: "Waiting", number: true, cell: (one) => number(waiting(one)) },
-    { title: "Oldest", number: true, cell: age },
-    { title: "Worked on", number: true, wide: true, cell: (one) => number(one.leased) },
-    { title: "Later", number: true, wide: true, cell: (one) => number(one.later) },
+    { title: "Oldest job", number: true, sortKey: (one) => Date.now() - one.oldest_ms, cell: age },
+    { title: "In progress", number: true, wide: true, cell: (one) => number(one.leased) },
+    { title: "Scheduled", number: true, wide: true, cell: (one) => number(one.later) },
     { title: "Dead letters", number: true, cell: (one) => number(one.dead_letters) },
   ];
   page.show("Queues", () => {
-    const [shown, controls] = list.part(all, (one) => one.group);
-    const empty = "There is no work queue. The first worker of one creates it.";
+    const [shown, controls] = list.part(all, (one) => one.group, columns);
+    const empty = "No queues found. A queue is created when its first worker connects.";
     return [
-      silentNodes(silent, "queues"),
+      silentNodes(silent, "The list"),
       controls,
       table("Queues", columns, shown, { key: (one) => one.group, empty }),
     ];
@@ -57,13 +57,13 @@ export async function queue(page, name) {
   let dead = [];
   const partitions = [
     { title: "Partition", cell: (one) => `${one.topic}/${one.partition}` },
-    { title: "Done until", number: true, cell: (one) => number(one.start) },
+    { title: "Completed up to", number: true, cell: (one) => number(one.start) },
     { title: "Waiting", number: true, cell: (one) => number(waiting(one)) },
-    { title: "Worked on", number: true, cell: (one) => number(one.leased) },
-    { title: "Later", number: true, cell: (one) => number(one.later) },
+    { title: "In progress", number: true, cell: (one) => number(one.leased) },
+    { title: "Scheduled", number: true, cell: (one) => number(one.later) },
   ];
   const workers = [
-    { title: "Client id", cell: (one) => one.client_id || one.member_id },
+    { title: "Client ID", cell: (one) => one.client_id || one.member_id },
     { title: "Host", cell: (one) => one.host },
     { title: "Topics", cell: (one) => one.topics.join(", ") },
   ];
@@ -77,14 +77,14 @@ export async function queue(page, name) {
           const response = await call("RedriveDeadLetters", { group: name, topic, cause, cursor }, options);
           cursor = response.cursor;
           sent += response.sent;
-          if (cursor) page.say(`${count(sent, "job")} sent back…`);
+          if (cursor) page.say(`${count(sent, "job")} redriven…`);
         } while (cursor);
       }
-      return `${count(sent, "job")} sent back.`;
+      return `${count(sent, "job")} redriven.`;
     });
   const letters = () => [
     h("h2", {}, "Dead letters"),
-    h("p", {}, `${count(found.group.dead_letters, "job")} could not be done.`),
+    h("p", {}, `${count(found.group.dead_letters, "job")} dead-lettered since the queue was created.`),
     h("ul", {}, dead.map(({ topic, records }) => {
       const href = `#/topics/${encodeURIComponent(topic)}`;
       return h("li", {}, h("a", { href }, topic), `: ${count(records, "record")}`);
@@ -96,8 +96,8 @@ export async function queue(page, name) {
         h(
           "div",
           { class: "bar" },
-          field("Only with this cause", input("cause")),
-          h("button", {}, "Send them back"),
+          field("Failure cause contains", input("cause")),
+          h("button", {}, "Redrive dead letters"),
         ),
       ),
   ];
@@ -106,11 +106,11 @@ export async function queue(page, name) {
     const { group, options } = found;
     const wait = `${count(waiting(group), "job")} waiting`;
     const since = group.oldest_ms === undefined ? "" : `, the oldest for ${age(group)}`;
-    const limits = `A worker has ${duration(options.lease_ms / 1000)} for a job, which is delivered at most ${count(options.max_deliveries, "time")}.`;
+    const limits = `Lease: ${duration(options.lease_ms / 1000)}. Delivery limit: ${number(options.max_deliveries)}.`;
     return [
       h("p", {}, `${wait}${since}. ${limits}`),
       table("Partitions", partitions, found.partitions, { key: (one) => `${one.topic}/${one.partition}` }),
-      table("Workers", workers, found.workers, { key: (one) => one.member_id, empty: "Nobody works on it." }),
+      table("Workers", workers, found.workers, { key: (one) => one.member_id, empty: "No workers are connected." }),
       letters(),
     ];
   });

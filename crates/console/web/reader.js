@@ -11,7 +11,7 @@ export class Cursor {
   constructor(read, { partition, low, high, isBackwards }) {
     Object.assign(this, { read, partition, low, high, isBackwards });
     this.length = FIRST;
-    this.all = high - low;
+    this.all = Math.max(0, high - low);
   }
 
   get isOver() {
@@ -42,10 +42,10 @@ export class Cursor {
   }
 }
 
-/** The next records of all cursors by time. Those of one partition stay in their order. */
-export async function merged(cursors, most) {
-  const found = [];
-  while (found.length < most) {
+/** Appends the next records of all cursors to `found`, by time. Those of one partition stay in their order. */
+export async function merged(cursors, most, found) {
+  const until = found.length + most;
+  while (found.length < until) {
     await Promise.all(cursors.map((cursor) => cursor.fill()));
     const there = cursors.filter((cursor) => cursor.waiting.length);
     if (!there.length) break;
@@ -53,7 +53,6 @@ export async function merged(cursors, most) {
     const next = there.reduce((best, one) => (time(one) < time(best) ? one : best));
     found.push(next.waiting.shift());
   }
-  return found;
 }
 
 /**

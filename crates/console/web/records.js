@@ -1,9 +1,11 @@
 // The records of a topic: the newest, from a place on, as they come, or those with a text in them.
 
-import { call, each, stream } from "./call.js";
+import { call, each, everywhere, stream } from "./call.js";
+import { download } from "./export.js";
+import { parseInteger, parseTime, timeHint, timeZone } from "./parse.js";
 import { draft } from "./write.js";
 import { Cursor, merged, searched } from "./reader.js";
-import { brief, count, moment, number, shown, size, text, time } from "./text.js";
+import { brief, count, number, shown, size, text, time } from "./text.js";
 import { button, checkbox, field, form, h, input, select } from "./ui.js";
 
 /** Records that are added at once, and of a search or live ones at most. */
@@ -19,12 +21,12 @@ const LONG = 20_000;
 /** Above all offsets. */
 const END = Number.MAX_SAFE_INTEGER;
 
-const TITLES = ["Partition/offset", "Time", "Key", "Value"];
+const TITLES = ["Partition/offset", `Time (${timeZone()})`, "Key", "Value"];
 
 const FROM = [
   ["newest", "Newest first"],
-  ["live", "Live"],
-  ["start", "From the start"],
+  ["live", "Live tail"],
+  ["start", "Oldest first"],
   ["offset", "From an offset"],
   ["time", "From a time"],
 ];
@@ -33,9 +35,9 @@ const FROM = [
 export async function ends(topic, partitions) {
   return each(partitions, async (partition) => {
     const ask = (position) =>
-      call("ListOffsets", { topic, partition, position }, { leads: `${topic}/${partition}` });
+      call("ListOffsets", { topic, partition, position, isolation: "READ_COMMITTED" }, { leads: `${topic}/${partition}` });
     const [first, last] = await Promise.all([ask("EARLIEST"), ask("LATEST")]);
-    return { partition, first: first.offset, last: last.offset, bytes: last.log_bytes };
+    return { partition, first: first.offset, stable: last.offset, last: last.high_watermark ?? last.offset, bytes: last.log_bytes };
   });
 }
 
@@ -44,7 +46,24 @@ async function fromTime(topic, partition, at) {
   return (await call("ListOffsets", request, { leads: `${topic}/${partition}` })).offset;
 }
 
+/** The IDs of the open transactions that have written to a partition, by partition. */
+async function openTransactions(topic) {
+  const { answers } = await everywhere("ListTransactions");
+  const open = answers.flatMap(({ header, transactions }) =>
+    transactions.filter((one) => /^(ONGOING|PREPARE)/.test(one.state)).map((one) => [header.node_id, one.transactional_id]),
+  );
+  const found = await each(open, async ([node, id]) => {
+    const { partitions } = await call("DescribeTransaction", { transactional_id: id }, { node });
+    return partitions.filter((one) => one.topic === topic).map(({ partition }) => ({ partition, id }));
+  });
+  return Map.groupBy(found.flat(), (one) => one.partition);
+}
+
+const summaryOf = (bytes) => (bytes?.length ? brief(bytes) : h("i", {}, bytes ? "empty" : "null"));
+
 export class Records {
+  /** Partitions whose newest records are behind an open transaction. */
+  blocked = [];
   found = [];
   /** Those that are laid open. */
   open = new Set();
@@ -62,13 +81,20 @@ export class Records {
   /** Reads what the address of the page asks for. */
   async start() {
     const { from, at, partition, text: wanted } = this.wanted;
-    const chosen = partition === "" ? this.partitions : [Number(partition)];
+    if (!FROM.some(([name]) => name === from)) throw new Error(`Invalid start position "${from}".`);
+    const chosen = partition === "" ? this.partitions : [parseInteger(partition, "partition")];
+    if (!this.partitions.includes(chosen[0])) throw new Error(`The topic has no partition ${partition}.`);
+    const when = from === "time" ? parseTime(at, Date.now()) : null;
+    const offset = from === "offset" ? parseInteger(at, "offset") : null;
+    if (when !== null) this.origin = `Starting at ${time(when)} (${timeZone()}).`;
     const places = await ends(this.topic, chosen);
-    const when = from === "time" ? moment(at, Date.now()) : null;
+    const deleted = offset === null ? [] : places.filter(({ first }) => first > offset);
+    this.origin ??= deleted.map((one) => `Partition ${one.partition} starts at offset ${number(one.first)}.`).join(" ");
+    this.findBlocked(places);
     const isBackwards = from === "newest";
-    this.cursors = await each(places, async ({ partition: one, first, last }) => {
+    this.cursors = await each(places, async ({ partition: one, first, stable: last }) => {
       let low = first;
-      if (from === "offset") low = Math.max(first, Number(at));
+      if (from === "offset") low = Math.max(first, offset);
       if (from === "time") low = await fromTime(this.topic, one, when);
       if (from === "live") low = last;
       const range = { partition: one, low, high: last, isBackwards };
@@ -77,6 +103,20 @@ export class Records {
     if (from === "live") await this.follow();
     else if (wanted) await this.search();
     else await this.more();
+  }
+
+  async findBlocked(places) {
+    this.blocked = places.filter(({ stable, last }) => stable < last);
+    if (!this.blocked.length) return;
+    // The warning stands without the IDs, which the user may lack permission to list.
+    this.transactions = await openTransactions(this.topic).catch(() => null);
+    this.page.draw();
+  }
+
+  blockedWarning({ partition, stable, last }) {
+    const ids = this.transactions?.get(partition)?.map((one) => one.id).join(", ");
+    const range = `offsets ${number(stable)} to ${number(last - 1)}`;
+    return h("p", { class: "warn" }, `Partition ${partition}: ${range} are hidden until an open transaction${ids ? ` (${ids})` : ""} ends.`);
   }
 
   async read(partition, offset, until) {
@@ -94,10 +134,17 @@ export class Records {
   stopped = new AbortController();
 
   async more() {
-    this.say("Reading…");
-    const records = await merged(this.cursors, MORE);
-    this.found.push(...records);
-    this.say(this.found.length ? "" : "There are no records here.");
+    // Concurrent reads would advance the same cursors twice.
+    if (this.isReading) return;
+    this.isReading = true;
+    this.say("Loading…");
+    try {
+      await merged(this.cursors, MORE, this.found);
+    } finally {
+      this.isReading = false;
+      this.say("");
+    }
+    this.say(this.found.length ? `${count(this.found.length, "record")} loaded` : "No committed records in this range.");
   }
 
   async search() {
@@ -112,15 +159,16 @@ export class Records {
         const order = from === "newest" ? -1 : 1;
         this.found.sort((one, other) => order * (one.timestamp_ms - other.timestamp_ms));
         this.progress = done;
-        this.say(`${count(this.found.length, "record")} found, ${Math.floor(done * 100)} % searched`);
+        this.say(`${count(this.found.length, "record")} found, ${Math.floor(done * 100)}% searched`);
         return this.found.length < until;
       });
     } catch (error) {
       if (!this.stopped.signal.aborted) throw error;
+    } finally {
+      this.progress = undefined;
+      const left = this.hasMore ? ", search incomplete" : "";
+      this.say(`${count(this.found.length, "record")} found${left}`);
     }
-    this.progress = undefined;
-    const left = this.hasMore ? ", not searched to the end" : "";
-    this.say(`${count(this.found.length, "record")} found${left}`);
   }
 
   async follow() {
@@ -131,10 +179,12 @@ export class Records {
         if (records.length) cursor.low = records.at(-1).offset + 1;
         return records.map((record) => ({ ...record, partition: cursor.partition }));
       });
+      if (this.blocked.length) await this.findBlocked(await ends(this.topic, this.blocked.map((one) => one.partition)));
+      this.page.draw();
       const records = pieces.flat().sort((one, other) => other.timestamp_ms - one.timestamp_ms);
       if (!records.length) return;
       this.found = [...records, ...this.found].slice(0, MOST);
-      this.say(`${count(this.found.length, "record")}, the newest first`);
+      this.say(`Showing the latest ${count(this.found.length, "record")}`);
     });
   }
 
@@ -154,17 +204,23 @@ export class Records {
     const wasStopped = this.stopped.signal.aborted;
     return [
       this.controls(),
-      h("p", { role: "status" }, this.state),
+      h("div", {}, this.origin && h("p", {}, this.origin), this.blocked.map((one) => this.blockedWarning(one))),
+      h(
+        "div",
+        { class: "bar status" },
+        h("p", { role: "status" }, this.state),
+        this.found.length > 0 && button(`Export ${count(this.found.length, "record")}`, () => download(this.topic, this.found)),
+      ),
       isSearching &&
         h(
           "div",
           { class: "bar" },
-          h("progress", { value: this.progress, "aria-label": "Searched" }),
+          h("progress", { value: this.progress, "aria-label": "Search progress" }),
           button("Stop", () => this.stopped.abort()),
         ),
       h("div", { class: "titles", hidden: !this.found.length }, TITLES.map((one) => h("span", {}, one))),
       h("div", { class: "records" }, this.found.map((record) => this.record(record))),
-      !isLive && !isSearching && this.hasMore && (this.found.length > 0 || wasStopped) && button("More", goOn),
+      !isLive && !isSearching && this.hasMore && (this.found.length > 0 || wasStopped) && button(this.wanted.text ? "Continue search" : "Load more", goOn),
     ];
   }
 
@@ -176,7 +232,7 @@ export class Records {
       this.page.draw();
     };
     const hints = { offset: "Offset", time: "Time" };
-    const hint = chosen === "time" && "2026-01-31 12:00, or 10m for ten minutes ago";
+    const hint = chosen === "time" && timeHint();
     const show = (values) => {
       const query = Object.entries(values).filter(([, value]) => value !== "");
       this.page.go(`#/topics/${encodeURIComponent(this.topic)}?${new URLSearchParams(query)}`);
@@ -187,12 +243,12 @@ export class Records {
       h(
         "div",
         { class: "bar" },
-        field("Show", select("from", FROM, from, { onchange: choose })),
+        field("Position", select("from", FROM, from, { onchange: choose })),
         hints[chosen] && field(hints[chosen], input("at", { value: at, required: true }), hint),
         field("Partition", select("partition", all, partition)),
-        field("With this text", input("text", { type: "search", value: wanted })),
+        field("Contains", input("text", { type: "search", value: wanted })),
         checkbox("ignore_case", "Ignore case", !!ignoreCase),
-        h("button", {}, "Show"),
+        h("button", {}, "Show records"),
       ),
     );
   }
@@ -212,8 +268,8 @@ export class Records {
       {},
       h("span", { class: "place" }, id),
       h("time", {}, time(record.timestamp_ms)),
-      h("span", { class: "key" }, brief(key)),
-      h("span", { class: "value" }, value ? brief(value) : h("i", {}, "no value")),
+      h("span", { class: "key" }, summaryOf(key)),
+      h("span", { class: "value" }, summaryOf(value)),
     );
     const detail = this.open.has(id) && this.detail(record, id);
     return h("details", { "data-key": id, ontoggle: toggle }, summary, h("div", {}, detail));
@@ -226,39 +282,31 @@ export class Records {
       Object.assign(draft, { topic: this.topic, record });
       this.page.go(`#/topics/${encodeURIComponent(this.topic)}/write`);
     };
+    const copy = value && text(value) === null ? "hex dump" : "value";
     const copied = () =>
-      this.page.act(() => navigator.clipboard.writeText(text(value) ?? shown(value).whole), "The value is copied.");
+      this.page.act(() => navigator.clipboard.writeText(text(value) ?? shown(value).whole), `Copied the ${copy}.`);
     return [
       h(
         "p",
         {},
-        `Partition ${partition}, offset ${number(offset)}, ${size(bytes)}, written `,
-        h("time", {}, `${time(record.timestamp_ms)} (${new Date(record.timestamp_ms).toISOString()})`),
+        `Partition ${partition}, offset ${number(offset)}, ${size(bytes)}, timestamp `,
+        h("time", {}, `${time(record.timestamp_ms)} (${new Date(record.timestamp_ms).toJSON() ?? "out of range"})`),
       ),
       this.part("Key", key, `${id}/key`),
       this.part("Value", value, `${id}/value`),
-      headers.length > 0 && h("h2", {}, "Headers"),
-      headers.length > 0 &&
-        h(
-          "dl",
-          {},
-          headers.map((one) => [
-            h("dt", {}, text(one.name) ?? brief(one.name)),
-            h("dd", {}, one.value ? brief(one.value) : h("i", {}, "null")),
-          ]),
-        ),
+      headers.map((one, index) => this.part(`Header ${text(one.name) ?? shown(one.name).whole}`, one.value, `${id}/${index}`)),
       h(
         "div",
         { class: "bar" },
         // Browsers let pages of other hosts write to the clipboard by HTTPS only.
-        value && navigator.clipboard && button("Copy the value", copied),
-        this.page.mayWrite && button("Send it again…", again),
+        value && navigator.clipboard && button(`Copy ${copy}`, copied),
+        this.page.mayWrite && button("Resend…", again),
       ),
     ];
   }
 
   part(name, bytes, id) {
-    if (!bytes) return h("p", {}, `${name}: none (null)`);
+    if (!bytes) return h("p", {}, `${name}: null`);
     const { kind, whole } = shown(bytes);
     const isCut = whole.length > LONG && !this.whole.has(id);
     const all = () => {
@@ -268,7 +316,7 @@ export class Records {
     return [
       h("h2", {}, `${name} `, h("small", {}, `${kind}, ${size(bytes.length)}`)),
       h("pre", { tabindex: 0, "aria-label": name }, isCut ? `${whole.slice(0, LONG)}…` : whole),
-      isCut && button("Show all of it", all),
+      isCut && button("Show all", all),
     ];
   }
 }

@@ -18,10 +18,10 @@ function block(text) {
 }
 
 export async function runbook(page, name) {
-  const response = await fetch("/console/runbooks.md", { signal: page.signal });
+  const response = await fetch("runbooks.md", { signal: page.signal });
   const sections = (await response.text()).split(/^## /m).slice(1);
   const found = sections.find((section) => section.startsWith(`${name}\n`));
-  if (!found) throw new Error(`there is no runbook ${name}`);
+  if (!found) throw new Error(`Runbook ${name} not found.`);
   const blocks = found.slice(name.length).trim().split(/\n\n+/);
   page.show(name, () => blocks.map(block));
 }

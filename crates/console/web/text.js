@@ -1,5 +1,7 @@
 // Numbers, times and bytes as people read them.
 
+import { UNITS, withUnit } from "./parse.js";
+
 /** Characters that would be seen as something else, or not at all. */
 const HIDDEN =
   /[\0-\u0008\u000b-\u001f\u007f-\u009f\u200b\u200e\u200f\u2028-\u202e\u2060-\u206f\ufeff]/g;
@@ -47,7 +49,7 @@ export function duration(seconds) {
 /** Local time, as precise as the log has it. */
 export function time(ms) {
   const date = new Date(ms);
-  if (Number.isNaN(date.getTime())) return String(ms);
+  if (Number.isNaN(date.getTime()) || Math.abs(ms) > 8e15) return String(ms);
   const local = new Date(ms - date.getTimezoneOffset() * 60_000);
   return local.toISOString().replace("T", " ").slice(0, -1);
 }
@@ -109,7 +111,7 @@ export function shown(bytes) {
       // It only begins so.
     }
   }
-  return { kind: "text", whole: found };
+  return { kind: visible(found) === found ? "text" : "text with control characters shown as \\u{…}", whole: found };
 }
 
 /** The beginning of a key or a value, on one line. */
@@ -117,38 +119,24 @@ export function brief(bytes) {
   if (!bytes) return "";
   const part = bytes.subarray(0, 400);
   const found = text(part, part.length < bytes.length);
-  return found === null ? `${[...part.subarray(0, 32)].map(hex).join(" ")} …` : found.trim();
+  if (found !== null) return found + (part.length < bytes.length ? "…" : "");
+  return [...part.subarray(0, 32)].map(hex).join(" ") + (bytes.length > 32 ? " …" : "");
 }
-
-const UNITS = {
-  ms: { ms: 1, s: 1e3, m: 6e4, min: 6e4, h: 3.6e6, d: 8.64e7 },
-  bytes: { B: 1, kB: 1e3, KiB: 1024, MB: 1e6, MiB: 1024 ** 2, GB: 1e9, GiB: 1024 ** 3 },
-};
 
 const unitsOf = (option) => UNITS[option.match(/[._](ms|bytes)$/)?.[1]];
 
 /** An option's value as it is written for people, such as `7d`, in its own unit. */
 export function plain(option, value) {
-  const [, digits, unit] = value.trim().match(/^(\d+)\s*([a-zA-Z]+)$/) ?? [];
-  const factor = unitsOf(option)?.[unit];
-  return factor ? String(Number(digits) * factor) : value.trim();
+  return String(withUnit(value, unitsOf(option)) ?? value.trim());
 }
 
 /** What a number means; empty if it says that itself. */
 export function meaning(option, value) {
   const units = unitsOf(option);
   const amount = Number(value);
-  if (value === "-1" || amount > 1e17) return "no bound";
+  if (amount > 1e17 || (value === "-1" && /retention/.test(option) && !/local/.test(option))) return "unlimited";
   if (!units || !(amount > 999)) return "";
   return units === UNITS.ms ? duration(amount / 1000) : size(amount);
-}
-
-/** A moment as it was typed: local time, or how long ago, such as `10m`. */
-export function moment(typed, now) {
-  const [, amount, unit] = typed.trim().match(/^-?(\d+)\s*([a-z]+)$/) ?? [];
-  const at = UNITS.ms[unit] ? now - amount * UNITS.ms[unit] : new Date(typed.trim()).getTime();
-  if (Number.isNaN(at)) throw new Error(`${typed} is no time: expected 2026-01-31 12:00, or 10m`);
-  return at;
 }
 
 const SEED = 0x9747b28c;

@@ -1,6 +1,7 @@
 // All topics, and one of them.
 
 import { call, known, requestId } from "./call.js";
+import { groups } from "./groups.js";
 import { ends, Records } from "./records.js";
 import { count, meaning, number, plain, size } from "./text.js";
 import { List, button, checkbox, confirmed, field, form, h, input, table } from "./ui.js";
@@ -11,40 +12,47 @@ const REFRESH_MS = 10_000;
 /** Topics of the nodes themselves begin so. */
 const INTERNAL = "__";
 
+/** Larger numbers would be truncated on the wire. */
+const MAX_COUNT = 2 ** 31 - 1;
+
 const link = (name, part = "") => `#/topics/${encodeURIComponent(name)}${part}`;
 
 const sum = (all, value) => all.reduce((total, one) => total + value(one), 0);
 
 export async function topics(page) {
-  let all = [];
+  let all = null;
   let isOld = false;
   let withInternal = false;
   const sizes = new Map();
-  const measured = new Set();
+  let isMeasuring = false;
   const list = new List("topics", () => page.draw());
 
   const columns = [
     { title: "Topic", cell: ({ name }) => h("a", { href: link(name) }, name) },
     { title: "Partitions", number: true, cell: (topic) => number(topic.partitions) },
-    { title: "Replicas", number: true, wide: true, cell: (topic) => topic.replication_factor },
-    { title: "Records", number: true, cell: ({ name }) => sizes.get(name)?.records ?? "…" },
-    { title: "Size", number: true, wide: true, cell: ({ name }) => sizes.get(name)?.bytes ?? "…" },
+    { title: "Replication factor", number: true, wide: true, cell: (topic) => topic.replication_factor },
   ];
+  const sizeColumn = (title, field, format) => {
+    const sortKey = ({ name }) => sizes.get(name)?.[field];
+    const cell = (topic) => (sortKey(topic) === undefined ? sizes.get(topic.name)?.error ?? "–" : format(sortKey(topic)));
+    return { title, number: true, sortKey, cell };
+  };
+  const withSizes = [...columns, sizeColumn("Records (estimate)", "records", number), sizeColumn("Size", "bytes", size)];
 
-  /** Sizes take a question for each partition: only of those that are looked at. */
+  /** Sizes take two requests per partition, so they load only on demand. */
   const measure = async (shown) => {
-    const left = shown.filter((topic) => !measured.has(topic.name));
-    left.forEach((topic) => measured.add(topic.name));
-    for (const { name, partitions } of left) {
+    isMeasuring = true;
+    for (const { name, partitions } of shown) {
+      if (page.signal.aborted) return;
+      page.draw();
       try {
         const found = await ends(name, Array.from({ length: partitions }, (_, index) => index));
-        const records = number(sum(found, (one) => one.last - one.first));
-        sizes.set(name, { records, bytes: size(sum(found, (one) => one.bytes)) });
+        sizes.set(name, { records: sum(found, (one) => one.last - one.first), bytes: sum(found, (one) => one.bytes) });
       } catch {
-        sizes.set(name, { records: "?", bytes: "?" });
+        sizes.set(name, { error: "unavailable" });
       }
-      if (page.signal.aborted) return;
     }
+    isMeasuring = false;
     page.draw();
   };
 
@@ -56,23 +64,28 @@ export async function topics(page) {
       await call("CreateTopic", { ...request, request_id: requestId() });
       form.reset();
       page.go(link(values.name, "/options"));
-      return `Topic ${values.name} is created.`;
+      return `Created topic ${values.name}.`;
     });
 
   page.show("Topics", () => {
+    if (!all) return [];
     const of = all.filter((topic) => withInternal || !topic.name.startsWith(INTERNAL));
-    const [shown, controls] = list.part(of, (topic) => topic.name);
-    if (shown.some((topic) => !measured.has(topic.name))) measure(shown);
+    const [shown, controls] = list.part(of, (topic) => topic.name, withSizes);
     const toggle = (event) => {
       withInternal = event.target.checked;
       page.draw();
     };
-    const amount = { type: "number", min: 1, placeholder: "default" };
+    const amount = { type: "number", min: 1, max: MAX_COUNT, placeholder: "default" };
     return [
-      isOld && h("p", { class: "warn" }, "No controller can be asked: this may be old."),
+      isOld && h("p", { class: "warn" }, "No controller is available. This list may be stale."),
       controls,
-      checkbox("internal", "With topics of the nodes themselves", false, { onchange: toggle }),
-      table("Topics", columns, shown, { key: (topic) => topic.name, empty: "There is no such topic." }),
+      h(
+        "div",
+        { class: "bar" },
+        button("Load sizes", () => measure(shown), { disabled: isMeasuring }),
+        checkbox("internal", "Show internal topics", false, { onchange: toggle }),
+      ),
+      table("Topics", sizes.size ? withSizes : columns, shown, { key: (topic) => topic.name, empty: "No topics found." }),
       page.mayWrite &&
         h(
           "details",
@@ -82,8 +95,8 @@ export async function topics(page) {
             create,
             field("Name", input("name", { required: true })),
             field("Partitions", input("partitions", amount)),
-            field("Replicas", input("replicas", amount)),
-            h("div", { class: "bar" }, h("button", { class: "main" }, "Create it")),
+            field("Replication factor", input("replicas", amount)),
+            h("div", { class: "bar" }, h("button", { class: "main" }, "Create topic")),
           ),
         ),
     ];
@@ -92,16 +105,16 @@ export async function topics(page) {
     const answer = await known("ListTopics");
     isOld = Boolean(answer.isOld);
     all = answer.topics.sort((one, other) => (one.name < other.name ? -1 : 1));
-    measured.clear();
     page.draw();
   });
 }
 
 const PARTS = [
   ["", "Records"],
-  ["write", "Write"],
+  ["write", "Produce"],
   ["partitions", "Partitions"],
-  ["options", "Options"],
+  ["groups", "Consumers"],
+  ["options", "Configuration"],
 ];
 
 export async function topic(page, name, part = "") {
@@ -117,10 +130,10 @@ export async function topic(page, name, part = "") {
   );
   const show = (content) => page.show(name, () => [nav.cloneNode(true), content()]);
   if (part === "write") {
-    const record = takeDraft(name);
-    return show(() => writeForm(page, name, partitions, record));
+    return show(writeForm(page, name, partitions, takeDraft(name)));
   }
   if (part === "partitions") return placement(page, name, show);
+  if (part === "groups") return groups(page, { topic: name, show });
   if (part === "options") return options(page, name, answer, show);
   const records = new Records(page, name, partitions);
   show(() => records.view());
@@ -134,62 +147,51 @@ async function placement(page, name, show) {
     { title: "Leader", number: true, cell: (one) => one.leader_id ?? h("b", {}, "none") },
     { title: "Replicas", cell: (one) => one.replicas.join(", ") },
     {
-      title: "In sync",
+      title: "In-sync replicas",
       cell: (one) => {
         const isBehind = one.isr.length < one.replicas.length;
         return h(isBehind ? "b" : "span", {}, one.isr.join(", ") || "none");
       },
     },
-    { title: "Start", number: true, wide: true, cell: (one) => number(one.first ?? 0) },
-    { title: "End", number: true, cell: (one) => number(one.last ?? 0) },
-    { title: "Size", number: true, wide: true, cell: (one) => size(one.bytes ?? 0) },
+    { title: "Start offset", number: true, wide: true, cell: (one) => (one.first === undefined ? "–" : number(one.first)) },
+    { title: "End offset", number: true, cell: (one) => (one.last === undefined ? "–" : number(one.last)) },
+    { title: "Size", number: true, wide: true, sortKey: (one) => one.bytes, cell: (one) => (one.bytes === undefined ? "–" : size(one.bytes)) },
   ];
   const add = (values) =>
     page.act(async () => {
       const request = { name, partitions: Number(values.partitions), request_id: requestId() };
       const { added } = await call("CreatePartitions", request);
-      return `${count(added, "partition")} added.`;
+      return `Added ${count(added, "partition")}.`;
     });
-  const remove = async () => {
-    const question = `Topic ${name} and all its records are deleted on every node.`;
-    if (!(await confirmed(question, "Delete the topic", name))) return;
-    await page.act(async () => {
-      await call("DeleteTopic", { name, request_id: requestId() });
-      page.go("#/topics");
-      return `Topic ${name} is deleted.`;
-    });
-  };
-  const more = { type: "number", min: all.length + 1, required: true };
-  const hint = "Keys move: which partition one goes to follows from their number";
+  const more = { type: "number", min: 1, max: MAX_COUNT, required: true };
+  const hint = "Adding partitions changes which partition a key maps to";
   show(() => [
     table("Partitions", columns, all, { key: (one) => one.partition }),
     page.mayWrite && [
-      h("h2", {}, "Change"),
+      h("h2", {}, "Add partitions"),
       form(
         add,
         h(
           "div",
           { class: "bar" },
-          field("Partitions in all", input("partitions", more), hint),
-          h("button", {}, "Add them"),
+          field("New partition count", input("partitions", more), hint),
+          h("button", {}, "Add partitions"),
         ),
       ),
-      button("Delete the topic…", remove, { class: "danger" }),
     ],
   ]);
   await page.repeat(REFRESH_MS, async () => {
     const { topic } = await known("DescribeTopic", { name });
-    all = topic.partitions;
+    if (!all.length) all = topic.partitions;
     page.draw();
-    const led = all.filter((one) => one.leader_id !== undefined);
-    for (const one of await ends(name, led.map((one) => one.partition))) {
-      Object.assign(all.find((other) => other.partition === one.partition), one);
-    }
+    const led = topic.partitions.filter((one) => one.leader_id !== undefined);
+    const offsets = await ends(name, led.map((one) => one.partition)).finally(() => (all = topic.partitions));
+    for (const one of offsets) Object.assign(all.find((other) => other.partition === one.partition), one);
     page.draw();
   });
 }
 
-const SOURCES = { TOPIC: "this topic", CLUSTER: "the cluster", DEFAULT: "default" };
+const SOURCES = { TOPIC: "topic override", CLUSTER: "cluster", DEFAULT: "default" };
 
 function options(page, name, { options: first }, show) {
   let all = first;
@@ -204,12 +206,11 @@ function options(page, name, { options: first }, show) {
       await call("AlterTopicConfig", { name, ...change, request_id: requestId() });
       all = (await call("DescribeTopic", { name })).options;
       edited = null;
-      return `${Object.keys(change.set ?? {})[0] ?? change.unset[0]} is changed.`;
+      return change.set ? `Updated ${Object.keys(change.set)[0]}.` : `Reset ${change.unset[0]}.`;
     });
   const value = (one) => {
     if (edited !== one.name) {
       const means = meaning(one.name, one.value);
-      if (means === "no bound") return means;
       return [h("code", {}, one.value), means && h("small", {}, ` ${means}`)];
     }
     const save = ({ value }) => alter({ set: { [one.name]: plain(one.name, value) } });
@@ -218,15 +219,27 @@ function options(page, name, { options: first }, show) {
     return form(save, typed, h("small", {}, one.takes), h("div", { class: "bar" }, buttons));
   };
   const change = (one) => [
-    button("Change", edit(one.name), { "aria-label": `Change ${one.name}` }),
+    button("Edit", edit(one.name), { "aria-label": `Edit ${one.name}` }),
     one.source === "TOPIC" &&
       button("Reset", () => alter({ unset: [one.name] }), { "aria-label": `Reset ${one.name}` }),
   ];
   const columns = [
     { title: "Option", cell: (one) => [h("code", {}, one.name), h("small", {}, one.about)] },
-    { title: "Value", cell: value },
-    { title: "Set by", wide: true, cell: (one) => SOURCES[one.source] },
-    page.mayWrite && { title: "Change", cell: change },
+    { title: "Value", sortKey: false, cell: value },
+    { title: "Source", wide: true, cell: (one) => SOURCES[one.source] },
+    page.mayWrite && { title: "Actions", sortKey: false, cell: change },
   ];
-  show(() => table("Options", columns.filter(Boolean), all, { key: (one) => one.name }));
+  const remove = async () => {
+    const question = `Delete topic ${name} and all its records? This cannot be undone.`;
+    if (!(await confirmed(question, "Delete topic", name))) return;
+    await page.act(async () => {
+      await call("DeleteTopic", { name, request_id: requestId() });
+      page.go("#/topics");
+      return `Deleted topic ${name}.`;
+    });
+  };
+  show(() => [
+    table("Configuration", columns.filter(Boolean), all, { key: (one) => one.name }),
+    page.mayWrite && button("Delete topic…", remove, { class: "danger" }),
+  ]);
 }

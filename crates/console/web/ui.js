@@ -1,5 +1,6 @@
 // What the page is built of. Texts of users only ever become text: nothing here parses markup.
 
+import { directions, sortBy, sorted } from "./sort.js";
 import { visible } from "./text.js";
 
 const SVG = "http://www.w3.org/2000/svg";
@@ -21,7 +22,7 @@ function build(element, properties, content) {
 export const h = (name, properties, ...content) =>
   build(document.createElement(name), properties, content);
 
-const svg = (name, properties, ...content) =>
+export const svg = (name, properties, ...content) =>
   build(document.createElementNS(SVG, name), properties, content);
 
 /**
@@ -124,15 +125,17 @@ export const form = (send, ...content) =>
  * A table. A column has a title, and what stands in the cell of a row. `number` is set to the
  * right, `wide` is left out where the screen is narrow.
  */
-export function table(caption, columns, rows, { key, empty = "None." } = {}) {
+export function table(caption, columns, rows, { key, empty = `No ${caption.toLowerCase()}.` } = {}) {
   const kind = ({ number, wide }) => [number && "number", wide && "wide"].filter(Boolean).join(" ");
-  const cell = (name, column, ...content) => {
-    const scope = name === "th" && "col";
-    return h(name, { class: kind(column) || null, scope }, ...content);
+  const heading = (column) => {
+    const isSortable = column.sortKey !== false && rows.length > 1;
+    const title = isSortable ? button(column.title, () => sortBy(columns, column)) : column.title;
+    return h("th", { class: kind(column) || null, scope: "col", "aria-sort": directions.get(column) }, title);
   };
-  const head = h("tr", {}, columns.map((column) => cell("th", column, column.title)));
-  const body = rows.map((row) =>
-    h("tr", { "data-key": key?.(row) }, columns.map((column) => cell("td", column, column.cell(row)))),
+  const cell = (column, row) => h("td", { class: kind(column) || null }, column.cell(row));
+  const head = h("tr", {}, columns.map(heading));
+  const body = sorted(columns, rows).map((row) =>
+    h("tr", { "data-key": key?.(row) }, columns.map((column) => cell(column, row))),
   );
   if (!rows.length) return h("p", { class: "empty" }, empty);
   return h(
@@ -156,9 +159,9 @@ export class List {
   }
 
   /** The part of the rows that is shown, and the controls for the others. */
-  part(rows, text) {
+  part(rows, text, columns) {
     const wanted = this.wanted.toLowerCase();
-    const found = rows.filter((row) => text(row).toLowerCase().includes(wanted));
+    const found = sorted(columns, rows.filter((row) => text(row).toLowerCase().includes(wanted)));
     const last = Math.max(0, Math.ceil(found.length / ROWS) - 1);
     this.page = Math.min(this.page, last);
     const first = this.page * ROWS;
@@ -181,7 +184,7 @@ export class List {
     const controls = h(
       "div",
       { class: "bar" },
-      field(`Find ${this.name}`, find),
+      field(`Filter ${this.name}`, find),
       h("span", { role: "status" }, place, found.length === 1 ? total.slice(0, -1) : total),
       last > 0 && button("Previous", go(this.page - 1), { disabled: this.page === 0 }),
       last > 0 && button("Next", go(this.page + 1), { disabled: this.page === last }),
@@ -201,7 +204,7 @@ export function confirmed(question, action, name) {
     const typed = name && input("typed", { required: true });
     const send = (values) => {
       if (name && values.typed !== name) {
-        typed.setCustomValidity(`Type ${name}`);
+        typed.setCustomValidity(`Type ${name} to confirm`);
         typed.reportValidity();
         typed.oninput = () => typed.setCustomValidity("");
       } else close(true);
@@ -212,30 +215,10 @@ export function confirmed(question, action, name) {
       h("button", { class: "danger" }, action),
       button("Cancel", () => close(false)),
     );
-    const content = form(send, h("p", {}, question), name && field(`Type ${name}`, typed), buttons);
+    const content = form(send, h("p", {}, question), name && field(`Type ${name} to confirm`, typed), buttons);
     const dialog = h("dialog", { "aria-label": action }, content);
     dialog.addEventListener("cancel", () => close(false));
     document.body.append(dialog);
     dialog.showModal();
   });
-}
-
-/** A line through values over time. */
-export function chart(label, points, format) {
-  const [width, height] = [600, 120];
-  const most = Math.max(...points.map(([, value]) => value), 1);
-  const first = points[0][0];
-  const span = Math.max(points.at(-1)[0] - first, 1);
-  const place = ([at, value]) =>
-    `${(((at - first) / span) * width).toFixed(1)},${(height - (value / most) * height).toFixed(1)}`;
-  const line = svg("polyline", { points: points.map(place).join(" ") });
-  const [begin, end] = [format(points[0][1]), format(points.at(-1)[1])];
-  const told = `${label}: ${begin} at first, ${end} now, ${format(most)} at most`;
-  const size = { viewBox: `0 0 ${width} ${height}`, preserveAspectRatio: "none" };
-  return h(
-    "figure",
-    {},
-    h("figcaption", {}, told),
-    svg("svg", { ...size, role: "img", "aria-label": told }, line),
-  );
 }

@@ -100,7 +100,7 @@ class Reader {
     let high = 0;
     for (let shift = 0; ; shift += 7) {
       const byte = this.bytes[this.at++];
-      if (byte === undefined) throw new Error("a message is cut short");
+      if (byte === undefined) throw new Error("The response contains a truncated message.");
       const bits = byte & 127;
       if (shift < 28) low |= bits << shift;
       else if (shift === 28) [low, high] = [low | (bits << 28), bits >> 4];

@@ -5,6 +5,7 @@ from __future__ import annotations
 import pathlib
 import shutil
 import sys
+import tempfile
 import time
 from collections.abc import Callable
 from typing import TypeVar
@@ -69,6 +70,38 @@ class Browser:
     def scheme(self, scheme: str) -> None:
         feature = {"name": "prefers-color-scheme", "value": scheme}
         self.driver.execute_cdp_cmd("Emulation.setEmulatedMedia", {"features": [feature]})
+
+    def time_zone(self, zone: str) -> None:
+        """An empty name restores the system's zone."""
+        self.driver.execute_cdp_cmd("Emulation.setTimezoneOverride", {"timezoneId": zone})
+
+    def download(self, button: str, name: str) -> bytes:
+        with tempfile.TemporaryDirectory() as folder:
+            behavior = {"behavior": "allow", "downloadPath": folder}
+            self.driver.execute_cdp_cmd("Browser.setDownloadBehavior", behavior)
+            self.press(button)
+            file = pathlib.Path(folder, name)
+            return self.until(name, lambda: file.exists() and file.read_bytes())
+
+    def rpc(self, method: str, request: dict, leads: str) -> dict:
+        """Calls the cluster through the page's own client."""
+        script = """
+            const [method, request, leads, done] = arguments;
+            import(new URL("call.js", location)).then(({ call }) => call(method, request, { leads }))
+                .then(done, (error) => done({ error: error.message }));
+        """
+        response = self.driver.execute_async_script(script, method, request, leads)
+        assert "error" not in response, response
+        return response
+
+    def requested_methods(self) -> list[str]:
+        """The RPCs that the page has completed since it was opened."""
+        script = "return performance.getEntriesByType('resource').map((one) => one.name)"
+        urls = self.driver.execute_script(script)
+        return [url.rsplit("/", 1)[1] for url in urls if "/ottla.v1." in url]
+
+    def column(self, number: int) -> list[str]:
+        return [cell.text for cell in self.driver.find_elements(By.XPATH, f"//tr/td[{number}]")]
 
     def open(self, address: str) -> None:
         # A change behind the # alone loads nothing anew.

@@ -2,14 +2,17 @@
 
 from __future__ import annotations
 
+import base64
 import json
 import pathlib
+import random
 import re
 import time
 from collections.abc import Callable
 
 from browser import NARROW, Browser
 from cluster import Cluster
+from proxy import prefixed
 from selenium.webdriver import ActionChains
 from selenium.webdriver.common.keys import Keys
 
@@ -47,32 +50,32 @@ def prepare(cluster: Cluster, directory: pathlib.Path) -> None:
 def looks_at_records(browser: Browser, cluster: Cluster) -> None:
     browser.open(at(cluster))
     browser.press("Topics")
-    browser.fill("Find topics", "ord")
+    browser.fill("Filter topics", "ord")
     browser.press("orders")
     browser.see("Partition/offset", "customer-", '"order": 119')
     browser.until("the newest first", lambda: '"order": 0,' not in browser.text())
     while '"order": 0,' not in browser.text():
-        browser.press("More")
-        browser.see_no_more("Reading…")
-    browser.press("Show")
+        browser.press("Load more")
+        browser.see_no_more("Loading…")
+    browser.press("Show records")
     # JSON is laid out, and no number is rounded.
     first = '//div[@class="records"]/details[1]'
     browser.find(f"{first}/summary", "a record").click()
     browser.see('  "total": 12345678901234567890,', SCRIPT, "<b>119</b>", "JSON")
     browser.check("record")
-    browser.choose("Show", "From an offset")
+    browser.choose("Position", "From an offset")
     browser.fill("Offset", "5")
     browser.choose("Partition", "1")
-    browser.press("Show", within="//form")
+    browser.press("Show records")
     browser.see("1/5")
     assert "1/4\n" not in browser.text()
-    browser.choose("Show", "From a time")
+    browser.choose("Position", "From a time")
     browser.fill("Time", "1h")
-    browser.press("Show", within="//form")
+    browser.press("Show records")
     browser.see('"order": 0,')
     browser.fill("Time", "soon")
-    browser.press("Show", within="//form")
-    browser.see("soon is no time")
+    browser.press("Show records")
+    browser.see('Invalid time "soon"')
     groups = json.loads(cluster.run("group", "list", "--format", "json"))
     assert groups["groups"] == [], "looking makes no group"
 
@@ -102,14 +105,14 @@ def searches(browser: Browser, cluster: Cluster) -> None:
     lines[7] += " NEEDLE"
     cluster.run("produce", "long", text="\n".join(lines))
     browser.open(at(cluster, "topics/long"))
-    browser.fill("With this text", "needle")
+    browser.fill("Contains", "needle")
     browser.field("Ignore case").click()
-    browser.press("Show", within="//form")
+    browser.press("Show records")
     browser.see("1 record found", "line 7 ")
     # All of them: it can be stopped.
-    browser.fill("With this text", "line")
-    browser.press("Show", within="//form")
-    browser.see("not searched to the end")
+    browser.fill("Contains", "line")
+    browser.press("Show records")
+    browser.see("search incomplete")
 
 
 def stops_a_search(browser: Browser, cluster: Cluster) -> None:
@@ -120,12 +123,12 @@ def stops_a_search(browser: Browser, cluster: Cluster) -> None:
     cluster.run("cluster", "config", "--set", "client_quotas=console:consumer_byte_rate=1000000")
     try:
         browser.open(at(cluster, "topics/slow"))
-        browser.fill("With this text", "nowhere")
-        browser.press("Show", within="//form")
+        browser.fill("Contains", "nowhere")
+        browser.press("Show records")
         browser.see("0 records found, ", "% searched")
         browser.press("Stop")
-        browser.see("0 records found, not searched to the end")
-        browser.press("More")
+        browser.see("0 records found, search incomplete")
+        browser.press("Continue search")
         browser.see("% searched")
     finally:
         cluster.run("cluster", "config", "--unset", "client_quotas")
@@ -138,37 +141,37 @@ def follows_a_group(browser: Browser, cluster: Cluster) -> None:
         browser.open(at(cluster, "groups"))
         browser.until("the group", lambda: "stable 1 0" in browser.row("billing"))
         browser.press("billing")
-        browser.see("0 records behind", "orders/0", "It has 1 member")
-        browser.press("Show what would be set")
-        browser.see("Would be", "again")
-        browser.press("Set these offsets")
+        browser.see("Lag: 0 records", "orders/0", "has 1 active member")
+        browser.press("Preview")
+        browser.see("New offset", "replayed")
+        browser.press("Apply new offsets")
         browser.see("GROUP_NOT_EMPTY")
         browser.check("group")
     finally:
         member.terminate()
         member.wait()
-    browser.see("It has no members")
-    browser.press("Show what would be set")
-    browser.press("Set these offsets")
-    browser.see("3 offsets set", "records behind, the oldest written")
+    browser.see("no active members")
+    browser.press("Preview")
+    browser.press("Apply new offsets")
+    browser.see("3 offsets reset", "The oldest unread record is")
 
 
 def sends_dead_letters_back(browser: Browser, cluster: Cluster) -> None:
     browser.open(at(cluster, "queues"))
     browser.until("12 dead letters", lambda: browser.row("mails").endswith("12"))
     browser.press("mails")
-    browser.see("12 jobs could not be done", "0 jobs waiting")
+    browser.see("12 jobs dead-lettered", "0 jobs waiting")
     browser.check("queue")
     # Those of another cause are not passed over for good.
-    browser.fill("Only with this cause", "spam")
-    browser.press("Send them back")
-    browser.see("0 jobs sent back")
-    browser.fill("Only with this cause", "is <b>full</b>")
-    browser.press("Send them back")
-    browser.see("12 jobs sent back", "12 jobs waiting")
+    browser.fill("Failure cause contains", "spam")
+    browser.press("Redrive dead letters")
+    browser.see("0 jobs redriven")
+    browser.fill("Failure cause contains", "is <b>full</b>")
+    browser.press("Redrive dead letters")
+    browser.see("12 jobs redriven", "12 jobs waiting")
     # Each goes once.
-    browser.press("Send them back")
-    browser.see("0 jobs sent back")
+    browser.press("Redrive dead letters")
+    browser.see("0 jobs redriven")
     assert cluster.run("queue", "redrive", "mails").startswith("0 jobs")
     browser.press("mails-dead")
     browser.see("hello 3")
@@ -179,8 +182,8 @@ def sends_dead_letters_back(browser: Browser, cluster: Cluster) -> None:
     forged = ["--header", "ottla-failure-topic=not-mails", "--header", "ottla-failure-group=mails"]
     cluster.run("produce", "mails-dead", *forged, text="pay\n")
     browser.open(at(cluster, "queues/mails"))
-    browser.press("Send them back")
-    browser.see("1 job sent back", "13 jobs waiting")
+    browser.press("Redrive dead letters")
+    browser.see("1 job redriven", "13 jobs waiting")
     assert cluster.run("consume", "not-mails", "--until", "end") == ""
 
 
@@ -188,7 +191,7 @@ def makes_a_topic(browser: Browser, cluster: Cluster) -> None:
     """By keyboard alone."""
     browser.open(at(cluster, "topics"))
     browser.see("many-00")
-    browser.tab_to("Find topics")
+    browser.tab_to("Filter topics")
     browser.keys("many-5")
     browser.see("10 topics")
     browser.keys(Keys.BACKSPACE * 6)
@@ -200,13 +203,13 @@ def makes_a_topic(browser: Browser, cluster: Cluster) -> None:
     browser.keys(Keys.ENTER)
     browser.tab_to("Name")
     browser.keys("made-here", Keys.TAB, "2", Keys.ENTER)
-    browser.see("Topic made-here is created", "What happens to old records")
-    browser.tab_to("Change retention.ms")
+    browser.see("Created topic made-here", "cleanup.policy")
+    browser.tab_to("Edit retention.ms")
     browser.keys(Keys.ENTER)
     # It is where one types, and what is there is chosen.
     browser.keys("2d", Keys.ENTER)
-    browser.see("retention.ms is changed")
-    browser.until("its source", lambda: "this topic" in browser.text())
+    browser.see("Updated retention.ms")
+    browser.until("its source", lambda: "topic override" in browser.text())
     assert "172800000" in cluster.run("topic", "describe", "made-here", "--format", "json")
     browser.check("options")
 
@@ -215,28 +218,32 @@ def writes_while_a_node_is_killed(browser: Browser, cluster: Cluster) -> None:
     browser.open(at(cluster, "topics/made-here/write"))
     browser.fill("Key", "alice")
     browser.fill("Value", SCRIPT)
-    browser.fill("Headers", "source: by hand")
+    browser.press("Add header")
+    browser.fill("Header 1 name", "app:source")
+    browser.fill("Header 1 value", " by hand")
     browser.check("write")
     # Not the node that shows the page.
     cluster.kill(2)
-    browser.press("Write it")
-    browser.see("Written to partition")
+    browser.press("Produce record")
+    browser.see("Produced to partition")
     browser.press("Records")
     browser.see("alice", SCRIPT)
     browser.find('//div[@class="records"]/details[1]/summary', "the record").click()
     browser.see("by hand")
-    browser.press("Send it again…")
-    browser.press("Write it")
+    browser.press("Resend…")
+    browser.press("Produce record")
     browser.see("at offset 1")
     read = cluster.run("consume", "made-here", "--until", "end", "--format", "json")
     records = [json.loads(line) for line in read.splitlines()]
     told = [(one["partition"], one["key"], one["value"], one["headers"]) for one in records]
     assert len(told) == 2 and told[0] == told[1], told
-    assert told[0][1:3] == ("alice", SCRIPT), told
+    assert told[0][1:] == ("alice", SCRIPT, [{"name": "app:source", "value": " by hand"}]), told
 
 
 def stored(cluster: Cluster, topic: str) -> list[dict]:
-    lines = cluster.run("consume", topic, "--until", "end", "--format", "json").splitlines()
+    output = cluster.run("consume", topic, "--until", "end", "--format", "json")
+    # str.splitlines would also split at Unicode line separators inside values.
+    lines = output.encode().splitlines()
     fields = ["partition", "key", "value", "headers"]
     return [{name: record[name] for name in fields} for record in map(json.loads, lines)]
 
@@ -247,8 +254,8 @@ def open_resend_form(browser: Browser, cluster: Cluster, topic: str, record: dic
     cluster.run("produce", topic, "--partition", "3", "--input", "json", text=json.dumps(record))
     browser.open(at(cluster, f"topics/{topic}"))
     browser.find('//div[@class="records"]/details[1]/summary', "the record").click()
-    browser.press("Send it again…")
-    browser.see("As the one at offset 0 of partition 3")
+    browser.press("Resend…")
+    browser.see("Copy of partition 3, offset 0")
 
 
 def resends_the_same_bytes(browser: Browser, cluster: Cluster) -> None:
@@ -265,8 +272,8 @@ def resends_the_same_bytes(browser: Browser, cluster: Cluster) -> None:
     for number, record in enumerate(records):
         topic = f"resent-{number}"
         open_resend_form(browser, cluster, topic, record)
-        browser.press("Write it")
-        browser.see("Written to partition")
+        browser.press("Produce record")
+        browser.see("Produced to partition")
         found = stored(cluster, topic)
         assert found == [record | {"partition": 3}] * 2, found
     browser.check("resend")
@@ -275,12 +282,12 @@ def resends_the_same_bytes(browser: Browser, cluster: Cluster) -> None:
 def edits_before_resending(browser: Browser, cluster: Cluster) -> None:
     open_resend_form(browser, cluster, "edited", {"key": "old", "value": None})
     browser.fill("Value", "new")
-    browser.press("Write it")
-    browser.see("Written to partition 3 at offset 1")
+    browser.press("Produce record")
+    browser.see("Produced to partition 3 at offset 1")
     # A new key goes where the default partitioner puts it.
     browser.fill("Key", "c3")
-    browser.press("Write it")
-    browser.see("Written to partition 5")
+    browser.press("Produce record")
+    browser.see("Produced to partition 5")
     found = {(one["key"], one["value"]) for one in stored(cluster, "edited")}
     assert found == {("old", None), ("old", "new"), ("c3", "new")}, found
 
@@ -289,22 +296,22 @@ def starts_with_an_empty_form(browser: Browser, cluster: Cluster) -> None:
     open_resend_form(browser, cluster, "private", {"key": "k", "value": "secret"})
     for topic in ["orders", "private"]:
         browser.press("Topics")
-        browser.fill("Find topics", topic)
+        browser.fill("Filter topics", topic)
         browser.press(topic)
-        browser.press("Write")
+        browser.press("Produce")
         assert browser.field("Value").get_attribute("value") == "", topic
 
 
 def writes_a_typed_key(browser: Browser, cluster: Cluster) -> None:
     cluster.run("topic", "create", "typed", "--partitions", "1")
     browser.open(at(cluster, "topics/typed/write"))
-    browser.press("Write it")
+    browser.press("Produce record")
     browser.see("at offset 0")
     browser.fill("Key", "alice")
-    browser.press("Write it")
+    browser.press("Produce record")
     browser.see("at offset 1")
-    browser.field("Without a key").click()
-    browser.press("Write it")
+    browser.field("Null key").click()
+    browser.press("Produce record")
     browser.see("at offset 2")
     keys = [one["key"] for one in stored(cluster, "typed")]
     assert keys == [None, "alice", None], keys
@@ -314,9 +321,9 @@ def writes_once_per_double_click(browser: Browser, cluster: Cluster) -> None:
     cluster.run("topic", "create", "clicked", "--partitions", "1")
     browser.open(at(cluster, "topics/clicked/write"))
     browser.fill("Value", "double")
-    button = browser.find('//button[.="Write it"]', "the button")
+    button = browser.find('//button[.="Produce record"]', "the button")
     ActionChains(browser.driver).double_click(button).perform()
-    browser.see("Written to partition")
+    browser.see("Produced to partition")
     # The second click of a slow double click arrives after the response.
     second = "arguments[0].dispatchEvent(new MouseEvent('click', arguments[1]))"
     browser.driver.execute_script(second, button, {"detail": 2, "bubbles": 1, "cancelable": 1})
@@ -339,52 +346,246 @@ def asks_how_the_cluster_is(browser: Browser, cluster: Cluster) -> None:
     browser.check("cluster")
     cluster.freeze(3)
     try:
-        browser.see("Unhealthy", "Node 3: fenced", "No answer from node 3")
-        browser.press("What to do")
+        browser.see("Unhealthy", "Node 3: fenced", "No response from node 3")
+        browser.press("Runbook")
         browser.see("ottla cluster info")
     finally:
         cluster.thaw(3)
-    browser.press("Cluster")
+    browser.press("Overview")
     browser.see("Healthy")
 
 
 def prepares_access(browser: Browser, cluster: Cluster) -> None:
     browser.open(at(cluster, "access"))
-    browser.see("Access control is off")
-    browser.press("Create or change a user")
-    form = '//details[summary="Create or change a user"]'
+    browser.see("Access control is disabled")
+    browser.press("Create or update a user")
+    form = '//details[summary="Create or update a user"]'
     browser.fill("Name", "alice")
     browser.fill("Password", "correct horse")
-    browser.press("Save", within=form)
-    browser.see("User alice is saved")
-    browser.press("Create or change a user")
+    browser.press("Save user", within=form)
+    browser.see("Saved user alice")
+    browser.press("Create or update a user")
     browser.press("Add an ACL")
     browser.fill("User", "alice")
     browser.choose("Operation", "read")
-    browser.fill("Name", "orders")
-    browser.press("Add it")
-    browser.see("The ACL is added")
+    browser.fill("Resource name", "orders")
+    browser.press("Add ACL")
+    browser.see("Added the ACL")
     browser.press("Add an ACL")
-    browser.press("Check what a user may do")
+    browser.press("Check a user's access")
     browser.fill("User", "alice")
     browser.choose("Operation", "write")
-    browser.fill("Name", "orders")
+    browser.fill("Resource name", "orders")
     browser.press("Check")
-    browser.see("No: ")
+    browser.see("Denied: ")
     browser.press("Set a quota")
-    browser.fill("Client id", "batch")
-    browser.fill("Writes, bytes/s", "5MB")
-    browser.press("Set it")
-    browser.see("The quota of batch is set", "5,000,000")
+    browser.fill("Client ID", "batch")
+    browser.fill("Produce (bytes/s)", "5MB")
+    browser.press("Save quota")
+    browser.see("Saved the quota for batch", "5,000,000")
     browser.check("access")
 
 
 def sees_how_the_lag_went(browser: Browser, cluster: Cluster) -> None:
     """Nodes take a sample each minute."""
     browser.open(at(cluster, "groups/billing"))
-    line = "Records behind in the last hour: .* at most"
+    line = r"Lag in the last hour \(records\): .* now, peak"
     browser.until("a line", lambda: re.search(line, browser.text()), patience=150)
     browser.check("lag")
+
+
+def arbitrary_records() -> list[dict]:
+    """Every byte value, every ASCII character, and mixes of characters that forms tend to alter."""
+    generator = random.Random(7)
+    tricky = ["\r", "\n", "\t", " ", ":", "\0", "\x85", "\xa0", "\u2028", "\ufeff", "é", "😀", "a"]
+    samples = [bytes(range(256)), bytes(range(128)), b"\xed\xa0\x80", b"\n\n x \n", b"\t x "]
+    samples += ["".join(generator.choices(tricky, k=3)).encode() for _ in range(7)]
+    fields = [{"base64": base64.b64encode(sample).decode()} for sample in samples]
+    return [{"key": one, "value": one, "headers": [{"name": one, "value": one}]} for one in fields]
+
+
+def produce_json(cluster: Cluster, topic: str, records: list[dict]) -> None:
+    cluster.run("topic", "create", topic, "--partitions", "1")
+    cluster.run("produce", topic, "--input", "json", text="\n".join(map(json.dumps, records)))
+
+
+def resends_arbitrary_bytes(browser: Browser, cluster: Cluster) -> None:
+    records = arbitrary_records()
+    produce_json(cluster, "arbitrary", records)
+    browser.open(at(cluster, "topics/arbitrary"))
+    for offset in range(len(records)):
+        browser.find(f'//details[@data-key="0/{offset}"]/summary', "the record").click()
+        browser.press("Resend…")
+        browser.press("Produce record")
+        browser.see(f"at offset {len(records) + offset}.")
+        browser.press("Records")
+    found = stored(cluster, "arbitrary")
+    assert found == found[: len(records)] * 2, found
+
+
+def edits_headers(browser: Browser, cluster: Cluster) -> None:
+    headers = [{"name": name, "value": value} for name, value in ["a1", "b\0", "c3"]]
+    open_resend_form(browser, cluster, "headers", {"key": "k", "value": "v", "headers": headers})
+    browser.fill("Header 3 value", "x: y")
+    browser.press("Remove header 1")
+    browser.press("Produce record")
+    browser.see("Produced to")
+    assert stored(cluster, "headers")[1]["headers"] == [headers[1], {"name": "c", "value": "x: y"}]
+
+
+def exports_records(browser: Browser, cluster: Cluster) -> None:
+    nulls = {"key": "", "value": None, "headers": [{"name": "h", "value": None}]}
+    records = [*arbitrary_records(), nulls]
+    produce_json(cluster, "exported", records)
+    browser.open(at(cluster, "topics/exported"))
+    lines = browser.download(f"Export {len(records)} records", "exported.jsonl")
+    consumed = cluster.run("consume", "exported", "--until", "end", "--format", "json").encode()
+    assert list(map(json.loads, lines.splitlines())) == list(map(json.loads, consumed.splitlines()))
+    cluster.run("topic", "create", "imported", "--partitions", "1")
+    cluster.run("produce", "imported", "--input", "json", text=lines)
+    assert stored(cluster, "imported") == stored(cluster, "exported")
+
+
+def shows_a_long_header(browser: Browser, cluster: Cluster) -> None:
+    trace = {"name": "trace", "value": "at frame\n" * 100 + "root cause"}
+    produce_json(cluster, "traced", [{"value": "v", "headers": [trace]}])
+    browser.open(at(cluster, "topics/traced"))
+    browser.find('//details[@data-key="0/0"]/summary', "the record").click()
+    browser.see("Header trace", "root cause")
+
+
+def parses_or_rejects_offsets(browser: Browser, cluster: Cluster) -> None:
+    produce_json(cluster, "counted", [{"value": f"n{number}."} for number in range(1010)])
+    browser.open(at(cluster, "topics/counted?from=offset&at=1,000"))
+    browser.see("10 records loaded", "n1000.")
+    for typed in ["1.000", "1,00", "0,100", "1e3", "0x10", "-1", "1 000", "9007199254740993"]:
+        browser.fill("Offset", typed)
+        browser.press("Show records")
+        browser.see(f'Invalid offset "{typed}"')
+    browser.open(at(cluster, "topics/counted?partition=1"))
+    browser.see("The topic has no partition 1")
+
+
+def parses_or_rejects_times(browser: Browser, cluster: Cluster) -> None:
+    understood = {
+        "2026-12-24": "2026-12-24 00:00:00.000",
+        "2026-12-24 00:00": "2026-12-24 00:00:00.000",
+        "2026-07-01 08:09:10.5": "2026-07-01 08:09:10.500",
+        "2026-12-24T00:00Z": "2026-12-23 19:00:00.000",
+        "2026-11-01 01:30-05:00": "2026-11-01 01:30:00.000",
+    }
+    rejected = ["01.12.2026", "12/01/2026", "2026", "2026-02-30", "2026-12-24 24:00", "1.5h", "1M"]
+    # The clock skips the first time and repeats the second.
+    rejected += ["2026-03-08 02:30", "2026-11-01 01:30", "0026-01-01", "2026-01-01 00:00+99:00"]
+    browser.time_zone("America/New_York")
+    try:
+        browser.open(at(cluster, "topics/mails?from=time&at=1h"))
+        expected = {
+            typed: f"Starting at {shown} (America/New_York)" for typed, shown in understood.items()
+        }
+        expected |= {typed: f'Invalid time "{typed}"' for typed in rejected}
+        for typed, message in expected.items():
+            browser.fill("Time", typed)
+            browser.press("Show records")
+            browser.see(message)
+    finally:
+        browser.time_zone("")
+
+
+def names_an_open_transaction(browser: Browser, cluster: Cluster) -> None:
+    cluster.run("topic", "create", "blocked", "--partitions", "1")
+    browser.open(at(cluster, "topics/blocked"))
+    browser.see("No committed records")
+    transaction = {"transactional_id": "checkout-7"}
+    started = browser.rpc("InitTransactions", transaction | {"timeout_ms": 120_000}, "transaction")
+    transaction["producer"] = started["producer"]
+    write = {"topic": "blocked", "records": {"records": [{"value": [120]}]}}
+    browser.rpc("Produce", transaction | write, "blocked/0")
+    cluster.run("produce", "blocked", text="one\ntwo\nthree\n")
+    browser.press("Show records")
+    browser.see("offsets 0 to 3 are hidden until an open transaction (checkout-7) ends")
+    browser.choose("Position", "Live tail")
+    browser.press("Show records")
+    browser.see("Waiting for new records", "checkout-7")
+    browser.rpc("EndTransaction", transaction | {"commit": False}, "transaction")
+    browser.see("Showing the latest 3 records", "three")
+    browser.see_no_more("open transaction")
+
+
+def previews_an_offset_reset(browser: Browser, cluster: Cluster) -> None:
+    produce_json(cluster, "rewound", [{"value": "v"}] * 1500)
+    cluster.run("consume", "rewound", "--group", "rewinder", "--from", "start", "--until", "end")
+    browser.open(at(cluster, "topics/rewound"))
+    browser.press("Consumers")
+    browser.until("only its group", lambda: browser.column(1) == ["rewinder"])
+    browser.check("consumers")
+    browser.press("rewinder")
+    for choice, label, typed, message in [
+        ("Time", "Time", "01.12.2026", "Invalid time"),
+        ("Offset", "Offset", "1e3", "Invalid offset"),
+        ("Offset", "Offset", "2000", "2,000 is out of range"),
+        ("Shift by N records", "Records", "-1,000", "1,000 replayed"),
+    ]:
+        browser.choose("Reset to", choice)
+        browser.fill(label, typed)
+        # An edit discards the previous preview.
+        browser.see_no_more("Apply new offsets")
+        browser.press("Preview")
+        browser.see(message)
+    browser.press("Apply new offsets")
+    browser.see("Lag: 1,000 records")
+
+
+def sees_totals_and_throughput(browser: Browser, cluster: Cluster) -> None:
+    def tile(name: str) -> str:
+        return browser.find(f'//dt[.="{name}"]/../dd', name).text
+
+    cluster.run("topic", "create", "a", "b", "--partitions", "2")
+    browser.open(at(cluster))
+    browser.until("the totals", lambda: (tile("Topics"), tile("Partitions")) == ("2", "4"))
+    assert tile("Version") in cluster.run("--version")
+    browser.until("an idle cluster", lambda: tile("Throughput").endswith(" B/s"))
+    cluster.run("produce", "a", text=f"{'.' * 1000}\n" * 500)
+    browser.until("traffic", lambda: tile("Throughput").endswith(" kB/s"))
+    browser.see("Consumer lag (records): 0 now, peak 0")
+    browser.check("overview")
+
+
+def sorts_topics(browser: Browser, cluster: Cluster) -> None:
+    cluster.run("topic", "create", "wide", "--partitions", "10", "--replication-factor", "1")
+    browser.open(at(cluster, "topics"))
+    # The order applies to all pages, and compares numbers as numbers.
+    browser.press("Partitions")
+    browser.until("the largest first", lambda: browser.column(1)[0] == "wide")
+    browser.press("Partitions")
+    browser.until("the smallest first", lambda: browser.column(2)[0] == "1")
+    assert set(browser.requested_methods()) == {"ListTopics"}
+    browser.fill("Filter topics", "mails")
+    browser.press("Load sizes")
+    browser.until("the size", lambda: re.search(r" \d+ [\d.]+ k?B$", browser.row("mails")))
+    browser.check("topics")
+
+
+def keeps_a_quota_on_invalid_input(browser: Browser, cluster: Cluster) -> None:
+    browser.open(at(cluster, "access"))
+    browser.press("Set a quota")
+    # Set after the page has loaded.
+    cluster.run("cluster", "config", "--set", "client_quotas=other:request_rate=70")
+    browser.fill("Client ID", "etl")
+    for typed, message in [("2,000", "Saved"), ("1.5MB", "Invalid rate"), ("1 mb", '"1 mb"')]:
+        browser.fill("Produce (bytes/s)", typed)
+        browser.press("Save quota")
+        browser.see(message)
+    browser.open(at(cluster, "access"))
+    assert "2,000" in browser.row("etl") and browser.row("other").endswith("70")
+
+
+def works_under_a_path_prefix(browser: Browser, cluster: Cluster) -> None:
+    with prefixed(cluster.pages[1], "/tools/ottla") as url:
+        browser.open(f"{url}/console/#/topics/mails")
+        browser.see("hello 3")
+        browser.open(f"{url}/console/#/runbooks/OttlaBrokerFenced")
+        browser.see("ottla cluster info")
 
 
 def only_looks(browser: Browser, cluster: Cluster) -> None:
@@ -414,8 +615,8 @@ def logs_in(browser: Browser, cluster: Cluster) -> None:
     browser.see("0 topics")
     browser.press("Create a topic")
     browser.fill("Name", "secured")
-    browser.press("Create it")
-    browser.see("Topic secured is created")
+    browser.press("Create topic")
+    browser.see("Created topic secured")
     browser.size(NARROW)
     browser.press("Log out admin")
     browser.see("Password")
@@ -437,13 +638,25 @@ OPEN: list[Story] = [
     starts_with_an_empty_form,
     writes_a_typed_key,
     writes_once_per_double_click,
+    resends_arbitrary_bytes,
+    edits_headers,
+    exports_records,
+    shows_a_long_header,
+    parses_or_rejects_offsets,
+    parses_or_rejects_times,
+    names_an_open_transaction,
+    previews_an_offset_reset,
+    sorts_topics,
+    works_under_a_path_prefix,
     writes_while_a_node_is_killed,
     asks_how_the_cluster_is,
     prepares_access,
+    keeps_a_quota_on_invalid_input,
     sees_how_the_lag_went,
 ]
 
 OTHERS: list[tuple[Story, list[str], dict[str, str]]] = [
+    (sees_totals_and_throughput, [], {}),
     (only_looks, [], {"OTTLA_CONSOLE_WRITES": "false"}),
     (logs_in, ["--secure"], {}),
 ]

@@ -1,0 +1,116 @@
+// Cluster totals and their recent history. Each refresh makes a fixed number of requests per node.
+
+import { everywhere, known } from "./call.js";
+import { chart } from "./chart.js";
+import { number, size } from "./text.js";
+import { h } from "./ui.js";
+
+/** @typedef {import("./chart.js").Point} Point */
+/** @typedef {{header: {node_id: number}, version: string, data_directories: {path: string, log_bytes?: number}[]}} NodeInfo */
+/** @typedef {{answers: NodeInfo[], silent: number[]}} Nodes */
+
+const HISTORY_MS = 15 * 60_000;
+
+/** Producers write in batches, so the rate is averaged over several refreshes. */
+const RATE_WINDOW_MS = 15_000;
+
+/**
+ * @template T
+ * @param {T[]} all
+ * @param {(one: T) => number} value
+ */
+const sum = (all, value) => all.reduce((total, one) => total + value(one), 0);
+
+/**
+ * @param {Point[]} series
+ * @param {number} value
+ */
+function record(series, value) {
+  series.push([Date.now(), value]);
+  while (series[0][0] < Date.now() - HISTORY_MS) series.shift();
+}
+
+/**
+ * Sums a field over all nodes. A partial sum would mislead, so any failure gives `undefined`.
+ * @param {string} method
+ * @param {(response: any) => number} value
+ */
+async function clusterTotal(method, value) {
+  const found = await everywhere(method).catch(() => undefined);
+  const total = found?.silent.length === 0 ? sum(found.answers, value) : NaN;
+  return Number.isNaN(total) ? undefined : total;
+}
+
+/** @param {number} bytes */
+const perSecond = (bytes) => `${size(bytes)}/s`;
+
+export class Overview {
+  /** @type {Record<string, number | undefined>} */
+  totals = {};
+  /** @type {{at: number, sizes: number[]}[]} */
+  window = [];
+  /** @type {Point[]} */
+  rates = [];
+  /** @type {Point[]} */
+  lags = [];
+
+  /**
+   * No RPC reports traffic, so throughput is the growth of the logs.
+   * @param {Nodes} nodes
+   */
+  sample({ answers, silent }) {
+    const at = Date.now();
+    const sizes = answers.flatMap((node) => node.data_directories.map((one) => one.log_bytes ?? NaN));
+    const stored = silent.length ? NaN : sum(sizes, Number);
+    const last = this.window.at(-1)?.sizes;
+    // Retention or a missing node makes the difference meaningless.
+    const grew = last?.length === sizes.length && sizes.every((bytes, index) => bytes >= last[index]);
+    this.window = grew ? this.window.filter((one) => one.at >= at - RATE_WINDOW_MS) : [];
+    const [first] = this.window;
+    this.window.push({ at, sizes });
+    const rate = first ? ((stored - sum(first.sizes, Number)) * 1000) / (at - first.at) : NaN;
+    if (Number.isFinite(rate)) record(this.rates, rate);
+    Object.assign(this.totals, { stored, rate });
+  }
+
+  async loadTotals() {
+    const [listed, groups, lag, jobs] = await Promise.all([
+      known("ListTopics").catch(() => undefined),
+      clusterTotal("ListGroups", (node) => node.groups.length),
+      clusterTotal("DescribeLag", (node) => (node.left_out ? NaN : sum(node.partitions, (one) => one.records))),
+      clusterTotal("ListShareGroups", (node) => sum(node.groups, (one) => one.ready + one.unread)),
+    ]);
+    const all = /** @type {{topics: {name: string, partitions: number}[]} | undefined} */ (listed)?.topics;
+    const topics = all?.filter((topic) => !topic.name.startsWith("__"));
+    const partitions = topics && sum(topics, (topic) => topic.partitions);
+    Object.assign(this.totals, { topics: topics?.length, partitions, groups, lag, jobs });
+    if (lag !== undefined) record(this.lags, lag);
+  }
+
+  /** @param {Nodes} nodes */
+  view({ answers }) {
+    /** @type {(value?: number, format?: (value: number) => string) => string} */
+    const shown = (value, format = number) => (value === undefined || Number.isNaN(value) ? "–" : format(value));
+    const { topics, partitions, groups, lag, jobs, stored, rate } = this.totals;
+    const tiles = {
+      Version: [...new Set(answers.map((node) => node.version))].join(", "),
+      Topics: shown(topics),
+      Partitions: shown(partitions),
+      "Log size": shown(stored, size),
+      Throughput: shown(rate, perSecond),
+      Groups: shown(groups),
+      "Consumer lag": shown(lag),
+      "Waiting jobs": shown(jobs),
+    };
+    const tile = (/** @type {string[]} */ [name, value]) => h("div", {}, h("dt", {}, name), h("dd", {}, value));
+    return [
+      h("dl", { class: "tiles" }, Object.entries(tiles).map(tile)),
+      h(
+        "div",
+        { class: "charts" },
+        chart("Throughput (log growth, all replicas)", this.rates, perSecond),
+        chart("Consumer lag (records)", this.lags, number),
+      ),
+    ];
+  }
+}
