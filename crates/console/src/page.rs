@@ -41,6 +41,7 @@ const FILES: &[(&str, &str, &str)] = files! {
     "records.js": SCRIPT,
     "runbook.js": SCRIPT,
     "schema.js": SCRIPT,
+    "schemas.js": SCRIPT,
     "sort.js": SCRIPT,
     "text.js": SCRIPT,
     "topics.js": SCRIPT,
@@ -113,7 +114,8 @@ mod tests {
 
     #[test]
     fn page_is_small_and_imports_resolve() {
-        let texts = FILES.iter().map(|(_, _, text)| *text).chain([INDEX]);
+        let eager = FILES.iter().filter(|(path, ..)| *path != "/console/schemas.js");
+        let texts = eager.map(|(_, _, text)| *text).chain([INDEX]);
         let bytes: usize = texts.map(|text| gzip(text).expect("gzip").len()).sum();
         assert!(bytes <= MAX_PAGE_BYTES, "{bytes} bytes");
         for (path, _, text) in FILES {

@@ -37,6 +37,7 @@ class Page {
     this.query = query;
     this.signal = this.ended.signal;
     this.mayWrite = !settings.read_only;
+    this.hasSchemas = settings.schemas;
   }
 
   /** From now on this is the content. */

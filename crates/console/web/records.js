@@ -87,6 +87,7 @@ export class Records {
     const when = from === "time" ? parseTime(at, Date.now()) : null;
     const offset = from === "offset" ? parseInteger(at, "offset") : null;
     if (when !== null) this.origin = `Starting at ${time(when)} (${timeZone()}).`;
+    if (this.page.hasSchemas) this.schemas = await import("./schemas.js");
     const places = await ends(this.topic, chosen);
     const deleted = offset === null ? [] : places.filter(({ first }) => first > offset);
     this.origin ??= deleted.map((one) => `Partition ${one.partition} starts at offset ${number(one.first)}.`).join(" ");
@@ -198,6 +199,7 @@ export class Records {
   }
 
   view() {
+    this.schemas?.decode(this.topic, this.found, () => this.page.draw());
     const isLive = this.wanted.from === "live";
     const goOn = () => this.page.act(() => (this.wanted.text ? this.search() : this.more()));
     const isSearching = this.progress !== undefined;
@@ -253,6 +255,12 @@ export class Records {
     );
   }
 
+  /** A key or value that was decoded with its schema, as the bytes of its JSON. */
+  json(bytes) {
+    const json = this.schemas?.decoded.get(bytes)?.json;
+    return json && new TextEncoder().encode(json);
+  }
+
   record(record) {
     const { partition, offset, key, value } = record;
     const id = `${partition}/${offset}`;
@@ -268,8 +276,8 @@ export class Records {
       {},
       h("span", { class: "place" }, id),
       h("time", {}, time(record.timestamp_ms)),
-      h("span", { class: "key" }, summaryOf(key)),
-      h("span", { class: "value" }, summaryOf(value)),
+      h("span", { class: "key" }, summaryOf(this.json(key) ?? key)),
+      h("span", { class: "value" }, summaryOf(this.json(value) ?? value)),
     );
     const detail = this.open.has(id) && this.detail(record, id);
     return h("details", { "data-key": id, ontoggle: toggle }, summary, h("div", {}, detail));
@@ -307,14 +315,16 @@ export class Records {
 
   part(name, bytes, id) {
     if (!bytes) return h("p", {}, `${name}: null`);
-    const { kind, whole } = shown(bytes);
+    const [json, error] = [this.json(bytes), this.schemas?.decoded.get(bytes)?.error];
+    const { kind, whole } = shown(json ?? bytes);
     const isCut = whole.length > LONG && !this.whole.has(id);
     const all = () => {
       this.whole.add(id);
       this.page.draw();
     };
     return [
-      h("h2", {}, `${name} `, h("small", {}, `${kind}, ${size(bytes.length)}`)),
+      h("h2", {}, `${name} `, h("small", {}, `${json ? "decoded with its schema" : kind}, ${size(bytes.length)}`)),
+      error && h("p", { class: "warn" }, `Cannot decode: ${error}`),
       h("pre", { tabindex: 0, "aria-label": name }, isCut ? `${whole.slice(0, LONG)}…` : whole),
       isCut && button("Show all", all),
     ];

@@ -33,6 +33,10 @@ impl AvroSchema {
     }
 
     pub(crate) fn decode(&self, mut payload: &[u8]) -> anyhow::Result<String> {
+        // Confluent's serializers write this type without its length.
+        if matches!(self.root, Schema::Bytes) {
+            return json::to_string(|out| STANDARD.encode(payload).serialize(out));
+        }
         let all = self.references.iter().chain([&self.root]);
         let resolved = ResolvedSchema::new_with_schemata(all.collect())?;
         let names = resolved.get_names().clone();

@@ -10,6 +10,7 @@ import re
 import time
 from collections.abc import Callable
 
+import registry
 from browser import NARROW, Browser
 from cluster import Cluster
 from proxy import prefixed
@@ -588,6 +589,15 @@ def works_under_a_path_prefix(browser: Browser, cluster: Cluster) -> None:
         browser.see("ottla cluster info")
 
 
+def decodes_with_schemas(browser: Browser, cluster: Cluster) -> None:
+    values = ["\0\0\0\0\1\x08lamp", "\0\0\0\0\2raw", "plain"]
+    produce_json(cluster, "avro", [{"value": value} for value in values])
+    browser.open(at(cluster, "topics/avro"))
+    browser.see('{"item":"lamp"}', "plain")
+    browser.find('//details[@data-key="0/1"]/summary', "the record").click()
+    browser.see("Cannot decode: schema 2", "404", "raw")
+
+
 def only_looks(browser: Browser, cluster: Cluster) -> None:
     """Without access control, and without `dev` or an option that says otherwise."""
     cluster.run("topic", "create", "orders")
@@ -657,6 +667,7 @@ OPEN: list[Story] = [
 
 OTHERS: list[tuple[Story, list[str], dict[str, str]]] = [
     (sees_totals_and_throughput, [], {}),
+    (decodes_with_schemas, [], {"OTTLA_SCHEMA_REGISTRY_URL": registry.start()}),
     (only_looks, [], {"OTTLA_CONSOLE_WRITES": "false"}),
     (logs_in, ["--secure"], {}),
 ]
