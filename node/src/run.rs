@@ -137,7 +137,7 @@ impl Node {
             proxy_hosts: self.config.console_hosts.clone(),
             requires_certificate: self.config.console_requires_certificate(),
         });
-        let console = console.map(Console::router).unwrap_or_default();
+        let console = console.map_or_else(ottla_console::disabled, Console::router);
         let connections = Connections::new(connection_limits(&self.config));
         let changes = Arc::new(Changes::default());
         let metrics = Metrics::new(&self, Arc::clone(&connections), Arc::clone(&changes));

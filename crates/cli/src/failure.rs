@@ -81,8 +81,9 @@ fn told(error: &anyhow::Error) -> String {
 fn advice(error: &ClientError) -> Option<&'static str> {
     Some(match error.reason() {
         None if matches!(error.reason_name(), "CONNECT_FAILED" | "DISCONNECTED" | "NO_ANSWER") => {
-            "is the cluster running, and --bootstrap (or OTTLA_BOOTSTRAP) one of its addresses? \
-             With TLS, pass --tls-ca; if a node rejects a client certificate, its log says why"
+            "is the cluster running? --bootstrap (or OTTLA_BOOTSTRAP) must name a gRPC port, such as \
+             7401, not the Kafka port. With TLS, pass --tls-ca; if a node rejects a client \
+             certificate, its log says why"
         }
         None => return None,
         Some(R::UnknownTopic) if error.api().is_some_and(|api| api.metadata.contains_key(NOW)) => {

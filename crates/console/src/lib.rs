@@ -84,6 +84,13 @@ impl Console {
     }
 }
 
+/// The routes of a node without the console.
+pub fn disabled() -> Router {
+    let hint =
+        get(|| async { (StatusCode::NOT_FOUND, "the console is off; set `console = true`\n") });
+    Router::new().route("/", hint.clone()).route("/console/", hint)
+}
+
 /// Admits the calls that the page may make.
 async fn admit(State(guard): State<Arc<Guard>>, request: Request, next: Next) -> Response {
     let kind = request.headers().get(header::CONTENT_TYPE);

@@ -18,6 +18,7 @@ use futures::stream::{self, StreamExt};
 use held::Held;
 use ottla_cli::flags::{each_once, key_value};
 use ottla_cli::output::{self, Format, table};
+use ottla_client::v1::ErrorReason as R;
 use ottla_client::{Client, NewTopic, TopicDescription, v1};
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
@@ -68,6 +69,10 @@ pub(crate) struct Create {
     #[arg(long = "config", value_name = "KEY=VALUE", value_parser = key_value)]
     configs: Vec<(String, String)>,
 
+    /// Skip topics that already exist, whatever their settings. JSON output lists only new topics.
+    #[arg(long)]
+    if_not_exists: bool,
+
     /// Validate the request without creating anything.
     #[arg(long)]
     dry_run: bool,
@@ -116,7 +121,10 @@ pub(crate) async fn run(command: Command) -> anyhow::Result<ExitCode> {
         Command::Create(args) => {
             let mut all = Vec::new();
             for topic in new_topics(&args)? {
-                let topic = admin.create_topic(topic).await?;
+                let topic = match admin.create_topic(topic).await {
+                    Err(error) if args.if_not_exists && error.is(R::TopicAlreadyExists) => continue,
+                    result => result?,
+                };
                 if format == Format::Text {
                     output::line(&created(&topic, args.dry_run))?;
                 }

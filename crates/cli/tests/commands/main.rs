@@ -274,6 +274,7 @@ fn failures_are_named_and_change_nothing() {
         assert!(told.contains(reason), "{args:?}: {told}");
         assert!(output.stdout.is_empty(), "{args:?}: diagnostics are not results");
     }
+    assert!(dev.ok(&["topic", "create", "t", "--if-not-exists"], b"").is_empty());
     assert!(dev.ok(&["consume", "t", "--until", "end"], b"").is_empty());
     let topics: Value =
         serde_json::from_slice(&dev.ok(&["topic", "list", "--format", "json"], b"")).expect("JSON");
