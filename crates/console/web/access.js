@@ -118,11 +118,11 @@ export async function access(page, settings) {
     { title: "Host", wide: true, cell: (one) => one.host || "*" },
     page.mayWrite && { title: "Actions", sortKey: false, cell: (one) => button("Remove…", revoke(one)) },
   ];
-  const about = () => [
-    field("User", input("user", { required: true })),
-    field("Operation", select("operation", choices("AclOperation"))),
-    field("Resource type", select("kind", choices("ResourceKind"))),
-    field("Resource name", input("name", { required: true })),
+  const about = (id) => [
+    field("User", input("user", { id: `${id}-user`, required: true })),
+    field("Operation", select("operation", choices("AclOperation"), "", { id: `${id}-operation` })),
+    field("Resource type", select("kind", choices("ResourceKind"), "", { id: `${id}-kind` })),
+    field("Resource name", input("name", { id: `${id}-name`, required: true })),
   ];
 
   const limit = (values) =>
@@ -176,7 +176,7 @@ export async function access(page, settings) {
           "Add an ACL",
           form(
             allow,
-            about(),
+            about("acl"),
             field("Pattern", select("pattern", choices("AclPattern"))),
             field("Permission", select("permission", choices("AclPermission"), "ALLOW")),
             field("Host", input("host"), "Leave empty for any host"),
@@ -185,7 +185,7 @@ export async function access(page, settings) {
         ),
       section(
         "Check a user's access",
-        form(check, about(), h("div", { class: "bar" }, h("button", {}, "Check")), h("p", { role: "status" }, answer)),
+        form(check, about("check"), h("div", { class: "bar" }, h("button", {}, "Check")), h("p", { role: "status" }, answer)),
       ),
       h("h2", {}, "Quotas"),
       h("p", {}, "Each node enforces quotas separately, per client ID."),

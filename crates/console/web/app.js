@@ -100,6 +100,7 @@ class Page {
   say(text, kind = "good") {
     const said = h("p", { class: kind }, text);
     document.getElementById("said").replaceChildren(...(text ? [said] : []));
+    said.scrollIntoView({ block: "nearest" });
   }
 
   go(address) {

@@ -137,7 +137,7 @@ export async function group(page, name) {
     page.act(async () => {
       const offsets = plan.offsets.map(({ topic, partition, offset }) => ({ topic, partition, offset }));
       await call("CommitOffsets", { group: name, offsets }, { leads });
-      plan = null;
+      discard();
       await load();
       return `${count(offsets.length, "offset")} reset.`;
     });
@@ -167,12 +167,14 @@ export async function group(page, name) {
       to = event.target.value;
       discard();
     };
+    const members = described.members.length;
+    const warning = `The group has ${count(members, "active member")}. Stop all consumers before resetting offsets.`;
     const label = { time: "Time", offset: "Offset", by: "Records" }[to];
     const hint = { time: timeHint(), by: "A negative number moves back" }[to];
     return [
       h("h2", {}, "Reset offsets"),
-      described.members.length > 0 &&
-        h("p", { class: "warn" }, `The group has ${count(described.members.length, "active member")}. Stop all consumers before resetting offsets.`),
+      // Optional content has a fixed slot, or its appearance would rebuild and reset the form.
+      h("div", {}, members > 0 && h("p", { class: "warn" }, warning)),
       form(
         prepare,
         h(
@@ -207,7 +209,7 @@ export async function group(page, name) {
     const since = oldest(lags) ? ` The oldest unread record is ${age(oldest(lags))} old.` : "";
     return [
       h("p", {}, `State: ${STATES[described.state] ?? "unknown"}. Lag: ${behind}.${since}`),
-      records.length > 1 && isMeasured && chart("Lag in the last hour (records)", records, number),
+      h("div", {}, records.length > 1 && isMeasured && chart("Lag in the last hour (records)", records, number)),
       table("Partitions", partitions, rows(), { key: (one) => `${one.topic}/${one.partition}` }),
       table("Members", members, described.members, { key: (one) => one.member_id, empty: "The group has no active members." }),
       page.mayWrite && described.offsets.length > 0 && seek(),

@@ -108,9 +108,8 @@ export class Records {
 
   async findBlocked(places) {
     this.blocked = places.filter(({ stable, last }) => stable < last);
-    if (!this.blocked.length) return;
     // The warning stands without the IDs, which the user may lack permission to list.
-    this.transactions = await openTransactions(this.topic).catch(() => null);
+    if (this.blocked.length) this.transactions = await openTransactions(this.topic).catch(() => null);
     this.page.draw();
   }
 
@@ -174,18 +173,17 @@ export class Records {
 
   async follow() {
     this.say("Waiting for new records…");
+    let polls = 0;
     await this.page.repeat(LIVE_MS, async () => {
       const pieces = await each(this.cursors, async (cursor) => {
         const records = await this.read(cursor.partition, cursor.low, END);
         if (records.length) cursor.low = records.at(-1).offset + 1;
         return records.map((record) => ({ ...record, partition: cursor.partition }));
       });
-      if (this.blocked.length) await this.findBlocked(await ends(this.topic, this.blocked.map((one) => one.partition)));
-      this.page.draw();
       const records = pieces.flat().sort((one, other) => other.timestamp_ms - one.timestamp_ms);
-      if (!records.length) return;
       this.found = [...records, ...this.found].slice(0, MOST);
-      this.say(`Showing the latest ${count(this.found.length, "record")}`);
+      if (records.length) this.say(`Showing the latest ${count(this.found.length, "record")}`);
+      if (++polls % 5 === 0) await this.findBlocked(await ends(this.topic, this.cursors.map((one) => one.partition)));
     });
   }
 

@@ -385,6 +385,10 @@ def prepares_access(browser: Browser, cluster: Cluster) -> None:
     browser.press("Save quota")
     browser.see("Saved the quota for batch", "5,000,000")
     browser.check("access")
+    browser.press("Remove…")
+    browser.see("allow alice to read topic orders")
+    browser.press("Remove ACL")
+    browser.see("Removed the ACL", "No ACLs found")
 
 
 def sees_how_the_lag_went(browser: Browser, cluster: Cluster) -> None:
@@ -567,6 +571,16 @@ def sorts_topics(browser: Browser, cluster: Cluster) -> None:
     browser.check("topics")
 
 
+def deletes_a_topic(browser: Browser, cluster: Cluster) -> None:
+    cluster.run("topic", "create", "obsolete", "--partitions", "1")
+    browser.open(at(cluster, "topics/obsolete/options"))
+    browser.press("Delete topic…")
+    browser.fill("Type obsolete to confirm", "obsolete")
+    browser.press("Delete topic")
+    browser.see("Deleted topic obsolete")
+    assert "obsolete" not in cluster.run("topic", "list")
+
+
 def keeps_a_quota_on_invalid_input(browser: Browser, cluster: Cluster) -> None:
     browser.open(at(cluster, "access"))
     browser.press("Set a quota")
@@ -657,6 +671,7 @@ OPEN: list[Story] = [
     names_an_open_transaction,
     previews_an_offset_reset,
     sorts_topics,
+    deletes_a_topic,
     works_under_a_path_prefix,
     writes_while_a_node_is_killed,
     asks_how_the_cluster_is,
