@@ -105,6 +105,7 @@ fn the_client_guide_cites_existing_tests() {
 fn pages() -> Vec<(PathBuf, String)> {
     let docs = std::fs::read_dir(root().join("docs")).expect("docs");
     let docs = docs.map(|entry| entry.expect("a directory entry").path());
+    let docs = docs.filter(|path| path.is_file());
     let top = ["README.md", "CHANGELOG.md", "CONTRIBUTING.md", "SECURITY.md", "bench/README.md"];
     let pages = docs.chain(top.map(|name| root().join(name)));
     pages.map(|path| (path.clone(), read(path))).collect()

@@ -12,7 +12,7 @@ use serde::ser::{Error as _, Serialize, Serializer};
 
 /// The memory for one decoded record.
 const MAX_ALLOCATION_BYTES: usize = 64 * 1024 * 1024;
-const MAX_DEPTH: usize = 64;
+const MAX_DEPTH: usize = 128;
 /// Formatting a decimal takes quadratic time.
 const MAX_DECIMAL_BITS: u64 = 4096;
 
@@ -135,7 +135,7 @@ mod tests {
     use super::*;
 
     fn decode(schema: &str, payload: &[u8]) -> anyhow::Result<String> {
-        AvroSchema::parse(schema, &[])?.decode(payload)
+        crate::stack::isolated(|| AvroSchema::parse(schema, &[])?.decode(payload))
     }
 
     #[test]

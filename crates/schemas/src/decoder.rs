@@ -5,6 +5,7 @@ use crate::frame::{SchemaId, split_id};
 use crate::json;
 use crate::protobuf::{self, ProtobufSchema};
 use crate::registry::{Registry, Source, Unreachable};
+use crate::stack::isolated;
 use anyhow::{anyhow, bail, ensure};
 use std::collections::HashMap;
 use std::time::{Duration, Instant};
@@ -58,7 +59,7 @@ impl Decoder {
             Some((id, rest)) => (id, rest, Some(data)),
             None => split_id(data).map(|(id, rest)| (id, rest, None))?,
         };
-        let json = self.schema(id).and_then(|schema| schema.decode(rest, payload));
+        let json = self.schema(id).and_then(|schema| isolated(|| schema.decode(rest, payload)));
         Some(json.map_err(|error| format!("schema {id}: {error:#}")))
     }
 
@@ -76,7 +77,7 @@ impl Decoder {
     fn load(&mut self, id: SchemaId) {
         let source = self.registry.fetch(id);
         let bytes = ENTRY_BYTES + source.as_ref().map_or(0, Source::bytes);
-        let schema = source.and_then(Schema::parse).map_err(|error| {
+        let schema = source.and_then(|it| isolated(|| Schema::parse(it))).map_err(|error| {
             // A parser's message may quote the whole schema.
             let message = format!("{error:#}").chars().take(ENTRY_BYTES / 2).collect();
             let failure = Failure { message, at: Instant::now() };

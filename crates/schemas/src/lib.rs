@@ -7,6 +7,7 @@ mod frame;
 mod json;
 mod protobuf;
 mod registry;
+mod stack;
 
 pub use decoder::Decoder;
 pub use frame::{KEY_HEADER, VALUE_HEADER};

@@ -119,7 +119,7 @@ fn a_directory_that_is_away_takes_only_its_own_partitions_offline() {
                 fs::create_dir(path).expect("creates");
                 fs::write(path.join(META), "{").expect("writes");
             },
-            "garbage",
+            "is corrupt",
         ),
     ];
     for (harm, expected) in harms {
