@@ -402,6 +402,9 @@ impl NodeConfig {
             );
         }
         self.check_listeners()?;
+        if let Some(host) = self.console_hosts.iter().find(|host| host.contains('/')) {
+            return invalid("console_hosts", format!("expected HOST or HOST:PORT, not `{host}`"));
+        }
         if let Some(Err(error)) = self.schema_registry_url.as_deref().map(ottla_schemas::check_url)
         {
             return invalid("schema_registry_url", error.to_string());

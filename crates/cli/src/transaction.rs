@@ -47,7 +47,7 @@ pub(crate) async fn run(command: Command) -> anyhow::Result<ExitCode> {
         Command::Describe(args) => describe(&args).await?,
         Command::Abort(args) => {
             args.connection.client().await?.admin().abort_transaction(&args.id).await?;
-            let text = || format!("no transaction of {} is open", printable(&args.id));
+            let text = || format!("aborted any open transaction of {}", printable(&args.id));
             args.connection.format.print(text, || json!({ "aborted": args.id }))?;
         }
     }

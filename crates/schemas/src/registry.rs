@@ -71,7 +71,10 @@ impl std::fmt::Display for Unreachable {
 pub fn check_url(url: &str) -> anyhow::Result<()> {
     ensure!(!url.contains('@'), "the registry's URL must not contain credentials; use a file");
     let is_http = |url: http::Uri| matches!(url.scheme_str(), Some("http" | "https"));
-    ensure!(url.parse().is_ok_and(is_http), "expected a URL such as http://localhost:8081");
+    ensure!(
+        url.parse().is_ok_and(is_http),
+        "expected a registry URL such as http://localhost:8081"
+    );
     Ok(())
 }
 
@@ -83,6 +86,8 @@ impl Registry {
     pub fn new(url: &str, credentials: Option<&Path>, ca: Option<&Path>) -> anyhow::Result<Self> {
         check_url(url)?;
         let basic = |file: &Path| {
+            // Without the path, which may be the password itself.
+            ensure!(file.exists(), "the registry's credentials must be the path of a file");
             let line = ottla_input::first_line(file).map_err(|error| anyhow!(error))?;
             ensure!(line.contains(':'), "{}: expected USER:PASSWORD", file.display());
             Ok(format!("Basic {}", STANDARD.encode(line)))

@@ -612,6 +612,18 @@ def decodes_with_schemas(browser: Browser, cluster: Cluster) -> None:
     browser.see("Cannot decode: schema 2", "404", "raw")
 
 
+def decodes_only_for_readers(browser: Browser, cluster: Cluster) -> None:
+    browser.open(at(cluster).replace("http:", "https:").replace("127.0.0.1", "localhost"))
+    call = """
+        const [headers, done] = arguments;
+        const body = JSON.stringify({ topic: "avro", items: [{ data: "AAAAAAECeA==" }] });
+        fetch("decode", { method: "POST", headers, body }).then((response) => done(response.status));
+    """
+    login = base64.b64encode(f"admin:{cluster.password}".encode()).decode()
+    assert browser.driver.execute_async_script(call, {}) == 403
+    assert browser.driver.execute_async_script(call, {"authorization": f"Basic {login}"}) == 200
+
+
 def only_looks(browser: Browser, cluster: Cluster) -> None:
     """Without access control, and without `dev` or an option that says otherwise."""
     cluster.run("topic", "create", "orders")
@@ -680,9 +692,11 @@ OPEN: list[Story] = [
     sees_how_the_lag_went,
 ]
 
+SCHEMAS = {"OTTLA_SCHEMA_REGISTRY_URL": registry.start()}
 OTHERS: list[tuple[Story, list[str], dict[str, str]]] = [
     (sees_totals_and_throughput, [], {}),
-    (decodes_with_schemas, [], {"OTTLA_SCHEMA_REGISTRY_URL": registry.start()}),
+    (decodes_with_schemas, [], SCHEMAS),
+    (decodes_only_for_readers, ["--secure"], SCHEMAS),
     (only_looks, [], {"OTTLA_CONSOLE_WRITES": "false"}),
     (logs_in, ["--secure"], {}),
 ]

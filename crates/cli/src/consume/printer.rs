@@ -67,7 +67,9 @@ impl<W: Write> Printer<W> {
         record: &Record,
     ) -> anyhow::Result<Enough> {
         let out = &mut self.out;
-        let decoded = self.decoder.as_mut().map(|decoder| schemas::decode(decoder, record));
+        // A key that is not printed must cause neither requests nor errors.
+        let key = record.key.as_ref().filter(|_| !matches!(self.shape, Shape::Raw));
+        let decoded = self.decoder.as_mut().map(|decoder| schemas::decode(decoder, key, record));
         let as_text = |decoded: Option<_>| {
             let replace = |it| Cow::Owned(schemas::replaced(topic, partition, record, it));
             decoded.map_or(Cow::Borrowed(record), replace)

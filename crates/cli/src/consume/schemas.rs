@@ -1,5 +1,6 @@
 //! Decodes keys and values with a schema registry.
 
+use bytes::Bytes;
 use ottla_client::Record;
 use ottla_schemas::{Decoder, KEY_HEADER, Registry, VALUE_HEADER};
 use std::path::PathBuf;
@@ -28,12 +29,12 @@ impl SchemaArgs {
 /// For `key` and `value`: the JSON or the reason for its absence, if it has a schema.
 pub(crate) type Decoded = [(&'static str, Option<Result<String, String>>); 2];
 
-pub(super) fn decode(decoder: &mut Decoder, record: &Record) -> Decoded {
-    [("key", KEY_HEADER, &record.key), ("value", VALUE_HEADER, &record.value)].map(
+pub(super) fn decode(decoder: &mut Decoder, key: Option<&Bytes>, record: &Record) -> Decoded {
+    [("key", KEY_HEADER, key), ("value", VALUE_HEADER, record.value.as_ref())].map(
         |(part, name, data)| {
             let header = record.headers.iter().rfind(|header| header.name == name);
             let header = header.and_then(|header| header.value.as_deref());
-            (part, data.as_ref().and_then(|data| decoder.decode(data, header)))
+            (part, data.and_then(|data| decoder.decode(data, header)))
         },
     )
 }
