@@ -45,6 +45,8 @@ fn generate(out: &Path) -> Result<(), Error> {
     tonic_prost_build::configure()
         // Payloads travel as `Bytes`: a batch is shared from the socket to the log without a copy.
         .bytes(".")
+        // Released with these traits, which prost omits once a message has a list of messages.
+        .type_attribute(".ottla.v1.ClusterNode", "#[derive(Eq, Hash)]")
         .out_dir(out)
         .compile_fds(descriptors)?;
     Ok(())

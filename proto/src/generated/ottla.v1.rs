@@ -1339,6 +1339,7 @@ pub struct DataDirectory {
     #[prost(uint64, optional, tag = "11")]
     pub log_bytes: ::core::option::Option<u64>,
 }
+#[derive(Eq, Hash)]
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ClusterNode {
     #[prost(uint64, tag = "1")]
