@@ -126,9 +126,9 @@ async fn bench_consume_names_what_is_repeated_and_changed() -> anyhow::Result<()
     let output = Command::new(binary()?).arg("bench").args(&consume).output()?;
     let told = String::from_utf8_lossy(&output.stderr);
     assert!(!output.status.success(), "{told}");
-    assert!(told.contains("0 records lost, 1 repeated, 1 changed"), "{told}");
+    assert!(told.contains("0 records lost, 1 duplicated, 1 modified"), "{told}");
     let shown = String::from_utf8_lossy(&output.stdout);
-    assert!(shown.contains("1 repeated, 1 changed"), "{shown}");
+    assert!(shown.contains("1 duplicated, 1 modified"), "{shown}");
     Ok(())
 }
 

@@ -117,15 +117,24 @@ impl fmt::Display for Break {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Lost { author, from, to } => {
-                write!(f, "{} records of writer {} lost, from {from} on", to - from, author.writer)
+                write!(
+                    f,
+                    "{} records of writer {} lost, starting at sequence {from}",
+                    to - from,
+                    author.writer
+                )
             }
             Self::Repeated { author, sequence } => {
-                write!(f, "record {sequence} of writer {} repeated, or late", author.writer)
+                write!(
+                    f,
+                    "record {sequence} of writer {} duplicated or out of order",
+                    author.writer
+                )
             }
             Self::Changed { author, sequence } => {
-                write!(f, "record {sequence} of writer {} changed", author.writer)
+                write!(f, "record {sequence} of writer {} modified", author.writer)
             }
-            Self::Foreign => f.write_str("a record that no writer wrote"),
+            Self::Foreign => f.write_str("a record that this benchmark did not write"),
         }
     }
 }
@@ -167,7 +176,7 @@ impl Found {
         let Self { lost, repeated, changed, .. } = self;
         ensure!(
             self.is_intact(),
-            "{lost} records lost, {repeated} repeated, {changed} changed: {}",
+            "{lost} records lost, {repeated} duplicated, {changed} modified: {}",
             self.told.join("; ")
         );
         Ok(())
@@ -188,8 +197,8 @@ impl Found {
     pub(super) fn text(&self) -> String {
         let Self { good, lost, repeated, changed, foreign, .. } = self;
         format!(
-            "{good} records good, {lost} lost, {repeated} repeated, {changed} changed; {foreign} \
-             of others"
+            "{good} records verified, {lost} lost, {repeated} duplicated, {changed} modified; \
+             {foreign} from other producers"
         )
     }
 
@@ -250,7 +259,7 @@ impl Verifier {
     pub(super) fn ended(&mut self, author: Author, written: u64) {
         let next = self.expected.get(&author).map_or(0, |(next, _)| *next);
         if next < written {
-            self.broke("its end", &Break::Lost { author, from: next, to: written });
+            self.broke("end of log", &Break::Lost { author, from: next, to: written });
         }
     }
 
@@ -309,7 +318,10 @@ mod tests {
         let all = written(10);
         let gap = read(&[&all[..4], &all[7..]].concat(), 10);
         assert_eq!(counts(&gap), (6, 3, 0, 0));
-        assert_eq!(gap.told, ["partition 3, offset 4: 3 records of writer 1 lost, from 4 on"]);
+        assert_eq!(
+            gap.told,
+            ["partition 3, offset 4: 3 records of writer 1 lost, starting at sequence 4"]
+        );
         assert_eq!(counts(&read(&all[2..], 10)), (7, 2, 0, 0));
         assert_eq!(counts(&read(&all[..9], 10)), (9, 1, 0, 0));
         assert_eq!(counts(&read(&[], 10)), (0, 10, 0, 0));

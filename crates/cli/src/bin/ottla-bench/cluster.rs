@@ -156,7 +156,7 @@ impl LocalCluster {
             {
                 return Ok(node);
             }
-            ensure!(Instant::now() < deadline, "no controller for {PATIENCE:?}");
+            ensure!(Instant::now() < deadline, "no controller was elected within {PATIENCE:?}");
             sleep(LOOK_INTERVAL).await;
         }
     }
@@ -194,7 +194,10 @@ impl LocalCluster {
             if wanted(&seen) {
                 return Ok(Instant::now());
             }
-            ensure!(Instant::now() < deadline, "no {what} after {PATIENCE:?}: {seen:?}");
+            ensure!(
+                Instant::now() < deadline,
+                "timed out waiting for {what} after {PATIENCE:?}: {seen:?}"
+            );
             sleep(LOOK_INTERVAL).await;
         }
     }

@@ -132,7 +132,7 @@ impl CaughtUp {
         let Self { took, read, processor } = self;
         format!(
             "catch up   {} records/s, {:.1} MB/s; {} MB in {} s\n\
-             processor  {} s, {} s/GB\n\
+             CPU time   {} s, {} s/GB\n\
              integrity  {}",
             self.records_per_second(),
             per_second(read.bytes, *took) as f64 / 1e6,
@@ -171,7 +171,7 @@ impl Report {
 impl Figures for Report {
     fn text(&self) -> String {
         let mut lines = vec![format!(
-            "{} partitions, {} replicas each, on {} nodes and {} processors",
+            "{} partitions, {} replicas each, on {} nodes and {} CPUs",
             self.topic["partitions"],
             self.topic["replication_factor"],
             self.topic["nodes"],

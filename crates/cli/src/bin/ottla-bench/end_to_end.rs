@@ -139,10 +139,10 @@ impl Live {
         let Self { written, read, .. } = self;
         format!(
             "live       {} records/s over {} s\n\
-             read       {} after due\n\
-             acked      {} after due\n\
-             sent late  {}\n\
-             records    {} sent, {} acknowledged, {} failed, {} due and not sent\n\
+             read       {}, from the scheduled time\n\
+             acked      {}, from the scheduled time\n\
+             send delay {}\n\
+             records    {} sent, {} acknowledged, {} failed, {} scheduled but not sent\n\
              integrity  {}",
             self.records_per_second(),
             seconds(self.job.window.duration()),
@@ -181,7 +181,7 @@ impl Report {
 impl Figures for Report {
     fn text(&self) -> String {
         format!(
-            "{} partitions, {} replicas each, on {} nodes and {} processors\n{}\n\
+            "{} partitions, {} replicas each, on {} nodes and {} CPUs\n{}\n\
              memory     {}",
             self.topic["partitions"],
             self.topic["replication_factor"],

@@ -31,7 +31,7 @@ impl Spread {
 /// The same as one line of text.
 pub(super) fn spread_text(what: &str, times: &[Duration]) -> String {
     let Spread { p50, p99, max } = Spread::of(times);
-    format!("{what}: p50 {p50} ms, p99 {p99} ms, longest {max} ms ({})", times.len())
+    format!("{what}: p50 {p50} ms, p99 {p99} ms, max {max} ms ({} samples)", times.len())
 }
 
 pub(super) fn spread(times: &[Duration]) -> Value {
@@ -78,7 +78,7 @@ pub(super) fn percentiles(latencies: &Histogram<u64>) -> Value {
 pub(super) fn percentiles_text(latencies: &Histogram<u64>) -> String {
     let at = |quantile| quantile_ms(latencies, quantile);
     format!(
-        "p50 {} ms, p90 {} ms, p99 {} ms, p99.9 {} ms, longest {} ms of {}",
+        "p50 {} ms, p90 {} ms, p99 {} ms, p99.9 {} ms, max {} ms ({} samples)",
         at(0.5),
         at(0.9),
         at(0.99),

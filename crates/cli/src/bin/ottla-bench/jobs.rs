@@ -107,7 +107,9 @@ async fn work(client: Client, topic: String, seen: Arc<Seen>) -> anyhow::Result<
     let mut jobs = client.work_queue(topic).at_once(1).open();
     while let Some(job) = jobs.next().await? {
         let due = job.value.as_deref().and_then(|value| value.first_chunk());
-        seen.note(u64::from_be_bytes(*due.context("a job of another program")?))?;
+        seen.note(u64::from_be_bytes(
+            *due.context("received a job that this benchmark did not send")?,
+        ))?;
         job.accept().await?;
     }
     Ok(())
@@ -222,9 +224,9 @@ impl Report {
 impl Figures for Report {
     fn text(&self) -> String {
         format!(
-            "{} workers, {} partitions, {} replicas each, on {} nodes and {} processors\n\
+            "{} workers, {} partitions, {} replicas each, on {} nodes and {} CPUs\n\
              accepted   {} jobs/s over {} s\n\
-             received   {} after due\n\
+             received   {}, from the scheduled time\n\
              memory     {}",
             self.work["workers"],
             self.topic["partitions"],

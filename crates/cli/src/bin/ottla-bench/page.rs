@@ -52,12 +52,12 @@ pub(super) fn of(title: &str, text: &str, json: &Value, points: &[Point]) -> Pag
         lines: vec![("records", line(|point| point.records))],
     };
     let latency = Chart {
-        title: "Latency of what came in each second",
+        title: "Latency in each one-second interval",
         unit: "ms",
         lines: vec![
-            ("half within", line(|point| point.p50)),
-            ("99 % within", line(|point| point.p99)),
-            ("longest", line(|point| point.max)),
+            ("p50", line(|point| point.p50)),
+            ("p99", line(|point| point.p99)),
+            ("max", line(|point| point.max)),
         ],
     };
     let json = serde_json::to_string_pretty(json).unwrap_or_default();

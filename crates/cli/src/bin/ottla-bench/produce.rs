@@ -89,7 +89,7 @@ impl Report {
         let acknowledged = written.counts.records;
         ensure!(
             !bed.is_own || load.acks_nothing() || in_the_log >= acknowledged,
-            "{acknowledged} records were acknowledged, and {in_the_log} are there"
+            "{acknowledged} records were acknowledged, but the log contains {in_the_log}"
         );
         Ok(Self {
             topic: bed.json(),
@@ -132,14 +132,15 @@ impl Figures for Report {
         let counts = &written.counts;
         let failures = counts.failed.iter().map(|(reason, count)| format!(", {reason} {count}"));
         format!(
-            "{} partitions, {} replicas each, on {} nodes and {} processors; records of {} bytes, \
+            "{} partitions, {} replicas each, on {} nodes and {} CPUs; records of {} bytes, \
              acks={}\n\
              written    {} records/s, {:.1} MB/s over {} s\n\
              latency    {}\n\
-             sent late  {}\n\
-             records    {} sent, {} acknowledged, {} failed{}, {} in doubt, {} due and not sent; \
+             send delay {}\n\
+             records    {} sent, {} acknowledged, {} failed{}, {} in doubt, {} scheduled but \
+             not sent; \
              {} in the log\n\
-             processor  {} s, {} s/GB; {} s of them this program\n\
+             CPU time   {} s, {} s/GB; client {} s\n\
              memory     {}",
             self.topic["partitions"],
             self.topic["replication_factor"],

@@ -122,7 +122,7 @@ impl Readers {
         while let Some(ended) = {
             let left = deadline.saturating_duration_since(Instant::now());
             let ended = timeout(left, self.tasks.join_next()).await;
-            ended.with_context(|| format!("not everything was read within {PATIENCE:?}"))?
+            ended.with_context(|| format!("not all records were read within {PATIENCE:?}"))?
         } {
             let mut verifier = ended.context("a reader failed")??;
             let partition = verifier.partition();
@@ -157,9 +157,9 @@ impl Task {
                 return Ok(self.verifier);
             }
             let batch = tokio::select! {
-                batch = self.reader.next_batch() => batch?.context("reading has no end")?,
+                batch = self.reader.next_batch() => batch?.context("the reader stopped early")?,
                 changed = self.goal.changed() => {
-                    changed.context("nobody wants it any more")?;
+                    changed.context("the result channel closed")?;
                     continue;
                 }
             };

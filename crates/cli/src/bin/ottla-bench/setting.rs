@@ -7,7 +7,7 @@ use serde_json::Value;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
-/// The flags of all of them.
+/// Flags shared by all benchmarks.
 #[derive(clap::Args, Clone, Debug)]
 pub(super) struct Setting {
     /// Directory for the nodes' files; must be empty. Default: a temporary directory. In both

@@ -15,7 +15,7 @@ use serde_json::{Value, json};
 use std::path::Path;
 use std::time::Duration;
 
-/// The flags that say where to.
+/// Flags that select the cluster and topic.
 #[derive(clap::Args, Clone, Debug)]
 pub(super) struct Target {
     /// Benchmark this cluster instead of starting a local one. OTTLA_BOOTSTRAP and profiles are
@@ -93,7 +93,7 @@ impl Target {
         }
         let deleted = bed.client.admin().delete_topic(&bed.topic).await;
         let loaded = loaded?;
-        deleted.with_context(|| format!("cannot delete {}, which is to go", bed.topic))?;
+        deleted.with_context(|| format!("cannot delete the temporary topic {}", bed.topic))?;
         Ok(loaded)
     }
 
@@ -212,7 +212,7 @@ pub(super) fn memory_text(memory: &Value) -> String {
         .collect();
     let client = megabytes(&memory["client_peak_bytes"]);
     format!(
-        "{}{}this program {client} MB at most",
+        "{}{}client {client} MB (peak)",
         nodes.join(", "),
         if nodes.is_empty() { "" } else { ", " }
     )

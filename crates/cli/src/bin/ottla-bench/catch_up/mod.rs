@@ -102,7 +102,7 @@ impl Bench<'_> {
             self.cluster.create_topic(name, partitions).await?;
         }
         self.cluster
-            .until("leader of every partition", |seen| seen.accepting == 2 * partitions)
+            .until("a leader for every partition", |seen| seen.accepting == 2 * partitions)
             .await?;
         // The controller keeps running, as it decides about ISRs.
         let controller = self.cluster.controller().await?;
@@ -159,7 +159,7 @@ impl Bench<'_> {
     /// has found the leaders.
     async fn follows(&self, node: u64) -> anyhow::Result<Instant> {
         let replicas = 3 * 2 * self.args.partitions;
-        let what = format!("replica that follows on node {node}");
+        let what = format!("the replicas on node {node} to start fetching");
         let all = |seen: &Seen| seen.silent == 0 && seen.in_touch == replicas;
         self.cluster.until(&what, all).await
     }

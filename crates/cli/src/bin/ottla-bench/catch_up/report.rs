@@ -55,12 +55,12 @@ impl Figures for Report {
 
     fn text(&self) -> String {
         format!(
-            "{} MB missed, {} partitions, on 3 nodes and {} processors; {} records a second \
-             meanwhile, acks=all\n\
-             caught up  in {} s: {} MB/s; it followed {} s after its start\n\
-             floor      in {} s: {} MB/s; {} of it\n\
+            "{} MB missed, {} partitions, on 3 nodes and {} CPUs; background load {} records/s, \
+             acks=all\n\
+             caught up  in {} s: {} MB/s; replication began {} s after the node started\n\
+             floor      in {} s: {} MB/s; catch-up reached {} of this rate\n\
              before     {}\n\
-             during     {}; p99 {} of before\n\
+             during     {}; p99 is {} times the baseline\n\
              floor      {}\n\
              records    {} failed",
             self.bytes / 1_000_000,

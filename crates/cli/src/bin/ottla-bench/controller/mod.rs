@@ -78,7 +78,7 @@ impl Args {
         let topics = self.topics.unwrap_or(least);
         ensure!(
             (least..=self.partitions).contains(&topics),
-            "{} partitions are those of {least} to {} topics, not {topics}",
+            "{} partitions require --topics between {least} and {}, not {topics}",
             self.partitions,
             self.partitions
         );
@@ -141,14 +141,16 @@ impl Bench<'_> {
         let topic = |name: String, partitions| NewTopic { name, partitions, ..NewTopic::default() };
         let admin = self.cluster.admin();
         admin.create_topic(topic(SMALL_TOPIC.to_owned(), 1)).await?;
-        self.cluster.until("leader of one partition", |seen| seen.accepting == 1).await?;
+        self.cluster.until("a leader for the first partition", |seen| seen.accepting == 1).await?;
         let started = Instant::now();
         for (index, partitions) in self.per_topic.iter().enumerate() {
             admin.create_topic(topic(name(index), *partitions)).await?;
         }
         let committed = started.elapsed();
-        let accepting =
-            self.cluster.until("leader of every partition", |seen| self.all_accept(seen)).await?;
+        let accepting = self
+            .cluster
+            .until("a leader for every partition", |seen| self.all_accept(seen))
+            .await?;
         let probes = self.probe().await?;
         Ok(Creation { committed, accepting: accepting - started, probes })
     }
@@ -193,7 +195,11 @@ impl Bench<'_> {
     async fn fail_over(&mut self, controller: bool) -> anyhow::Result<Failover> {
         let active = self.cluster.controller().await?;
         let other = self.cluster.pids().into_iter().map(|(node, _)| node).find(|n| *n != active);
-        let node = if controller { active } else { other.context("there is one node only")? };
+        let node = if controller {
+            active
+        } else {
+            other.context("failover requires at least two nodes")?
+        };
         let info = self.cluster.admin().cluster_info().await?;
         let led = info.nodes.iter().find(|known| known.node_id == node).map_or(0, |n| n.leaders);
         let killed = self.cluster.kill(node).await?;
@@ -202,7 +208,10 @@ impl Bench<'_> {
             .cluster
             .until("new leaders in the metadata", |seen| seen.silent == 0 && seen.led == all)
             .await?;
-        let accepting = self.cluster.until("new leaders", |seen| self.all_accept(seen)).await?;
+        let accepting = self
+            .cluster
+            .until("new leaders to accept writes", |seen| self.all_accept(seen))
+            .await?;
         let probes = self.probe().await?;
         let started = Instant::now();
         self.cluster.restart(node)?;
@@ -235,7 +244,9 @@ impl Bench<'_> {
     async fn whole_again(&self) -> anyhow::Result<()> {
         let replicas = (self.args.partitions + 1) * u32::from(self.args.nodes.min(3));
         self.cluster
-            .until("replica everywhere", |seen| self.all_accept(seen) && seen.in_touch == replicas)
+            .until("all replicas to be in sync", |seen| {
+                self.all_accept(seen) && seen.in_touch == replicas
+            })
             .await?;
         self.cluster.until_healthy().await
     }

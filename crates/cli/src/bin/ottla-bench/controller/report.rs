@@ -96,7 +96,7 @@ impl Figures for Report {
     fn text(&self) -> String {
         let Self { creation, idle, .. } = self;
         let mut text = format!(
-            "{} partitions in {} topics, {} replicas each, on {} nodes and {} processors\n\
+            "{} partitions in {} topics, {} replicas each, on {} nodes and {} CPUs\n\
              created    {} s in the metadata, {} s accepting acks=all; {}",
             self.partitions,
             self.topics,
@@ -113,7 +113,7 @@ impl Figures for Report {
         };
         for node in &idle.nodes {
             line(format!(
-                "idle       node {}: {} % of a processor over {} s, {} MiB resident",
+                "idle       node {}: {} % of one CPU over {} s, {} MiB resident",
                 node.node,
                 rounded(node.cpu * 100.0),
                 seconds(idle.watched),
@@ -122,8 +122,8 @@ impl Figures for Report {
         }
         for failover in &self.failovers {
             line(format!(
-                "kill -9    {} that leads {}: {} s until led, {} s until accepting; {}; back in \
-                 sync {} s after its start",
+                "kill -9    {} leading {} partitions: new leaders after {} s, accepting writes \
+                 after {} s; {}; in sync {} s after restart",
                 if failover.controller { "the controller" } else { "a node" },
                 failover.partitions,
                 seconds(failover.elected),
@@ -135,8 +135,8 @@ impl Figures for Report {
         if !self.successions.is_empty() {
             let Spread { p50, p99, max } = Spread::of(&self.successions);
             line(format!(
-                "succession next change after {} kills of the controller: p50 {p50} ms, p99 \
-                 {p99} ms, longest {max} ms",
+                "controller time to the next metadata change, over {} kills: p50 {p50} ms, p99 \
+                 {p99} ms, max {max} ms",
                 self.successions.len()
             ));
         }
@@ -146,5 +146,5 @@ impl Figures for Report {
 
 fn writes(probes: &[Duration]) -> String {
     let Spread { p50, max, .. } = Spread::of(probes);
-    format!("{} writes to them p50 {p50} ms, longest {max} ms", probes.len())
+    format!("{} probe writes: p50 {p50} ms, max {max} ms", probes.len())
 }

@@ -135,7 +135,7 @@ impl Bench<'_> {
         let topic = self.cluster.admin().describe_topic(TOPIC).await?.topic;
         let chosen = round % self.args.partitions;
         let partition = topic.partitions.iter().find(|p| p.partition == chosen);
-        let node = partition.and_then(|p| p.leader_id).context("a partition without a leader")?;
+        let node = partition.and_then(|p| p.leader_id).context("a partition has no leader")?;
         let led = self.led_by(node).await?;
         let killed = self.cluster.kill(node).await?;
         let times = writers.acknowledged_since(killed, &led).await?;
@@ -205,7 +205,7 @@ impl Bench<'_> {
     async fn whole_again(&self) -> anyhow::Result<()> {
         let (partitions, replicas) = (self.args.partitions, self.args.partitions * 3);
         self.cluster
-            .until("replica everywhere", |seen| {
+            .until("all replicas to be in sync", |seen| {
                 seen.silent == 0 && seen.accepting == partitions && seen.in_touch == replicas
             })
             .await?;

@@ -69,18 +69,18 @@ impl Figures for Report {
         let (kills, freezes) = (Spread::of(&self.kills), Spread::of(&self.freezes));
         let (restarts, moves) = (Spread::of(&planned.restarts), Spread::of(&planned.moves));
         let failure = written.last_failure.as_ref();
-        let failure = failure.map(|last| format!(" (the last: {last})")).unwrap_or_default();
+        let failure = failure.map(|last| format!(" (last error: {last})")).unwrap_or_default();
         format!(
-            "{} partitions on {} nodes and {} processors, a writer each, a record every {} ms at \
-             most\n\
-             calm       longest gap between two acknowledgements {} ms\n\
+            "{} partitions on {} nodes and {} CPUs, one writer per partition, at most one record \
+             every {} ms\n\
+             baseline   longest gap between two acknowledgements {} ms\n\
              kill -9    {} partitions lost their leader: next write acknowledged after p50 {} ms, \
-             p99 {} ms, longest {} ms\n\
-             freeze     {} nodes stood still: every partition written to again after p50 {} ms, \
-             longest {} ms\n\
-             restart    {} planned: longest gap p50 {} ms, longest {} ms\n\
-             moves      {} leaderships given back: longest gap p50 {} ms, longest {} ms\n\
-             both       {} writes failed, {} in doubt\n\
+             p99 {} ms, max {} ms\n\
+             freeze     {} nodes frozen: all partitions accepted writes again after p50 {} ms, \
+             max {} ms\n\
+             restart    {} graceful restarts: longest gap p50 {} ms, max {} ms\n\
+             moves      {} transfers to the preferred leader: longest gap p50 {} ms, max {} ms\n\
+             planned    {} writes failed and {} in doubt during restarts and transfers\n\
              records    {} acknowledged, {} failed{failure}, {} in doubt, {} lost",
             self.partitions,
             self.nodes,

@@ -109,7 +109,9 @@ impl Writers {
             let at = if waited.is_ok() { first() } else { None };
             let Some(at) = at else {
                 let last = history.lock().failures.last().cloned().unwrap_or_default();
-                bail!("nothing acknowledged on partition {partition} for {PATIENCE:?}: {last}");
+                bail!(
+                    "no write was acknowledged on partition {partition} for {PATIENCE:?}: {last}"
+                );
             };
             times.push(at);
         }
@@ -226,6 +228,6 @@ impl Writer {
             ..ProducerRecord::value(value_of(self.partition, sequence))
         };
         let delivered = self.topic.send(record).await?.await?;
-        delivered.offset.context("acknowledged without an offset")
+        delivered.offset.context("an acknowledgement has no offset")
     }
 }

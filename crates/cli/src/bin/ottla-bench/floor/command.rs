@@ -89,10 +89,10 @@ impl Figures for Report {
     fn text(&self) -> String {
         let Self { work, took } = self;
         format!(
-            "{} MB to {} files over loopback, {} on {} processors\n\
+            "{} MB to {} files over loopback, {} on {} CPUs\n\
              floor      in {} s: {} MB/s\n\
-             processor  {} s, {} s/GB\n\
-             memory     {} MB at most",
+             CPU time   {} s, {} s/GB\n\
+             memory     {} MB peak",
             work.bytes / 1_000_000,
             work.copies,
             if work.sync == Sync::Always { "synced," } else { "not synced," },

@@ -103,7 +103,7 @@ impl Copy {
             let received = self.write(stream, &file, next?);
             let index = usize::from(self.index);
             self.progress.change(|state| state.ended[index] = true);
-            syncing.join().ok().context("a thread of the floor failed")??;
+            syncing.join().ok().context("a floor benchmark thread failed")??;
             received
         })
     }

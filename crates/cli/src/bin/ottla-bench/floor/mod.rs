@@ -55,7 +55,10 @@ pub(super) struct Took {
 
 /// Runs once, in a directory, and removes its files afterwards. `shown` counts the bytes sent.
 pub(super) fn work(dir: &Path, work: Work, shown: &progress::Progress) -> anyhow::Result<Took> {
-    ensure!(work.copies > 0 && work.chunk_bytes > 0, "nothing to do");
+    ensure!(
+        work.copies > 0 && work.chunk_bytes > 0,
+        "the batch size and the number of copies must be positive"
+    );
     let pid = std::process::id();
     let progress = Arc::new(Progress::new(work.copies));
     let before = Usage::of(pid)?;
@@ -73,10 +76,10 @@ pub(super) fn work(dir: &Path, work: Work, shown: &progress::Progress) -> anyhow
         followers.push(address);
     }
     let leader = *followers.last().context("a copy")?;
-    let stream = TcpStream::connect(leader).context("no connection on loopback")?;
+    let stream = TcpStream::connect(leader).context("cannot connect on loopback")?;
     let sent = send(stream, work, &progress, shown);
     for copy in copies {
-        copy.join().ok().context("a copy of the floor failed")??;
+        copy.join().ok().context("a receiver thread of the floor benchmark failed")??;
     }
     sent.context("cannot send on loopback")?;
     let time = started.elapsed();

@@ -118,11 +118,11 @@ async fn channels(
     let network: Arc<dyn Network> = Arc::new(Tcp::default());
     let mut channels = BTreeMap::new();
     for node in cluster.admin().cluster_info().await?.nodes {
-        let endpoint = node.endpoint.context("a node without an address")?;
+        let endpoint = node.endpoint.context("a node has no address")?;
         let channel = CHANNEL.connect(&network, &endpoint.host, endpoint.port.try_into()?).await?;
         channels.insert(node.node_id, service_client!(GroupServiceClient, channel));
     }
-    ensure!(!channels.is_empty(), "a cluster without nodes");
+    ensure!(!channels.is_empty(), "the cluster has no nodes");
     Ok(channels)
 }
 
@@ -133,7 +133,7 @@ async fn coordinator(
     let mut any = nodes.values().next().context("a node")?.clone();
     let request = v1::FindCoordinatorRequest { group };
     let found = any.find_coordinator(request).await?.into_inner().node_id;
-    Ok(nodes.get(&found).context("a coordinator that is no node")?.clone())
+    Ok(nodes.get(&found).context("the coordinator is not a known node")?.clone())
 }
 
 /// The loop of one group.

@@ -33,8 +33,9 @@ impl Member {
         let mut member = Self { client, request, interval: Duration::ZERO };
         let answer = member.say().await?;
         member.request.subscription = None;
-        let assigned = answer.assignment.context("a group of one has everything to give")?;
-        ensure!(!assigned.topics.is_empty(), "it was given nothing");
+        let assigned =
+            answer.assignment.context("the group's only member received no assignment")?;
+        ensure!(!assigned.topics.is_empty(), "the group's only member was assigned no partitions");
         member.request.owned = Some(assigned);
         member.say().await?;
         member.request.owned = None;

@@ -87,7 +87,8 @@ impl Members {
 
     /// Kills a member without a goodbye. Returns its partitions.
     pub(super) fn crash(&mut self, member: u32) -> anyhow::Result<Vec<u32>> {
-        let runtime = self.doomed.remove(&member).context("it was not to die")?;
+        let runtime =
+            self.doomed.remove(&member).context("this member was not set up to be killed")?;
         runtime.shutdown_background();
         Ok(self.shared.ledger.lock().owned_by(&Self::name(member)))
     }
@@ -112,10 +113,12 @@ impl Members {
                         return Ok(all);
                     }
                 }
-                progress.changed().await.context("the sender lives")?;
+                progress.changed().await.context("the progress channel closed")?;
             }
         };
-        timeout(PATIENCE, all).await.context("some partitions are not read")?
+        timeout(PATIENCE, all)
+            .await
+            .context("timed out waiting for all partitions to be consumed")?
     }
 
     /// What happened between two moments in all partitions except `but`.
@@ -228,7 +231,7 @@ async fn read(
     loop {
         let next = tokio::select! {
             _ = stop.wait_for(|stop| *stop) => break,
-            next = consumer.next() => next?.context("the consumer has ended")?,
+            next = consumer.next() => next?.context("the consumer stopped unexpectedly")?,
         };
         let mut ledger = shared.ledger.lock();
         match next {

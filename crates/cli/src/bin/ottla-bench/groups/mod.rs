@@ -87,7 +87,7 @@ pub(crate) struct Args {
 }
 
 pub(crate) async fn run(args: Args) -> anyhow::Result<ExitCode> {
-    ensure!(args.crashes < args.members, "somebody has to be left");
+    ensure!(args.crashes < args.members, "--crashes must be less than --members");
     let run = async |cluster: &mut LocalCluster, _: &Path| measure(&args, cluster).await;
     args.setting.show(&args.setting.on_nodes(3, run).await?)
 }
@@ -127,7 +127,7 @@ async fn rebalance(
     // With the same requests as after a death, so that the two times can be compared.
     if let Ok(lost) = timeout(CALM, gone(cluster, &Members::name(0))).await {
         lost?;
-        bail!("a member that lives was put out");
+        bail!("a live member was removed from the group");
     }
     let mut measured = Rebalance {
         settled_in,
@@ -178,7 +178,7 @@ async fn settled(cluster: &LocalCluster, members: &Members, args: &Args) -> anyh
             }
         }
     };
-    timeout(PATIENCE, stable).await.context("the group does not come to rest")??;
+    timeout(PATIENCE, stable).await.context("the group did not stabilize in time")??;
     members.read_since(Instant::now(), &all).await.map(drop)
 }
 
@@ -195,5 +195,7 @@ async fn gone(cluster: &LocalCluster, name: &str) -> anyhow::Result<Instant> {
             }
         }
     };
-    timeout(PATIENCE, noticed).await.context("nobody notices that a member is gone")?
+    timeout(PATIENCE, noticed)
+        .await
+        .context("the coordinator did not detect the killed member in time")?
 }

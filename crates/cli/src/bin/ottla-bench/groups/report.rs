@@ -109,32 +109,33 @@ impl Figures for Report {
         } = &self.rebalance;
         let mut lines = vec![
             format!(
-                "{} members, {} partitions, a record each {} ms; settled in {} s; {records} records",
+                "{} members, {} partitions, one record every {} ms; stable after {} s; {records} \
+                 records",
                 self.members,
                 self.partitions,
                 millis(self.interval),
                 seconds(*settled_in)
             ),
-            spread_text("a death was noticed after", detections),
-            spread_text("then what it had was read again after", resumed),
-            spread_text("longest silence of other partitions", &kept.silences),
-            spread_text("the same while nothing happened", &calm.silences),
-            spread_text("longest wait of one of their records for its reader", &kept.waits),
-            spread_text("the same while nothing happened", &calm.waits),
-            format!("partitions that others gave back or lost: {moved_without_need}"),
+            spread_text("time to detect a killed member", detections),
+            spread_text("time from detection until its partitions resumed", resumed),
+            spread_text("longest gap on other partitions", &kept.silences),
+            spread_text("longest gap in steady state", &calm.silences),
+            spread_text("longest delivery delay on other partitions", &kept.waits),
+            spread_text("longest delivery delay in steady state", &calm.waits),
+            format!("partitions revoked from or lost by live members: {moved_without_need}"),
         ];
         for commits in [&self.commits, &self.with_members].into_iter().flatten() {
             lines.push(format!(
-                "{} groups {}, a commit a second each, for {} s: {} acknowledged a second, {} failed",
+                "{} groups {}, one commit per second each, for {} s: {} commits/s, {} failed",
                 commits.groups,
-                if commits.heartbeats.is_some() { "of one member" } else { "without members" },
+                if commits.heartbeats.is_some() { "with one member" } else { "without members" },
                 seconds(commits.duration),
                 rate(commits),
                 commits.failed
             ));
-            lines.push(spread_text("from when it was due", &commits.latencies));
+            lines.push(spread_text("commit latency from the scheduled time", &commits.latencies));
             if let Some(heartbeats) = &commits.heartbeats {
-                lines.push(spread_text("the same of heartbeats", heartbeats));
+                lines.push(spread_text("heartbeat latency", heartbeats));
             }
         }
         lines.join("\n")

@@ -33,10 +33,10 @@ use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep_until};
 use writer::{Transactions, Values, Writer};
 
-/// Longest time to fill a topic that is then read.
+/// Time limit for filling a topic before it is read.
 const FILLING: Duration = Duration::from_secs(3600);
 
-/// The flags of everything that writes.
+/// Flags shared by the benchmarks that produce records.
 #[derive(clap::Args, Clone, Debug)]
 pub(super) struct LoadArgs {
     /// Total records per second, evenly spaced; 0 for as fast as possible.
@@ -195,7 +195,7 @@ impl LoadArgs {
         let least = if chained { HEAD_BYTES } else { 1 };
         ensure!(
             self.record_size as usize >= least,
-            "records that can be verified have at least {least} bytes: --record-size"
+            "--record-size must be at least {least} bytes to verify records"
         );
         Ok(())
     }

@@ -76,7 +76,10 @@ impl Writer {
             let delivery = self.topic.send(record).await?;
             sums.sent += 1;
             let to = collectors.of(partition, &self.ledgers, self.index, room.as_ref());
-            to.send(Sent { due, delivery }).await.ok().context("a collector has ended")?;
+            to.send(Sent { due, delivery })
+                .await
+                .ok()
+                .context("the acknowledgement collector stopped unexpectedly")?;
         }
         if let Some(transactions) = &mut self.transactions {
             transactions.commit().await?;
@@ -144,7 +147,7 @@ impl Collectors {
     async fn end(mut self) -> anyhow::Result<()> {
         self.by_partition.clear();
         while let Some(ended) = self.tasks.join_next().await {
-            ended.context("a collector failed")?;
+            ended.context("an acknowledgement collector failed")?;
         }
         Ok(())
     }

@@ -149,7 +149,7 @@ async fn takeover(
     let of = |node| placed.iter().filter(|(coordinator, _)| *coordinator == node).count();
     let nodes = cluster.pids().into_iter().map(|(node, _)| node);
     let victim = nodes.max_by_key(|node| of(*node)).expect("it has nodes");
-    ensure!(of(victim) > 0, "nobody coordinates them");
+    ensure!(of(victim) > 0, "no coordinator was found for the producers");
     let killed = cluster.kill(victim).await?;
     let mut waiting = JoinSet::new();
     for (coordinator, writer) in placed {

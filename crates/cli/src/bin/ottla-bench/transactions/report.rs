@@ -57,21 +57,21 @@ impl Figures for Report {
     fn text(&self) -> String {
         let Outcome { latencies, latest_start, failures } = &self.together;
         [
-            spread_text("a single write", &self.writes),
-            spread_text("a commit", &self.commits),
-            format!("p99 of a commit: {} times that of a write", self.of_a_write()),
+            spread_text("write latency", &self.writes),
+            spread_text("commit latency", &self.commits),
+            format!("commit p99 is {} times write p99", self.of_a_write()),
             format!(
-                "{} producers, a commit a second each, for {} s: {} a second, {} failed, begun at \
-                 most {} ms late",
+                "{} producers, one commit per second each, for {} s: {} commits/s, {} failed, \
+                 started at most {} ms late",
                 self.producers,
                 seconds(self.duration),
                 self.rate(),
                 failures.len(),
                 millis(*latest_start)
             ),
-            spread_text("from when it was due", latencies),
-            format!("the coordinators know {} other transactional ids", self.known),
-            spread_text("from a coordinator's death to its producers' next commit", &self.takeover),
+            spread_text("latency from the scheduled time", latencies),
+            format!("{} other transactional IDs are registered", self.known),
+            spread_text("time from a coordinator kill to the next commit", &self.takeover),
         ]
         .join("\n")
     }
