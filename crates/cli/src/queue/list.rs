@@ -1,4 +1,4 @@
-//! `ottla queue list` and `describe`: how much there is to do.
+//! `ottla queue list` and `describe`: queue backlogs.
 
 use super::Named;
 use crate::connection::Connection;
@@ -8,7 +8,7 @@ use ottla_client::{Reached, v1};
 use serde_json::{Value, json};
 use std::time::Duration;
 
-/// How often `--watch` looks again.
+/// Refresh interval of `--watch`.
 const WATCH_INTERVAL: Duration = Duration::from_secs(2);
 
 /// List queues with the number of waiting jobs and the age of the oldest.
@@ -35,7 +35,7 @@ pub(crate) struct List {
     pub(super) connection: Connection,
 }
 
-/// Jobs that somebody could take now, whether they are read or not.
+/// Jobs available to workers, including those that the coordinator has not read yet.
 fn waiting(queue: &v1::ListedShareGroup) -> u64 {
     queue.ready + queue.unread
 }
@@ -71,7 +71,8 @@ pub(super) async fn run(args: &List) -> anyhow::Result<()> {
 }
 
 fn text(queues: &[v1::ListedShareGroup]) -> String {
-    let heading = ["QUEUE", "WORKERS", "WAITING", "OLDEST", "WORKING", "LATER", "DEAD LETTERS"];
+    let heading =
+        ["QUEUE", "WORKERS", "WAITING", "OLDEST JOB", "IN PROGRESS", "SCHEDULED", "DEAD LETTERS"];
     let rows = queues.iter().map(|queue| {
         vec![
             queue.group.clone(),
@@ -118,8 +119,7 @@ pub(super) async fn describe(args: &Named) -> anyhow::Result<()> {
         return Ok(output::json(&told)?);
     }
     let oldest = oldest_seconds(&queue);
-    let oldest =
-        oldest.map_or_else(String::new, |seconds| format!(", the oldest for {seconds:.1} s"));
+    let oldest = oldest.map_or_else(String::new, |seconds| format!(" (oldest {seconds:.1} s)"));
     output::line(&format!(
         "queue {}: {} waiting{oldest}, {}, coordinated by node {}",
         printable(&queue.group),
@@ -135,7 +135,8 @@ pub(super) async fn describe(args: &Named) -> anyhow::Result<()> {
         });
         output::line(&format!("\n{}", table(&["WORKER", "CLIENT ID", "HOST"], rows)))?;
     }
-    let heading = ["TOPIC", "PARTITION", "DONE UNTIL", "WAITING", "WORKING", "LATER", "DEAD"];
+    let heading =
+        ["TOPIC", "PARTITION", "COMPLETED UP TO", "WAITING", "IN PROGRESS", "SCHEDULED", "DEAD"];
     let rows = found.partitions.iter().map(|one| {
         let waiting = one.ready + one.unread;
         let counts = [one.start, waiting, one.leased, one.later, one.dead];
@@ -173,7 +174,7 @@ mod tests {
         };
         assert!(
             text(std::slice::from_ref(&queue))
-                .ends_with("mails  0        7        -       0        2      0")
+                .ends_with("mails  0        7        -           0            2          0")
         );
         assert_eq!(to_json(&queue)["waiting"], 7);
     }

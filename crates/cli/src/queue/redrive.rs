@@ -47,7 +47,7 @@ pub(super) async fn run(args: &Redrive) -> anyhow::Result<()> {
     for topic in topics(&found).iter().filter(|topic| !topic.is_empty()) {
         match client.partitions(topic).await {
             Ok(_) => sent += redrive(&client, &producer, &args.queue, topic, cause).await?,
-            // None has died yet.
+            // The topic does not exist until the first dead letter.
             Err(ClientError::Api(error)) if error.reason == ErrorReason::UnknownTopic => {}
             Err(error) => return Err(error.into()),
         }

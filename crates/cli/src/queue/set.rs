@@ -122,7 +122,7 @@ pub(super) async fn run(args: Set) -> anyhow::Result<()> {
     let found = admin.describe_share_group(&args.queue).await?;
     if found.partitions.is_empty() && found.workers.is_empty() {
         match admin.subscribe_share_group(&args.queue, [&args.queue]).await {
-            // Its first worker says what its topics are.
+            // The first worker will subscribe the queue to its topics.
             Err(error) if error.is(R::UnknownTopic) || error.is(R::AccessDenied) => {}
             subscribed => subscribed?,
         }
