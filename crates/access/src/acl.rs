@@ -236,18 +236,16 @@ impl Acl {
 
 impl fmt::Display for Acl {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let user = if self.user == ANYBODY { "everybody" } else { &self.user };
+        let user = if self.user == ANYBODY { "all users" } else { &self.user };
         let verb = match self.permission {
-            Permission::Allow => "may",
-            Permission::Deny => "may not",
+            Permission::Allow => "allow",
+            Permission::Deny => "deny",
         };
-        write!(f, "{user} {verb} {} ", self.operation)?;
+        write!(f, "{verb} {user}: {} on ", self.operation)?;
         match (self.pattern, &*self.name) {
             (Pattern::Literal, ANYBODY) => write!(f, "every {}", self.kind)?,
             (Pattern::Literal, name) => Resource { kind: self.kind, name }.fmt(f)?,
-            (Pattern::Prefixed, name) => {
-                write!(f, "every {} that begins with `{name}`", self.kind)?
-            }
+            (Pattern::Prefixed, name) => write!(f, "every {} with prefix `{name}`", self.kind)?,
         }
         if self.host != ANYBODY {
             write!(f, " from {}", self.host)?;

@@ -74,7 +74,7 @@ async fn the_topic_names_every_acl_reset_and_guessed_user() -> anyhow::Result<()
             actions += action;
         }
     }
-    assert_eq!(actions.matches("bob may Read topic `orders-").count(), 600);
+    assert_eq!(actions.matches("allow bob: Read on topic `orders-").count(), 600);
     assert_eq!(actions.matches("CommitOffsets { group: \"standalone\"").count(), 1);
     assert_eq!(guessed, ["ANONYMOUS", "alice", "eve"]);
 
