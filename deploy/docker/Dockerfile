@@ -11,7 +11,7 @@ ARG BASE=gcr.io/distroless/cc-debian12:nonroot
 
 FROM ${BASE} AS runtime
 LABEL org.opencontainers.image.title="Ottla" \
-      org.opencontainers.image.description="A replicated, distributed commit log" \
+      org.opencontainers.image.description="A Kafka-compatible, replicated commit log" \
       org.opencontainers.image.licenses="Apache-2.0"
 # A directory within the volume, not the volume itself: a disk's own lost+found is no
 # business of the node's, and a disk that is not mounted shows as one that is blank.

@@ -34,7 +34,7 @@ use ottla_cli::output::Format;
 use ottla_cli::{allocator, failure};
 use std::process::ExitCode;
 
-/// A replicated, distributed commit log.
+/// A Kafka-compatible, replicated commit log.
 #[derive(Parser)]
 #[command(name = "ottla", version, arg_required_else_help = true, max_term_width = 100)]
 struct Cli {

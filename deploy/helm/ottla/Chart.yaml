@@ -1,6 +1,6 @@
 apiVersion: v2
 name: ottla
-description: A replicated, distributed commit log
+description: A Kafka-compatible, replicated commit log
 type: application
 # That of the chart. If values change, docs/operations.md may have to.
 version: 0.3.0
