@@ -89,7 +89,7 @@ pub enum ClientError {
     InvalidArgument(String),
 
     /// A node violated the protocol, for example by sending a malformed record batch.
-    #[error("unexpected answer: {0}")]
+    #[error("unexpected response: {0}")]
     UnexpectedAnswer(String),
 
     /// The producer was shut down or dropped before the record was sent.
@@ -206,8 +206,8 @@ impl ClientError {
     pub(crate) fn from_status(status: &Status, endpoint: &HostPort) -> Self {
         if status.code() == Code::Unimplemented && status.message().starts_with(NO_GRPC) {
             return Self::UnexpectedAnswer(format!(
-                "{endpoint} speaks HTTP, but not gRPC: a node's HTTP port is for probes and \
-                 metrics; use the client port (by default 7401, and 7501 for HTTP)"
+                "{endpoint} is an HTTP port, not a gRPC port; connect to the node's gRPC port (by \
+                 default, gRPC is on 7401 and HTTP on 7501)"
             ));
         }
         let details = status.get_error_details();

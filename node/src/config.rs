@@ -387,8 +387,8 @@ impl NodeConfig {
             if dir.as_os_str().is_empty() || dir.starts_with("~") {
                 let dir = dir.display();
                 let message = format!(
-                    "`{dir}` is no path of a directory: nobody puts a home directory in the place \
-                     of `~` here (`./~` is a directory of that name)"
+                    "`{dir}` is not a valid directory: the path must not be empty, and `~` is not \
+                     expanded (write `./~` for a directory named `~`)"
                 );
                 return invalid(option, message);
             }
@@ -413,16 +413,17 @@ impl NodeConfig {
             let takes_tokens =
                 |it: &ListenerConfig| it.mode != TlsMode::Off || it.lists(AuthMethod::Oauth);
             if !self.listeners().iter().any(takes_tokens) {
-                let message = "needs `tls`: who reads a token can use it";
+                let message = "requires `tls`, because an intercepted token can be reused";
                 return invalid("oauth_jwks", message.to_owned());
             }
             if self.oauth_audience.is_none() {
-                let message = "needed with `oauth_jwks`: tokens for other services are refused";
+                let message =
+                    "required with `oauth_jwks`, to reject tokens issued for other services";
                 return invalid("oauth_audience", message.to_owned());
             }
             let is_file = !keys.contains("://");
             if !is_file && !keys.starts_with("https://") && !is_of_this_host(keys) {
-                let message = "expected a file, or an address that begins with https://";
+                let message = "expected a file path or an https:// URL";
                 return invalid("oauth_jwks", message.to_owned());
             }
         }
@@ -431,7 +432,7 @@ impl NodeConfig {
             match parsed.map(|pattern| pattern.captures_len()) {
                 Ok(2..) => {}
                 Ok(_) => {
-                    let message = "expected a group for the name, as in `CN=([^,]+)`";
+                    let message = "expected a capture group for the user name, as in `CN=([^,]+)`";
                     return invalid("tls_user_pattern", message.to_owned());
                 }
                 Err(error) => return invalid("tls_user_pattern", error),
@@ -439,12 +440,18 @@ impl NodeConfig {
         }
         let voters = self.voter_addresses()?;
         if voters.is_empty() || voters.len() > MAX_VOTERS {
-            return invalid("voters", format!("1 to {MAX_VOTERS} voters, not {}", voters.len()));
+            return invalid(
+                "voters",
+                format!("expected 1 to {MAX_VOTERS} voters, not {}", voters.len()),
+            );
         }
         let mut addresses = BTreeMap::new();
         for (id, address) in &voters {
             if let Some(other) = addresses.insert(address.to_string(), id) {
-                return invalid("voters", format!("{other} and {id} both have {address}"));
+                return invalid(
+                    "voters",
+                    format!("nodes {other} and {id} have the same address {address}"),
+                );
             }
         }
         self.check_timings()
@@ -456,10 +463,13 @@ impl NodeConfig {
             return invalid("session_timeout_ms", "must be at least two heartbeat intervals");
         }
         if self.election_timeout_min_ms <= self.raft_heartbeat_ms {
-            return invalid("election_timeout_min_ms", "must be above raft_heartbeat_ms");
+            return invalid("election_timeout_min_ms", "must be greater than raft_heartbeat_ms");
         }
         if self.election_timeout_max_ms <= self.election_timeout_min_ms {
-            return invalid("election_timeout_max_ms", "must be above election_timeout_min_ms");
+            return invalid(
+                "election_timeout_max_ms",
+                "must be greater than election_timeout_min_ms",
+            );
         }
         Ok(())
     }

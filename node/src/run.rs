@@ -232,7 +232,7 @@ impl Node {
             }
             servers.cancel();
             if tokio::time::timeout(DRAIN_TIMEOUT, serving.join_all()).await.is_err() {
-                warn!("some calls did not end in time and are cut");
+                warn!("cancelling requests that did not finish in time");
             }
             probes.abort();
             spans::end(self.tracing).await;
@@ -278,7 +278,7 @@ fn connection_limits(config: &NodeConfig) -> ConnectionLimits {
 async fn hand_over(replicas: &Replicas, metadata: &Metadata, within: Duration) {
     let deadline = Instant::now() + FINISH_WRITES_TIMEOUT.min(within);
     if !replicas.drain_writes(deadline - Instant::now()).await {
-        warn!("some writes were not answered before the hand-over");
+        warn!("some writes were still in flight at the leadership handover");
     }
     if !replicas.followers_caught_up(deadline - Instant::now()).await {
         warn!("some in-sync replicas did not have everything before the hand-over");

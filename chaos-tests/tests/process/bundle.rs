@@ -131,7 +131,7 @@ async fn a_bundle_tells_all_of_a_cluster_in_trouble_but_no_secrets() -> anyhow::
         "__consumer_offsets"
     );
     let missing = told["missing"].as_array().context("missing")?;
-    assert!(missing.iter().any(|one| one["why"] == "no controller answers"), "{told}");
+    assert!(missing.iter().any(|one| one["why"] == "no controller responded"), "{told}");
 
     // Even if no node answers there is a bundle.
     cluster.node(1).kill()?;

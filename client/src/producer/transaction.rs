@@ -168,10 +168,7 @@ impl Transactions {
             async |to: Connection, request| to.transactions().init_transactions(request).await;
         let admin = self.client.admin();
         from_wire(
-            admin
-                .ask("beginning with transactions", Asked::ToChange, request, call)
-                .await?
-                .producer,
+            admin.ask("initializing transactions", Asked::ToChange, request, call).await?.producer,
         )
     }
 

@@ -149,7 +149,8 @@ impl Link {
                 Err(error) => return Err(error),
             }
         }
-        Err(last.unwrap_or_else(|| ClientError::InvalidArgument("there are no nodes".to_owned())))
+        Err(last
+            .unwrap_or_else(|| ClientError::InvalidArgument("no nodes are available".to_owned())))
     }
 
     /// Also returns where the coordinator is.

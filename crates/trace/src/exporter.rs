@@ -24,7 +24,7 @@ const EXPORT_INTERVAL: Duration = Duration::from_secs(1);
 #[derive(Debug, thiserror::Error)]
 pub enum ExportError {
     /// The endpoint is not an address.
-    #[error("{endpoint:?} is no address of an OTLP collector, such as http://localhost:4317")]
+    #[error("{endpoint:?} is not a valid OTLP collector URL, such as http://localhost:4317")]
     Endpoint {
         /// As configured.
         endpoint: String,

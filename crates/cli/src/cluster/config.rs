@@ -78,7 +78,7 @@ fn shown_text(options: &[v1::ConfigOption]) -> String {
         vec![
             option.name.clone(),
             source(option).to_owned(),
-            if option.dynamic { "at once" } else { "restart" }.to_owned(),
+            if option.dynamic { "dynamic" } else { "restart" }.to_owned(),
             value.unwrap_or_else(|| unset.to_owned()),
         ]
     });
@@ -134,7 +134,7 @@ mod tests {
         assert_eq!(
             lines,
             [
-                "a       node     at once  5",
+                "a       node     dynamic  5",
                 "rack    default  restart  -",
                 "z       unknown  restart  ?",
             ]

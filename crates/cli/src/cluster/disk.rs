@@ -61,7 +61,7 @@ fn state(directory: &v1::DataDirectory) -> &'static str {
 }
 
 fn text(nodes: &[Probe]) -> String {
-    let heading = ["NODE", "STATE", "SIZE", "FREE", "LOGS", "ALERT AT", "REFUSE AT", "DIRECTORY"];
+    let heading = ["NODE", "STATE", "SIZE", "FREE", "LOGS", "ALERT AT", "REJECT AT", "DIRECTORY"];
     let mut rows = Vec::new();
     for Probe { node, answer } in nodes {
         let id = node.node_id.to_string();
@@ -153,7 +153,7 @@ mod tests {
         let nodes = [probe(1, Some(directory(v1::DiskRoom::Low))), probe(2, None)];
         assert_eq!(
             text(&nodes),
-            "NODE  STATE        SIZE     FREE     LOGS    ALERT AT  REFUSE AT  DIRECTORY\n\
+            "NODE  STATE        SIZE     FREE     LOGS    ALERT AT  REJECT AT  DIRECTORY\n\
              1     low          1.0 TiB  1.5 GiB  1000 B  20.0 GiB  never      /d\n\
              2     unreachable  -        -        -       -         -          -"
         );

@@ -109,12 +109,12 @@ fn render(args: &RestartCheck, check: &CheckRestartResponse) -> String {
 
 fn impact_text(check: &CheckRestartResponse) -> String {
     if check.safe {
-        return format!("node {} can be restarted: nothing stops working", check.node_id);
+        return format!("node {} can be restarted without loss of availability", check.node_id);
     }
     let mut lines = vec![format!("while node {} is down", check.node_id)];
     let partitions = [
         ("would have no leader", &check.without_leader),
-        ("would refuse acks=all", &check.without_min_isr),
+        ("would reject acks=all writes", &check.without_min_isr),
     ];
     for (what, refs) in partitions {
         if !refs.is_empty() {
@@ -150,7 +150,7 @@ fn recovery_text(check: &CheckRestartResponse) -> String {
     }
     let mut lines = vec![format!("node {node_id} is not back yet")];
     if !check.active {
-        lines.push("  the controller still has it fenced".to_owned());
+        lines.push("  it is still fenced by the controller".to_owned());
     } else if !check.serves {
         lines.push("  it is starting: its logs are not open yet".to_owned());
     }

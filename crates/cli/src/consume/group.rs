@@ -66,7 +66,10 @@ async fn tell_missing(client: Client, topics: Vec<String>, format: Format) {
     for topic in topics {
         let found = client.partitions(&topic).await;
         if found.is_err_and(|error| error.reason() == Some(ErrorReason::UnknownTopic)) {
-            warn(&format!("there is no topic {topic:?} yet: it is read once it is there"), format);
+            warn(
+                &format!("topic {topic:?} does not exist yet; waiting for it to be created"),
+                format,
+            );
         }
     }
 }
@@ -80,7 +83,10 @@ async fn consumer(client: &Client, args: &Args, group: &str) -> anyhow::Result<C
              partitions without one (`ottla group seek {group} TOPIC --to POSITION` moves it)"
         ),
     };
-    ensure!(args.partition.is_none(), "in a group the coordinator says which partitions are read");
+    ensure!(
+        args.partition.is_none(),
+        "--partition cannot be combined with --group: the coordinator assigns partitions"
+    );
     let mut builder = Consumer::builder(client).group(group).reset(reset);
     builder = builder.isolation(args.isolation.into());
     if !args.topics.is_empty() {
@@ -148,7 +154,7 @@ async fn print<W: Write>(
         };
         *last = None;
         match next {
-            None => anyhow::bail!("the group has ended"),
+            None => anyhow::bail!("the group consumer stopped unexpectedly"),
             Some(Next::Event(event)) => tell(&event, format),
             Some(Next::Batch(batch)) => {
                 let end = ends.as_ref().map(|ends| ends.get(&batch.partition).copied());
@@ -208,7 +214,7 @@ async fn is_read(
     let described = match client.admin().describe_group(group).await {
         // The group is created when its first member joins. Until then it has read nothing.
         Err(error) if error.reason() == Some(ErrorReason::UnknownGroup) => return Ok(false),
-        described => described.context("how far the group is")?,
+        described => described.context("cannot fetch the group's committed offsets")?,
     };
     let is_committed = |(one, end): &(&TopicPartition, &u64)| {
         let mut offsets = described.offsets.iter();
@@ -223,13 +229,13 @@ async fn is_read(
 fn tell(event: &ConsumerEvent, format: Format) {
     let line = match event {
         ConsumerEvent::Reset { partition, from, to } => {
-            format!("{partition}: offset {from} is not there, reading goes on at {to}")
+            format!("{partition}: offset {from} is out of range; resuming at {to}")
         }
-        ConsumerEvent::Gone(partition) => format!("{partition} does not exist any more"),
-        ConsumerEvent::Delayed { partition, error } => format!("{partition} is late: {error}"),
+        ConsumerEvent::Gone(partition) => format!("{partition} no longer exists"),
+        ConsumerEvent::Delayed { partition, error } => format!("{partition} is delayed: {error}"),
         ConsumerEvent::Lost(partitions) => {
             let lost = count(partitions.len() as u64, "partition");
-            format!("the group has fenced this member, which loses {lost}")
+            format!("this member was fenced by the group and lost {lost}")
         }
         ConsumerEvent::Assigned(_) | ConsumerEvent::Revoking(_) => return,
     };

@@ -121,7 +121,7 @@ impl Shape {
                 let Some(at) = find(&line, separator) else {
                     let separator = String::from_utf8_lossy(separator);
                     bail!(
-                        "there is no {separator:?} between key and value; without \
+                        "the key separator {separator:?} is missing; without \
                          --key-separator the whole line is the value"
                     );
                 };

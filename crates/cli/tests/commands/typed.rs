@@ -186,7 +186,7 @@ fn a_slip_is_told_and_leads_to_nothing() {
     let mut child = ottla().args(args).stderr(Stdio::piped()).spawn().expect("started");
     let mut line = String::new();
     BufReader::new(child.stderr.take().expect("piped")).read_line(&mut line).expect("a line");
-    assert!(line.contains("there is no topic \"order\" yet"), "{line}");
+    assert!(line.contains("topic \"order\" does not exist yet"), "{line}");
     child.kill().and_then(|()| child.wait()).expect("ended");
     told(&dev.run(&["group", "reset", "billng", "orders", "--to", "end"], b""), "does not exist");
     drop(dev.kill());

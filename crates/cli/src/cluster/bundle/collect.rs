@@ -25,7 +25,7 @@ const PATIENCE_IN_ALL: Duration = Duration::from_secs(9);
 const CONTROLLER_PATIENCE: Duration = Duration::from_secs(2);
 
 /// Why something is missing then.
-const NO_CONTROLLER: &str = "no controller answers";
+const NO_CONTROLLER: &str = "no controller responded";
 
 /// Most topics, and most groups, that are described. Ten thousand of them would fill the
 /// bundle and take long. All are listed.
@@ -57,7 +57,7 @@ impl Collector {
         let admin = client.admin();
         let (nodes, is_confirmed) = self.cluster(&admin).await?;
         let done = timeout_at(end, self.nodes(Some(&admin), nodes, is_confirmed)).await;
-        self.came("what only the nodes know", done)?;
+        self.came("node-local diagnostics", done)?;
         let done = timeout_at(end, self.topics(&admin, is_confirmed)).await;
         self.came("topics", done)?;
         let done = timeout_at(end, self.groups(&client)).await;
