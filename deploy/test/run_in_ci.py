@@ -21,21 +21,8 @@ ROOT = HERE.parents[1]
 TARGET = pathlib.Path(os.environ.get("CARGO_TARGET_DIR", ROOT / "target"))
 REQUIREMENTS = HERE / "requirements.txt"
 
-IN_VENV = "--in-venv"
-
 # Everything together, in seconds: on a machine that is not busy it takes a minute and a half.
 AT_MOST = 1200
-
-
-def reexec_in_venv():
-    venv = TARGET / "deploy-test-venv"
-    python, ready = venv / "bin" / "python", venv / "ready"
-    if not ready.exists() or ready.read_text() != REQUIREMENTS.read_text():
-        subprocess.run([sys.executable, "-m", "venv", "--clear", venv], check=True)
-        install = [python, "-m", "pip", "install", "--quiet", "-r", REQUIREMENTS]
-        subprocess.run(install, check=True)
-        ready.write_text(REQUIREMENTS.read_text())
-    os.execv(python, [python, __file__, IN_VENV, *sys.argv[1:]])
 
 
 def binary():
@@ -89,4 +76,8 @@ def main():
 
 
 if __name__ == "__main__":
-    main() if IN_VENV in sys.argv else reexec_in_venv()
+    sys.path.append(str(ROOT / ".ci"))
+    from bootstrap import enter_venv
+
+    enter_venv(TARGET / "deploy-test-venv", REQUIREMENTS)
+    main()

@@ -30,17 +30,6 @@ TOPIC, GROUP, PARTITIONS = "orders", "billing", 4
 RECORDS = 3_000
 
 
-def reexec_in_venv():
-    venv = TARGET / "python-examples-venv"
-    python, ready = venv / "bin" / "python", venv / "ready"
-    if not ready.exists() or ready.read_text() != REQUIREMENTS.read_text():
-        subprocess.run([sys.executable, "-m", "venv", "--clear", venv], check=True)
-        install = [python, "-m", "pip", "install", "--quiet", "-r", REQUIREMENTS]
-        subprocess.run(install, check=True)
-        ready.write_text(REQUIREMENTS.read_text())
-    os.execv(python, [python, __file__, "--in-venv"])
-
-
 def binary():
     if "OTTLA" in os.environ:
         return os.environ["OTTLA"]
@@ -368,4 +357,8 @@ def main():
 
 
 if __name__ == "__main__":
-    main() if "--in-venv" in sys.argv else reexec_in_venv()
+    sys.path.append(str(ROOT / ".ci"))
+    from bootstrap import enter_venv
+
+    enter_venv(TARGET / "python-examples-venv", REQUIREMENTS)
+    main()

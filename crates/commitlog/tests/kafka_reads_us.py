@@ -14,18 +14,7 @@ import tempfile
 
 PACKAGES = ["kafka-python==3.0.12", "python-snappy==0.7.3", "lz4==4.4.5", "zstandard==0.25.0"]
 ROOT = pathlib.Path(__file__).resolve().parents[3]
-
-
-def reexec_in_venv():
-    target = pathlib.Path(os.environ.get("CARGO_TARGET_DIR", ROOT / "target"))
-    venv = target / "kafka-python-venv"
-    python = venv / "bin" / "python"
-    ready = venv / "ready"
-    if not ready.exists() or ready.read_text() != " ".join(PACKAGES):
-        subprocess.run([sys.executable, "-m", "venv", "--clear", venv], check=True)
-        subprocess.run([python, "-m", "pip", "install", "--quiet", *PACKAGES], check=True)
-        ready.write_text(" ".join(PACKAGES))
-    os.execv(python, [python, __file__, "--in-venv"])
+TARGET = pathlib.Path(os.environ.get("CARGO_TARGET_DIR", ROOT / "target"))
 
 
 def found(path):
@@ -79,4 +68,8 @@ def main():
 
 
 if __name__ == "__main__":
-    main() if "--in-venv" in sys.argv else reexec_in_venv()
+    sys.path.append(str(ROOT / ".ci"))
+    from bootstrap import enter_venv
+
+    enter_venv(TARGET / "kafka-python-venv", PACKAGES)
+    main()

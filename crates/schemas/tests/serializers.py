@@ -39,17 +39,6 @@ FIELDS = ["key", "value"]
 UNKNOWN_ID = 987654
 
 
-def reexec_in_venv():
-    venv = TARGET / "schema-serializers-venv"
-    python, ready = venv / "bin" / "python", venv / "ready"
-    if not ready.exists() or ready.read_text() != REQUIREMENTS.read_text():
-        subprocess.run([sys.executable, "-m", "venv", "--clear", venv], check=True)
-        install = [python, "-m", "pip", "install", "--quiet", "-r", REQUIREMENTS]
-        subprocess.run(install, check=True)
-        ready.write_text(REQUIREMENTS.read_text())
-    os.execve(python, [python, __file__, "--in-venv"], ENV)
-
-
 def binary():
     if "OTTLA" in os.environ:
         return os.environ["OTTLA"]
@@ -359,4 +348,8 @@ def main():
 
 
 if __name__ == "__main__":
-    main() if "--in-venv" in sys.argv else reexec_in_venv()
+    sys.path.append(str(ROOT / ".ci"))
+    from bootstrap import enter_venv
+
+    enter_venv(TARGET / "schema-serializers-venv", REQUIREMENTS, ENV)
+    main()

@@ -27,19 +27,6 @@ WORK = TARGET / "console-tests"
 REQUIREMENTS = HERE / "requirements.txt"
 AXE = "axe-core@4.14.1"
 
-IN_VENV = "--in-venv"
-
-
-def reexec_in_venv() -> None:
-    venv = WORK / "venv"
-    python, ready = venv / "bin" / "python", venv / "ready"
-    if not ready.exists() or ready.read_text() != REQUIREMENTS.read_text():
-        subprocess.run([sys.executable, "-m", "venv", "--clear", venv], check=True)
-        install = [str(python), "-m", "pip", "install", "--quiet", "-r"]
-        subprocess.run([*install, str(REQUIREMENTS)], check=True)
-        ready.write_text(REQUIREMENTS.read_text())
-    os.execv(python, [str(python), __file__, IN_VENV, *sys.argv[1:]])
-
 
 def axe() -> str:
     """The program that checks accessibility, as its makers publish it."""
@@ -65,7 +52,7 @@ def main() -> None:
     from browser import Browser
     from cluster import Cluster
 
-    named = [word for word in sys.argv[1:] if word != IN_VENV]
+    named = sys.argv[1:]
     known = [story.__name__ for story in [*stories.OPEN, *(other[0] for other in stories.OTHERS)]]
     if unknown := set(named) - set(known):
         sys.exit(f"no such story: {', '.join(sorted(unknown))}")
@@ -105,7 +92,8 @@ if __name__ == "__main__":
     if not shutil.which("chromium") or not shutil.which("chromedriver"):
         sys.exit("the console's tests need chromium and chromedriver")
     WORK.mkdir(parents=True, exist_ok=True)
-    if IN_VENV in sys.argv:
-        main()
-    else:
-        reexec_in_venv()
+    sys.path.append(str(ROOT / ".ci"))
+    from bootstrap import enter_venv
+
+    enter_venv(WORK / "venv", REQUIREMENTS)
+    main()
