@@ -1,9 +1,11 @@
-//! Questions to a partition's leader about offsets, and what a partition holds.
+//! The offsets and sizes of partitions.
 
 use crate::channel::Connection;
 use crate::client::with_timeout;
-use crate::{Client, ClientError};
+use crate::groups::reached;
+use crate::{Admin, Client, ClientError, Reached};
 use ottla_proto::v1;
+use std::cmp::Reverse;
 use std::time::Duration;
 use v1::OffsetPosition as Position;
 
@@ -16,6 +18,33 @@ pub struct Extent {
     pub end: u64,
     /// Size of the log on the leader's disk, in bytes.
     pub log_bytes: u64,
+}
+
+impl Admin {
+    /// Returns the offsets and sizes of the partitions of `topics`, or of all topics if it is empty,
+    /// with one request per node. With `since_ms`, it also counts the records from that timestamp on.
+    ///
+    /// Partitions without a reachable leader are missing.
+    ///
+    /// # Errors
+    ///
+    /// Fails if no node responds.
+    pub async fn describe_logs(
+        &self,
+        topics: &[String],
+        since_ms: Option<i64>,
+    ) -> Result<Reached<v1::PartitionLog>, ClientError> {
+        let request = v1::DescribeLogsRequest { topics: topics.to_vec(), since_ms };
+        let call = async |to: Connection, request| to.log().describe_logs(request).await;
+        let (responses, silent) = reached(self.ask_every_node(request, call).await?);
+        let mut found: Vec<_> = responses.into_iter().flat_map(|node| node.partitions).collect();
+        // A former leader may still report a partition, with an older high watermark.
+        found.sort_by_cached_key(|log| {
+            (log.topic.clone(), log.partition, Reverse(log.high_watermark))
+        });
+        found.dedup_by(|old, new| (&old.topic, old.partition) == (&new.topic, new.partition));
+        Ok(Reached { found, silent })
+    }
 }
 
 impl Client {

@@ -154,6 +154,13 @@ impl LogService for Node {
         Err(Status::unimplemented("not part of these tests"))
     }
 
+    async fn describe_logs(
+        &self,
+        _: Request<v1::DescribeLogsRequest>,
+    ) -> Result<Response<v1::DescribeLogsResponse>, Status> {
+        Err(Status::unimplemented("tested with real nodes"))
+    }
+
     async fn list_offsets(
         &self,
         request: Request<v1::ListOffsetsRequest>,

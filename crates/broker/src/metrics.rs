@@ -41,6 +41,7 @@ impl RequestKind {
 pub struct RequestMetrics {
     /// Durations in microseconds, by kind.
     pub took: [Histogram; RequestKind::ALL.len()],
+    pub produced_bytes: AtomicU64,
     pub fetched: AtomicU64,
     pub fetched_bytes: AtomicU64,
     pub fetched_records: AtomicU64,

@@ -46,6 +46,7 @@ policies! { op =>
     FetchMany<'_>: P::PerResource, not_audited;
     v1::SearchRequest: P::topic(Read, &op.topic), not_audited;
     ListOffset: P::topic(Describe, &op.topic), not_audited;
+    v1::DescribeLogsRequest: named_topics(&op.topics), not_audited;
     EndOfEpoch: P::topic(Describe, &op.topic), not_audited;
     v1::DeleteRecordsRequest: change_topic(Delete, &op.topic), audited;
 

@@ -190,6 +190,19 @@ export async function everywhere(method, request = {}) {
   return { answers: answers.filter(Boolean), silent };
 }
 
+/** Returns the offsets and sizes of all partitions with a reachable leader, of `topics` or of all topics. */
+export async function logs(topics = []) {
+  const { answers } = await everywhere("DescribeLogs", { topics });
+  const all = answers.flatMap((node) => node.partitions);
+  // A former leader may still report a partition, with an older high watermark.
+  all.sort((one, other) => one.high_watermark - other.high_watermark);
+  const entry = ({ topic, partition, log_start_offset: first, high_watermark: last, log_bytes: bytes }) => [
+    `${topic}/${partition}`,
+    { topic, partition, first, last, bytes },
+  ];
+  return [...new Map(all.map(entry)).values()];
+}
+
 /** Does a task for each item, a few at a time, and returns the results in order. */
 export async function each(items, task, atOnce = 6) {
   const results = [];

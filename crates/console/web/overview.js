@@ -6,8 +6,10 @@ import { number, size } from "./text.js";
 import { h } from "./ui.js";
 
 /** @typedef {import("./chart.js").Point} Point */
-/** @typedef {{header: {node_id: number}, version: string, data_directories: {path: string, log_bytes?: number}[]}} NodeInfo */
+/** @typedef {{header: {node_id: number}, version: string, produced_bytes: number, fetched_bytes: number, data_directories: {path: string, log_bytes?: number}[]}} NodeInfo */
 /** @typedef {{answers: NodeInfo[], silent: number[]}} Nodes */
+
+const COUNTERS = /** @type {const} */ (["produced_bytes", "fetched_bytes"]);
 
 const HISTORY_MS = 15 * 60_000;
 
@@ -47,30 +49,32 @@ const perSecond = (bytes) => `${size(bytes)}/s`;
 export class Overview {
   /** @type {Record<string, number | undefined>} */
   totals = {};
-  /** @type {{at: number, sizes: number[]}[]} */
+  /** @type {{at: number, nodes: NodeInfo[]}[]} */
   window = [];
-  /** @type {Point[]} */
-  rates = [];
+  /** @type {Record<(typeof COUNTERS)[number], Point[]>} */
+  rates = { produced_bytes: [], fetched_bytes: [] };
   /** @type {Point[]} */
   lags = [];
 
-  /**
-   * No RPC reports traffic, so throughput is the growth of the logs.
-   * @param {Nodes} nodes
-   */
-  sample({ answers, silent }) {
+  /** @param {Nodes} nodes */
+  sample({ answers: nodes, silent }) {
     const at = Date.now();
-    const sizes = answers.flatMap((node) => node.data_directories.map((one) => one.log_bytes ?? NaN));
-    const stored = silent.length ? NaN : sum(sizes, Number);
-    const last = this.window.at(-1)?.sizes;
-    // Retention or a missing node makes the difference meaningless.
-    const grew = last?.length === sizes.length && sizes.every((bytes, index) => bytes >= last[index]);
-    this.window = grew ? this.window.filter((one) => one.at >= at - RATE_WINDOW_MS) : [];
+    const directories = nodes.flatMap((node) => node.data_directories);
+    this.totals.stored = silent.length ? NaN : sum(directories, (one) => one.log_bytes ?? NaN);
+    const last = this.window.at(-1)?.nodes;
+    // A restart resets a node's counters.
+    const continues = (/** @type {NodeInfo} */ node, /** @type {number} */ index) =>
+      node.header.node_id === last?.[index].header.node_id && COUNTERS.every((name) => node[name] >= last[index][name]);
+    const isComparable = last?.length === nodes.length && nodes.every(continues);
+    this.window = isComparable ? this.window.filter((one) => one.at >= at - RATE_WINDOW_MS) : [];
     const [first] = this.window;
-    this.window.push({ at, sizes });
-    const rate = first ? ((stored - sum(first.sizes, Number)) * 1000) / (at - first.at) : NaN;
-    if (Number.isFinite(rate)) record(this.rates, rate);
-    Object.assign(this.totals, { stored, rate });
+    this.window.push({ at, nodes });
+    for (const name of COUNTERS) {
+      const total = (/** @type {NodeInfo[]} */ all) => sum(all, (node) => node[name]);
+      const rate = first ? ((total(nodes) - total(first.nodes)) * 1000) / (at - first.at) : NaN;
+      if (Number.isFinite(rate)) record(this.rates[name], rate);
+      this.totals[name] = rate;
+    }
   }
 
   async loadTotals() {
@@ -91,13 +95,14 @@ export class Overview {
   view({ answers }) {
     /** @type {(value?: number, format?: (value: number) => string) => string} */
     const shown = (value, format = number) => (value === undefined || Number.isNaN(value) ? "–" : format(value));
-    const { topics, partitions, groups, lag, jobs, stored, rate } = this.totals;
+    const { topics, partitions, groups, lag, jobs, stored, produced_bytes: produced, fetched_bytes: fetched } = this.totals;
     const tiles = {
       Version: [...new Set(answers.map((node) => node.version))].join(", "),
       Topics: shown(topics),
       Partitions: shown(partitions),
       "Log size": shown(stored, size),
-      Throughput: shown(rate, perSecond),
+      Produced: shown(produced, perSecond),
+      Consumed: shown(fetched, perSecond),
       Groups: shown(groups),
       "Consumer lag": shown(lag),
       "Waiting jobs": shown(jobs),
@@ -108,7 +113,8 @@ export class Overview {
       h(
         "div",
         { class: "charts" },
-        chart("Throughput (log growth, all replicas)", this.rates, perSecond),
+        chart("Produced", this.rates.produced_bytes, perSecond),
+        chart("Consumed", this.rates.fetched_bytes, perSecond),
         chart("Consumer lag (records)", this.lags, number),
       ),
     ];

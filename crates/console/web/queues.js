@@ -1,8 +1,7 @@
 // Work queues: what waits in them, who works, and dead letters.
 
-import { call, everywhere, known } from "./call.js";
+import { call, everywhere, known, logs } from "./call.js";
 import { silentNodes } from "./groups.js";
-import { ends } from "./records.js";
 import { count, duration, number } from "./text.js";
 import { List, field, form, h, input, table } from "./ui.js";
 
@@ -87,7 +86,7 @@ export async function queue(page, name) {
     h("p", {}, `${count(found.group.dead_letters, "job")} dead-lettered since the queue was created.`),
     h("ul", {}, dead.map(({ topic, records }) => {
       const href = `#/topics/${encodeURIComponent(topic)}`;
-      return h("li", {}, h("a", { href }, topic), `: ${count(records, "record")}`);
+      return h("li", {}, h("a", { href }, topic), records !== undefined && `: ${count(records, "record")}`);
     })),
     page.mayWrite &&
       dead.length > 0 &&
@@ -118,13 +117,11 @@ export async function queue(page, name) {
     found = await call("DescribeShareGroup", { group: name });
     const { topics } = await known("ListTopics");
     const there = topics.filter((topic) => deadLetterTopics(found).includes(topic.name));
-    dead = await Promise.all(
-      there.map(async (topic) => {
-        const all = await ends(topic.name, [...Array(topic.partitions).keys()]);
-        const records = all.reduce((sum, one) => sum + one.last - one.first, 0);
-        return { topic: topic.name, records };
-      }),
-    );
+    const all = there.length ? await logs(there.map((topic) => topic.name)) : [];
+    dead = there.map(({ name: topic, partitions }) => {
+      const own = all.filter((one) => one.topic === topic);
+      return { topic, records: own.length === partitions ? own.reduce((sum, one) => sum + one.last - one.first, 0) : undefined };
+    });
     page.draw();
   });
 }

@@ -31,13 +31,13 @@ const FROM = [
   ["time", "From a time"],
 ];
 
-/** First and last offsets of partitions, and the bytes of their logs. */
+/** Returns the first, last stable and last offsets of partitions, confirmed by their leaders. */
 export async function ends(topic, partitions) {
   return each(partitions, async (partition) => {
     const ask = (position) =>
       call("ListOffsets", { topic, partition, position, isolation: "READ_COMMITTED" }, { leads: `${topic}/${partition}` });
     const [first, last] = await Promise.all([ask("EARLIEST"), ask("LATEST")]);
-    return { partition, first: first.offset, stable: last.offset, last: last.high_watermark ?? last.offset, bytes: last.log_bytes };
+    return { partition, first: first.offset, stable: last.offset, last: last.high_watermark ?? last.offset };
   });
 }
 

@@ -1,8 +1,8 @@
 // All topics, and one of them.
 
-import { call, known, requestId } from "./call.js";
+import { call, known, logs, requestId } from "./call.js";
 import { groups } from "./groups.js";
-import { ends, Records } from "./records.js";
+import { Records } from "./records.js";
 import { count, meaning, number, plain, size } from "./text.js";
 import { List, button, checkbox, confirmed, field, form, h, input, table } from "./ui.js";
 import { takeDraft, writeForm } from "./write.js";
@@ -23,38 +23,21 @@ export async function topics(page) {
   let all = null;
   let isOld = false;
   let withInternal = false;
-  const sizes = new Map();
-  let isMeasuring = false;
+  let sizes = new Map();
   const list = new List("topics", () => page.draw());
 
+  const total = (title, value, format) => {
+    // A partial sum would mislead.
+    const sortKey = ({ name, partitions }) => (sizes.get(name)?.length === partitions ? sum(sizes.get(name), value) : undefined);
+    return { title, number: true, sortKey, cell: (topic) => (sortKey(topic) === undefined ? "–" : format(sortKey(topic))) };
+  };
   const columns = [
     { title: "Topic", cell: ({ name }) => h("a", { href: link(name) }, name) },
     { title: "Partitions", number: true, cell: (topic) => number(topic.partitions) },
     { title: "Replication factor", number: true, wide: true, cell: (topic) => topic.replication_factor },
+    { ...total("Records (estimate)", (one) => one.last - one.first, number), wide: true },
+    total("Size", (one) => one.bytes, size),
   ];
-  const sizeColumn = (title, field, format) => {
-    const sortKey = ({ name }) => sizes.get(name)?.[field];
-    const cell = (topic) => (sortKey(topic) === undefined ? sizes.get(topic.name)?.error ?? "–" : format(sortKey(topic)));
-    return { title, number: true, sortKey, cell };
-  };
-  const withSizes = [...columns, sizeColumn("Records (estimate)", "records", number), sizeColumn("Size", "bytes", size)];
-
-  /** Sizes take two requests per partition, so they load only on demand. */
-  const measure = async (shown) => {
-    isMeasuring = true;
-    for (const { name, partitions } of shown) {
-      if (page.signal.aborted) return;
-      page.draw();
-      try {
-        const found = await ends(name, Array.from({ length: partitions }, (_, index) => index));
-        sizes.set(name, { records: sum(found, (one) => one.last - one.first), bytes: sum(found, (one) => one.bytes) });
-      } catch {
-        sizes.set(name, { error: "unavailable" });
-      }
-    }
-    isMeasuring = false;
-    page.draw();
-  };
 
   const create = (values, form) =>
     page.act(async () => {
@@ -70,7 +53,7 @@ export async function topics(page) {
   page.show("Topics", () => {
     if (!all) return [];
     const of = all.filter((topic) => withInternal || !topic.name.startsWith(INTERNAL));
-    const [shown, controls] = list.part(of, (topic) => topic.name, withSizes);
+    const [shown, controls] = list.part(of, (topic) => topic.name, columns);
     const toggle = (event) => {
       withInternal = event.target.checked;
       page.draw();
@@ -79,13 +62,8 @@ export async function topics(page) {
     return [
       isOld && h("p", { class: "warn" }, "No controller is available. This list may be stale."),
       controls,
-      h(
-        "div",
-        { class: "bar" },
-        button("Load sizes", () => measure(shown), { disabled: isMeasuring }),
-        checkbox("internal", "Show internal topics", false, { onchange: toggle }),
-      ),
-      table("Topics", sizes.size ? withSizes : columns, shown, { key: (topic) => topic.name, empty: "No topics found." }),
+      checkbox("internal", "Show internal topics", false, { onchange: toggle }),
+      table("Topics", columns, shown, { key: (topic) => topic.name, empty: "No topics found." }),
       page.mayWrite &&
         h(
           "details",
@@ -105,6 +83,8 @@ export async function topics(page) {
     const answer = await known("ListTopics");
     isOld = Boolean(answer.isOld);
     all = answer.topics.sort((one, other) => (one.name < other.name ? -1 : 1));
+    page.draw();
+    sizes = Map.groupBy(await logs(), (one) => one.topic);
     page.draw();
   });
 }
@@ -184,9 +164,8 @@ async function placement(page, name, show) {
     const { topic } = await known("DescribeTopic", { name });
     if (!all.length) all = topic.partitions;
     page.draw();
-    const led = topic.partitions.filter((one) => one.leader_id !== undefined);
-    const offsets = await ends(name, led.map((one) => one.partition)).finally(() => (all = topic.partitions));
-    for (const one of offsets) Object.assign(all.find((other) => other.partition === one.partition), one);
+    const offsets = await logs([name]).finally(() => (all = topic.partitions));
+    for (const one of offsets) Object.assign(all[one.partition] ?? {}, one);
     page.draw();
   });
 }

@@ -26,7 +26,7 @@ fn kind(path: &str) -> Option<RequestKind> {
         ("LogService", "DeleteRecords")
         | ("TransactionService", "AbortTransaction" | "PauseCommits")
         | ("TopicService" | "ClusterService" | "AccessService", _) => Some(RequestKind::Admin),
-        ("LogService", "ListOffsets")
+        ("LogService", "ListOffsets" | "DescribeLogs")
         | ("MetadataService", "GetMetadata")
         | ("ProducerService", _) => Some(RequestKind::Metadata),
         ("ShareGroupService", "Work") => None,

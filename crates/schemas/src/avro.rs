@@ -1,7 +1,8 @@
 //! Avro records as JSON.
 
 use crate::json;
-use anyhow::ensure;
+use anyhow::{anyhow, ensure};
+use apache_avro::error::Details;
 use apache_avro::reader::datum::GenericDatumReader;
 use apache_avro::schema::{NamesRef, ResolvedSchema};
 use apache_avro::types::Value;
@@ -41,11 +42,27 @@ impl AvroSchema {
         let resolved = ResolvedSchema::new_with_schemata(all.collect())?;
         let names = resolved.get_names().clone();
         let reader = GenericDatumReader::builder(&self.root).resolved_writer_schemata(resolved);
-        let value = reader.build()?.read_value(&mut payload)?;
+        let value = reader.build()?.read_value(&mut payload).map_err(explain)?;
         ensure!(payload.is_empty(), "{} bytes follow the record", payload.len());
         json::to_string(|out| {
             Datum { value: &value, schema: &self.root, names: &names }.serialize(out)
         })
+    }
+}
+
+/// Replaces messages that are addressed to the library's callers.
+fn explain(error: apache_avro::Error) -> anyhow::Error {
+    match error.details() {
+        Details::MemoryAllocation { .. } => {
+            anyhow!("the record needs more than {MAX_ALLOCATION_BYTES} bytes of memory")
+        }
+        Details::ReadBytes(_) | Details::ReadString(_) | Details::ReadVariableIntegerBytes(_) => {
+            anyhow!("the record is truncated")
+        }
+        Details::DecodeRecursionLimit { .. } => {
+            anyhow!("the record is nested more than {MAX_DEPTH} levels deep")
+        }
+        _ => error.into(),
     }
 }
 

@@ -64,6 +64,16 @@ impl std::fmt::Display for Unreachable {
     }
 }
 
+fn explain(error: ureq::Error) -> anyhow::Error {
+    match error {
+        ureq::Error::Timeout(_) => anyhow!("no response within {} s", TIMEOUT.as_secs()),
+        error if error.to_string().contains("UnknownIssuer") => {
+            anyhow!("its certificate is not signed by a trusted CA")
+        }
+        error => error.into(),
+    }
+}
+
 /// Validates a registry's URL.
 ///
 /// # Errors
@@ -145,8 +155,12 @@ impl Registry {
         if let Some(authorization) = &self.authorization {
             request = request.header(http::header::AUTHORIZATION, authorization);
         }
-        let mut response = request.call().context(Unreachable)?;
+        let mut response = request.call().map_err(explain).context(Unreachable)?;
         let status = response.status();
+        ensure!(
+            !matches!(status.as_u16(), 401 | 403),
+            "the schema registry returned {status}; check its credentials"
+        );
         ensure!(status.is_success(), "the schema registry returned {status} for {path}");
         let body =
             response.body_mut().with_config().limit(MAX_SCHEMA_BYTES as u64).read_to_vec()?;

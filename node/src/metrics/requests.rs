@@ -15,6 +15,8 @@ pub(super) fn encode(to: &mut Encoder<'_>, metrics: &RequestMetrics) -> fmt::Res
         let label = [("kind", kind.name())];
         histogram::encode(family.encode_family(&label)?, &took[kind as usize], MICROS)?;
     }
+    let help = "Bytes of records received from clients";
+    to.counter(("produced", help, BYTES), metrics.produced_bytes.load(Relaxed))?;
     to.counter(("fetches", "Completed client fetches", None), fetched.load(Relaxed))?;
     let help = "Bytes of records returned to clients";
     to.counter(("fetched", help, BYTES), fetched_bytes.load(Relaxed))?;

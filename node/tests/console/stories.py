@@ -549,9 +549,12 @@ def sees_totals_and_throughput(browser: Browser, cluster: Cluster) -> None:
     browser.open(at(cluster))
     browser.until("the totals", lambda: (tile("Topics"), tile("Partitions")) == ("2", "4"))
     assert tile("Version") in cluster.run("--version")
-    browser.until("an idle cluster", lambda: tile("Throughput").endswith(" B/s"))
+    browser.until("an idle cluster", lambda: tile("Produced").endswith(" B/s"))
     cluster.run("produce", "a", text=f"{'.' * 1000}\n" * 500)
-    browser.until("traffic", lambda: tile("Throughput").endswith(" kB/s"))
+    browser.until("writes", lambda: tile("Produced").endswith(" kB/s"))
+    assert tile("Consumed") == "0 B/s"
+    cluster.run("consume", "a", "--until", "end")
+    browser.until("reads", lambda: tile("Consumed").endswith(" kB/s"))
     browser.see("Consumer lag (records): 0 now, peak 0")
     browser.check("overview")
 
@@ -564,9 +567,8 @@ def sorts_topics(browser: Browser, cluster: Cluster) -> None:
     browser.until("the largest first", lambda: browser.column(1)[0] == "wide")
     browser.press("Partitions")
     browser.until("the smallest first", lambda: browser.column(2)[0] == "1")
-    assert set(browser.requested_methods()) == {"ListTopics"}
+    assert set(browser.requested_methods()) <= {"ListTopics", "GetMetadata", "DescribeLogs"}
     browser.fill("Filter topics", "mails")
-    browser.press("Load sizes")
     browser.until("the size", lambda: re.search(r" \d+ [\d.]+ k?B$", browser.row("mails")))
     browser.check("topics")
 

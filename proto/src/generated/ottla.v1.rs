@@ -1284,6 +1284,11 @@ pub struct GetClusterInfoResponse {
     /// Problems with the certificates and listeners of the responding node, a sentence each.
     #[prost(string, repeated, tag = "12")]
     pub warnings: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// Bytes of records that clients wrote to and read from the responding node since it started.
+    #[prost(uint64, tag = "13")]
+    pub produced_bytes: u64,
+    #[prost(uint64, tag = "14")]
+    pub fetched_bytes: u64,
 }
 /// The number of replicas on one node, by current state.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -7770,6 +7775,39 @@ pub struct ListOffsetsResponse {
     pub log_bytes: u64,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct DescribeLogsRequest {
+    /// Empty: all topics.
+    #[prost(string, repeated, tag = "1")]
+    pub topics: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// Also counts the records from this timestamp on, in milliseconds since the Unix epoch.
+    #[prost(int64, optional, tag = "2")]
+    pub since_ms: ::core::option::Option<i64>,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct DescribeLogsResponse {
+    #[prost(message, optional, tag = "1")]
+    pub header: ::core::option::Option<ResponseHeader>,
+    #[prost(message, repeated, tag = "2")]
+    pub partitions: ::prost::alloc::vec::Vec<PartitionLog>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct PartitionLog {
+    #[prost(string, tag = "1")]
+    pub topic: ::prost::alloc::string::String,
+    #[prost(uint32, tag = "2")]
+    pub partition: u32,
+    #[prost(uint64, tag = "3")]
+    pub log_start_offset: u64,
+    #[prost(uint64, tag = "4")]
+    pub high_watermark: u64,
+    /// Size of the log on the leader's disk.
+    #[prost(uint64, tag = "5")]
+    pub log_bytes: u64,
+    /// The number of offsets from `since_ms` to the high watermark. Absent if the lookup failed.
+    #[prost(uint64, optional, tag = "6")]
+    pub records_since: ::core::option::Option<u64>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct DeleteRecordsRequest {
     #[prost(string, tag = "1")]
     pub topic: ::prost::alloc::string::String,
@@ -8147,6 +8185,32 @@ pub mod log_service_client {
                 .insert(GrpcMethod::new("ottla.v1.LogService", "ListOffsets"));
             self.inner.unary(req, path, codec).await
         }
+        /// Returns the offsets and sizes of the partitions that this node leads. Call every node for a
+        /// complete list. Topics that the caller may not describe are omitted.
+        pub async fn describe_logs(
+            &mut self,
+            request: impl tonic::IntoRequest<super::DescribeLogsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::DescribeLogsResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/ottla.v1.LogService/DescribeLogs",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("ottla.v1.LogService", "DescribeLogs"));
+            self.inner.unary(req, path, codec).await
+        }
         /// Deletes committed records from the start of a partition. Returns once every in-sync replica has
         /// deleted them durably.
         pub async fn delete_records(
@@ -8241,6 +8305,15 @@ pub mod log_service_server {
             request: tonic::Request<super::ListOffsetsRequest>,
         ) -> std::result::Result<
             tonic::Response<super::ListOffsetsResponse>,
+            tonic::Status,
+        >;
+        /// Returns the offsets and sizes of the partitions that this node leads. Call every node for a
+        /// complete list. Topics that the caller may not describe are omitted.
+        async fn describe_logs(
+            &self,
+            request: tonic::Request<super::DescribeLogsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::DescribeLogsResponse>,
             tonic::Status,
         >;
         /// Deletes committed records from the start of a partition. Returns once every in-sync replica has
@@ -8595,6 +8668,51 @@ pub mod log_service_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = ListOffsetsSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/ottla.v1.LogService/DescribeLogs" => {
+                    #[allow(non_camel_case_types)]
+                    struct DescribeLogsSvc<T: LogService>(pub Arc<T>);
+                    impl<
+                        T: LogService,
+                    > tonic::server::UnaryService<super::DescribeLogsRequest>
+                    for DescribeLogsSvc<T> {
+                        type Response = super::DescribeLogsResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::DescribeLogsRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as LogService>::describe_logs(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = DescribeLogsSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(

@@ -108,6 +108,11 @@ fn table() -> Vec<(&'static str, Bytes, Needs)> {
             topic(O::Describe),
         ),
         (
+            "ottla.v1.LogService/DescribeLogs",
+            body(v1::DescribeLogsRequest { topics: vec![name()], since_ms: None }),
+            topic(O::Describe),
+        ),
+        (
             "ottla.v1.LogService/DeleteRecords",
             body(v1::DeleteRecordsRequest { topic: name(), ..Default::default() }),
             topic(O::Delete),

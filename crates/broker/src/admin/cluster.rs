@@ -11,6 +11,7 @@ use ottla_metadata::{QuorumStatus, listener_to_wire};
 use ottla_proto::{ApiError, NodeId, PartitionId, restart, v1};
 use ottla_replication::{DiskStatus, LocalLog, ReplicaCounts, Room};
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 use tokio::time::Instant;
 
@@ -39,6 +40,8 @@ impl Operation for v1::GetClusterInfoRequest {
             feature_level: image.feature_level.0.into(),
             open_ports: broker.settings.open_ports.clone(),
             warnings: (broker.settings.warnings)(&image),
+            produced_bytes: broker.metrics.produced_bytes.load(Relaxed),
+            fetched_bytes: broker.metrics.fetched_bytes.load(Relaxed),
             local_replicas: Some(local_replicas(broker.replicas.counts())),
         })
     }

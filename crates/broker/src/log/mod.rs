@@ -1,6 +1,7 @@
 //! Operations on the logs of partitions.
 
 mod decompression;
+mod describe;
 mod fetch;
 mod fetch_many;
 mod fetch_session;

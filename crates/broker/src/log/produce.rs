@@ -11,6 +11,7 @@ use ottla_proto::{AUDIT_TOPIC, ApiError};
 use ottla_replication::{Acks, ProduceOptions, ProduceTicket};
 use ottla_trace::{Side, Span};
 use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
 
 /// Puts a batch into its partition's queue. Batches are appended in the order in which these calls
 /// complete.
@@ -72,7 +73,7 @@ impl Operation for Produce {
         let is_transactional = !transactional_id.is_empty();
         let batch = payload::batch(payload, producer, is_transactional, now_ms())?;
         let throttle = context.quota.charge(Quota::ProducerBytes, batch.len());
-        let record_count = batch.header().record_count;
+        let (bytes, record_count) = (batch.len() as u64, batch.header().record_count);
         let mut span = span(broker, &trace_parent, &topic, partition, record_count);
         let options =
             ProduceOptions { acks, deadline, leader_epoch: None, trace_parent: span.traceparent() };
@@ -91,6 +92,7 @@ impl Operation for Produce {
             broker.replicas.produce(&topic, partition, batch, options).await
         };
         let ticket = queued.await.inspect_err(|error| span.fail(error))?;
+        broker.metrics.produced_bytes.fetch_add(bytes, Relaxed);
         let immediate = (!is_awaited).then(|| v1::ProduceResponse {
             header: broker.header(),
             record_count,

@@ -7,6 +7,7 @@ use crate::unconfirmed::{Shown, or_known};
 use ottla_cli::output::{Format, count, known, list, list_or_none, setting, size, table};
 use ottla_client::{Client, TopicDescription, v1};
 use serde_json::{Value, json};
+use std::slice;
 
 /// Show the size, partitions, replicas and options of topics.
 #[derive(clap::Args)]
@@ -32,7 +33,7 @@ pub(super) async fn run(client: &Client, args: &Describe) -> anyhow::Result<()> 
         let known = Box::pin(admin.local_topic(name));
         let Shown { what: described, is_confirmed } = or_known(confirmed, known, format).await?;
         let count = u32::try_from(described.topic.partitions.len()).unwrap_or(u32::MAX);
-        let held = held::partitions(client, name, count).await;
+        let held = held::Logs::load(client, slice::from_ref(name)).await.partitions(name, count);
         match format {
             Format::Json => {
                 let mut topic = json(&described);

@@ -1,17 +1,10 @@
 //! What topics hold: offsets, size and rate of each partition, as its leader tells them.
 
-use futures::stream::{self, StreamExt};
 use ottla_cli::output::{known, size};
-use ottla_client::{Client, ClientError, Extent, StartPosition};
+use ottla_client::{Client, Extent, v1};
 use serde_json::{Value, json};
+use std::collections::HashMap;
 use std::time::Duration;
-use tokio::time::timeout;
-
-/// Partitions that are asked for at the same time.
-const AT_ONCE: usize = 64;
-
-/// Longest wait for a leader. Without one, what its partition holds is shown as unknown.
-const PATIENCE: Duration = Duration::from_secs(2);
 
 /// A rate is that of the last minute, by the timestamps of the records.
 const RECENT: Duration = Duration::from_secs(60);
@@ -45,26 +38,32 @@ impl Held {
     }
 }
 
-/// What each of a topic's partitions holds, in their order; `None` where no leader says so.
-pub(super) async fn partitions(client: &Client, topic: &str, count: u32) -> Vec<Option<Partition>> {
-    let ask = |partition| async move {
-        timeout(PATIENCE, held(client, topic, partition)).await.ok()?.ok()
-    };
-    stream::iter(0..count).map(ask).buffered(AT_ONCE).collect().await
-}
+/// The logs that their leaders reported, by topic and partition.
+pub(super) struct Logs(HashMap<String, HashMap<u32, v1::PartitionLog>>);
 
-async fn held(client: &Client, topic: &str, partition: u32) -> Result<Partition, ClientError> {
-    let extent = client.extent(topic, partition).await?;
-    let now = ottla_host::unix_time();
-    let since = i64::try_from(now.saturating_sub(RECENT).as_millis()).unwrap_or(i64::MAX);
-    let since = client.offset_of(topic, partition, StartPosition::Timestamp(since)).await?;
-    let recent = extent.end.saturating_sub(since);
-    let held = Held {
-        records: extent.end - extent.start,
-        log_bytes: extent.log_bytes,
-        records_per_second: recent as f64 / RECENT.as_secs_f64(),
-    };
-    Ok((extent, held))
+impl Logs {
+    /// Loads the logs of `topics`, or of all topics. Failures leave partitions unknown.
+    pub(super) async fn load(client: &Client, topics: &[String]) -> Self {
+        let since = ottla_host::unix_time().saturating_sub(RECENT).as_millis();
+        let logs = client.admin().describe_logs(topics, i64::try_from(since).ok()).await;
+        let mut by_topic: HashMap<_, HashMap<_, _>> = HashMap::new();
+        for log in logs.unwrap_or_default().found {
+            by_topic.entry(log.topic.clone()).or_default().insert(log.partition, log);
+        }
+        Self(by_topic)
+    }
+
+    /// Returns the partitions of a topic in order; `None` for an unknown one.
+    pub(super) fn partitions(&self, topic: &str, count: u32) -> Vec<Option<Partition>> {
+        let partition = |index| {
+            let log = self.0.get(topic)?.get(&index)?;
+            let (start, end, log_bytes) = (log.log_start_offset, log.high_watermark, log.log_bytes);
+            let records_per_second = log.records_since? as f64 / RECENT.as_secs_f64();
+            let held = Held { records: end.saturating_sub(start), log_bytes, records_per_second };
+            Some((Extent { start, end, log_bytes }, held))
+        };
+        (0..count).map(partition).collect()
+    }
 }
 
 /// What a topic holds; `None` unless all of its partitions are known.

@@ -14,7 +14,6 @@ pub(crate) use reassign::status_json as reassignments_json;
 use crate::connection::Connection;
 use crate::unconfirmed::{Shown, or_known};
 use clap::Subcommand;
-use futures::stream::{self, StreamExt};
 use held::Held;
 use ottla_cli::flags::{each_once, key_value};
 use ottla_cli::output::{self, Format, table};
@@ -23,9 +22,6 @@ use ottla_client::{Client, NewTopic, TopicDescription, v1};
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use std::process::ExitCode;
-
-/// Topics whose sizes are asked for at the same time.
-const TOPICS_AT_ONCE: usize = 8;
 
 /// Manage topics, elect leaders and reassign partitions.
 #[derive(Subcommand)]
@@ -89,8 +85,7 @@ Examples:
   ottla topic list --sizes
   ottla topic list --format json | jq -r '.topics[].name'")]
 pub(crate) struct List {
-    /// Also show record counts, sizes, and records per second over the last minute. Queries every
-    /// partition.
+    /// Also show record counts, sizes, and records per second over the last minute.
     #[arg(long)]
     sizes: bool,
 
@@ -179,11 +174,11 @@ async fn list(client: &Client, args: &List) -> anyhow::Result<()> {
         or_known(Box::pin(admin.list_topics()), Box::pin(admin.local_topics()), format).await?;
     let held = match args.sizes {
         true => {
-            let ask = |topic: &v1::TopicSummary| {
-                let (name, count) = (topic.name.clone(), topic.partitions);
-                async move { held::total(&held::partitions(client, &name, count).await) }
+            let logs = held::Logs::load(client, &[]).await;
+            let total = |topic: &v1::TopicSummary| {
+                held::total(&logs.partitions(&topic.name, topic.partitions))
             };
-            Some(stream::iter(&topics).map(ask).buffered(TOPICS_AT_ONCE).collect::<Vec<_>>().await)
+            Some(topics.iter().map(total).collect::<Vec<_>>())
         }
         false => None,
     };

@@ -74,6 +74,13 @@ impl v1::log_service_server::LogService for Api {
         Ok(Response::new(self.run_until(deadline, request, Ok).await?))
     }
 
+    async fn describe_logs(
+        &self,
+        request: Request<v1::DescribeLogsRequest>,
+    ) -> Reply<v1::DescribeLogsResponse> {
+        Ok(Response::new(self.run(request, Ok).await?))
+    }
+
     type SearchStream = ResponseStream<v1::SearchResponse>;
 
     async fn search(&self, request: Request<v1::SearchRequest>) -> Reply<Self::SearchStream> {
