@@ -11,6 +11,7 @@ use ottla_proto::v1::cluster_service_client::ClusterServiceClient;
 use ottla_proto::v1::group_service_client::GroupServiceClient;
 use ottla_proto::v1::log_service_client::LogServiceClient;
 use ottla_proto::v1::metadata_service_client::MetadataServiceClient;
+use ottla_proto::v1::mirror_service_client::MirrorServiceClient;
 use ottla_proto::v1::producer_service_client::ProducerServiceClient;
 use ottla_proto::v1::share_group_service_client::ShareGroupServiceClient;
 use ottla_proto::v1::topic_service_client::TopicServiceClient;
@@ -72,6 +73,10 @@ impl Connection {
 
     pub(crate) fn transactions(&self) -> TransactionServiceClient<Authenticated> {
         service_client!(TransactionServiceClient, self.authenticated())
+    }
+
+    pub(crate) fn mirrors(&self) -> MirrorServiceClient<Authenticated> {
+        service_client!(MirrorServiceClient, self.authenticated())
     }
 
     pub(crate) fn topics(&self) -> TopicServiceClient<Authenticated> {

@@ -80,6 +80,7 @@ mod groups;
 mod leader;
 mod login;
 mod metadata;
+mod mirrors;
 mod offsets;
 mod options;
 pub mod processing;

@@ -76,7 +76,7 @@ impl Node {
         let certificates = Certificates::open(config.listeners()).await?;
         // Ports first: a second process on the same ports must not touch data.
         let ports = Ports::bind(&config, &*network, &certificates).await?;
-        let network = certificates.to_nodes(network);
+        let (external_network, network) = (Arc::clone(&network), certificates.to_nodes(network));
         let tracing = spans::exporter(&config)?;
         storage::allow_many_files();
         let data_dirs = Arc::new(storage::open(&config)?);
@@ -144,6 +144,7 @@ impl Node {
             metadata: metadata.clone(),
             replicas: replicas.clone(),
             peers: peers.clone(),
+            external_network,
             quotas: Arc::clone(&quotas),
             tracer,
             auth: broker::auth(&config)?,

@@ -187,7 +187,9 @@ impl ApiError {
             | R::InvalidSubscription
             | R::InvalidTransactionTimeout
             | R::OffsetMetadataTooLarge => Code::InvalidArgument,
-            R::TopicAlreadyExists | R::UserAlreadyExists => Code::AlreadyExists,
+            R::TopicAlreadyExists | R::UserAlreadyExists | R::MirrorAlreadyExists => {
+                Code::AlreadyExists
+            }
             R::AuthenticationFailed => Code::Unauthenticated,
             R::AccessDenied => Code::PermissionDenied,
             R::OffsetOutOfRange => Code::OutOfRange,
@@ -196,6 +198,7 @@ impl ApiError {
             | R::UnknownNode
             | R::UnknownUser
             | R::UnknownTransactionalId
+            | R::UnknownMirror
             | R::UnknownGroup => Code::NotFound,
             R::RequestTimedOut => Code::DeadlineExceeded,
             R::LeadershipLost | R::FencedLeaderEpoch | R::InvalidUpdateVersion => Code::Aborted,
@@ -226,6 +229,9 @@ impl ApiError {
             | R::FencedInstance
             | R::GroupNotEmpty
             | R::JobNotLeased
+            | R::TopicReadOnly
+            | R::MirrorNotReady
+            | R::SourceUnavailable
             | R::NewLeaderElected => Code::FailedPrecondition,
             R::NotLeader
             | R::NotController

@@ -79,6 +79,7 @@ mod tests {
             flush_ms: Some(3),
             flush_messages: Some(2),
             journaled: false,
+            mirrored: false,
         };
         assert_eq!(log_config(&TopicConfig::parse(options).expect("options")), expected);
     }

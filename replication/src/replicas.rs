@@ -167,6 +167,7 @@ impl Replicas {
     /// # Errors
     /// Nothing was written:
     /// - `UNKNOWN_TOPIC`, `UNKNOWN_PARTITION`, `RECORD_TOO_LARGE`, `INVALID_TIMESTAMP`
+    /// - `TOPIC_READ_ONLY`: the topic is mirrored
     /// - `INVALID_RECORD`: no key in a compacted topic
     /// - `NOT_LEADER`, with the leader; also if `leader_epoch` is not the current one
     /// - `PARTITION_OFFLINE`, `SHUTTING_DOWN`
@@ -192,6 +193,8 @@ impl Replicas {
         // and may be as large as a batch can be.
         if epoch.is_none() {
             self.check_batch(topic, &batch)?;
+        }
+        if epoch.is_none() || batch.is_mirrored() {
             self.context.check_room(target.directory())?;
         }
         let (reply, answer) = oneshot::channel();
@@ -378,6 +381,7 @@ impl Replicas {
     fn check_batch(&self, topic: &str, batch: &ValidBatch) -> Result<(), ApiError> {
         let image = self.context.image();
         let Some(found) = image.topic_by_name(topic) else { return Ok(()) };
+        image.check_writable(topic)?;
         let limit = usize::try_from(found.config.max_message_bytes).unwrap_or(usize::MAX);
         if batch.len() > limit {
             let size = batch.len();

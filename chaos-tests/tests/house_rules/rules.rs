@@ -8,6 +8,7 @@ pub(crate) const PURE: &[&str] = &[
     "crates/access/src",
     "crates/coordinator/src/group/classic",
     "crates/kafka/src",
+    "crates/mirror/src/core",
     "metadata/src/records",
     "metadata/src/image",
     "metadata/src/controller",
@@ -80,6 +81,20 @@ pub(crate) const DEPENDENCIES: Table = &[
     ("replication", &["commitlog", "grpc", "host", "metadata", "proto", "trace"]),
     ("crates/coordinator", &["access", "commitlog", "host", "metadata", "proto", "replication"]),
     (
+        "crates/mirror",
+        &[
+            "access",
+            "commitlog",
+            "host",
+            "input",
+            "kafka",
+            "metadata",
+            "proto",
+            "replication",
+            "tls",
+        ],
+    ),
+    (
         "crates/broker",
         &[
             "access",
@@ -87,6 +102,7 @@ pub(crate) const DEPENDENCIES: Table = &[
             "coordinator",
             "host",
             "metadata",
+            "mirror",
             "proto",
             "replication",
             "tls",
@@ -168,6 +184,7 @@ pub(crate) const CYCLE_EXCEPTIONS: &[(&str, &str, &str)] = &[
     ("crates/broker", "broker", "admin"),
     ("crates/broker", "broker", "group"),
     ("crates/broker", "broker", "log"),
+    ("crates/broker", "broker", "mirror"),
     ("crates/broker", "broker", "share"),
     ("crates/broker", "broker", "transaction"),
 ];

@@ -23,7 +23,7 @@ pub struct ProducerRecord {
     pub value: Option<Bytes>,
     /// Headers, in order; names may repeat.
     pub headers: Vec<RecordHeader>,
-    /// The timestamp in milliseconds since the Unix epoch. Must not be negative. If `None`, the
+    /// The timestamp in milliseconds since the Unix epoch. If `None`, the
     /// producer uses the current time.
     pub timestamp_ms: Option<i64>,
     /// An explicit partition, which overrides the key. If `None`, the partitioner chooses: by

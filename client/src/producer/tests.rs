@@ -306,8 +306,6 @@ async fn what_can_never_be_sent_is_refused_before_it_is_queued() {
     assert_eq!(error.reason(), Some(R::UnknownPartition));
     let error = topic.send(to_partition(0, &"x".repeat(1 << 20))).await.expect_err("too large");
     assert_eq!(error.reason(), Some(R::RecordTooLarge));
-    let record = ProducerRecord { timestamp_ms: Some(-1), ..to_partition(0, "a") };
-    assert!(topic.send(record).await.is_err());
     let error = producer.topic("nobody").await.err().expect("no such topic");
     assert_eq!(error.reason(), Some(R::UnknownTopic));
     producer.shutdown().await;

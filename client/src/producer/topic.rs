@@ -114,7 +114,7 @@ impl TopicProducer {
     ///
     /// # Errors
     ///
-    /// Fails if the record is too large, has a negative timestamp or specifies a partition that
+    /// Fails if the record is too large or specifies a partition that
     /// does not exist, if the producer is closed, or if it is transactional and has no open
     /// transaction. The record is not queued in these cases.
     ///
@@ -218,9 +218,6 @@ impl TopicProducer {
                 self.topic.name, shape.partitions
             );
             return Err(ApiError::new(ErrorReason::UnknownPartition, message).into());
-        }
-        if record.timestamp_ms.is_some_and(|timestamp| timestamp < 0) {
-            return Err(ClientError::InvalidArgument("the timestamp is before 1970".to_owned()));
         }
         let encoded = encoded_len(record);
         let limit = shape.max_batch_bytes;

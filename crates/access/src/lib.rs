@@ -20,6 +20,7 @@ mod index;
 #[cfg(feature = "server")]
 mod rights;
 pub mod scram;
+pub mod scram_client;
 #[cfg(test)]
 mod tests;
 #[cfg(feature = "server")]

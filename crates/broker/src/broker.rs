@@ -6,12 +6,14 @@ use crate::connection::{Budget, Connection};
 use crate::group::{GroupCoordinator, LagHistory, LagMeter};
 use crate::log::Partitions;
 use crate::metrics::RequestMetrics;
+use crate::mirror::CommitOrder;
 use crate::quotas::Quotas;
 use crate::share::Shares;
 use crate::transaction::{Markers, Transactions};
 use crate::{Catalog, CatalogWatch, Peers, RequestContext};
 use ottla_metadata::Metadata;
 use ottla_metadata::image::Image;
+use ottla_mirror::Mirrors;
 use ottla_proto::{ApiError, NodeId, v1};
 use ottla_replication::Replicas;
 use ottla_trace::Tracer;
@@ -38,6 +40,8 @@ pub struct Broker {
     pub(crate) transactions: Transactions,
     pub(crate) markers: Markers,
     pub(crate) shares: Shares,
+    pub(crate) mirrors: Mirrors,
+    pub(crate) mirrored_commits: CommitOrder,
     /// Serializes configuration changes that are derived from the current values.
     pub(crate) config_changes: Mutex<()>,
     /// Limits concurrent metadata snapshots. A large one takes milliseconds, and a burst of

@@ -27,6 +27,7 @@ peers! {
     fetch(v1::FetchRequest) -> v1::FetchResponse;
     list_offsets(v1::ListOffsetsRequest) -> v1::ListOffsetsResponse;
     fetch_offsets(v1::FetchOffsetsRequest) -> v1::FetchOffsetsResponse;
+    mirror(internal::MirrorRequest) -> internal::MirrorResponse;
     coordinate(internal::CoordinateRequest) -> internal::CoordinateResponse;
     write_marker(internal::WriteMarkerRequest) -> internal::WriteMarkerResponse;
     share(internal::ShareRequest) -> internal::ShareResponse;

@@ -6,6 +6,7 @@ use crate::admin::*;
 use crate::auth::Permission as P;
 use crate::group::*;
 use crate::log::*;
+use crate::mirror::describe_source;
 use crate::operation::Policy;
 use crate::share::*;
 use crate::transaction::*;
@@ -160,7 +161,23 @@ policies! { op =>
     v1::RedriveDeadLettersRequest: P::group(Describe, &op.group), audited;
     v1::DeleteShareGroupRequest: P::group(Delete, &op.group), audited;
 
+    // Mirrors. Checking a source needs Alter too, because the node connects to the given address.
+    v1::CreateMirrorRequest: P::cluster(Alter), audited(
+        "CreateMirrorRequest {{ name: {:?}, source: {:?}, options: {:?}, validate_only: {}, adopted: {} }}",
+        op.name, describe_source(op.source.as_ref()), op.options, op.validate_only,
+        op.adopt_topic_ids.len()
+    );
+    v1::AlterMirrorRequest: P::cluster(Alter), audited(
+        "AlterMirrorRequest {{ name: {:?}, source: {:?}, options: {:?}, paused: {:?}, accept_loss: {:?}, reversed: {} }}",
+        op.name, describe_source(op.source.as_ref()), op.options, op.paused, op.accept_loss,
+        op.reversed.len()
+    );
+    v1::DescribeMirrorsRequest: P::cluster(Describe), not_audited;
+    v1::PromoteMirrorRequest: P::cluster(Alter), audited;
+    v1::DeleteMirrorRequest: P::cluster(Alter), audited;
+
     // Between nodes
+    internal::MirrorRequest: P::Node, not_audited;
     internal::CoordinateRequest: P::Node, not_audited;
     internal::WriteMarkerRequest: P::Node, not_audited;
     internal::ShareRequest: P::Node, not_audited;

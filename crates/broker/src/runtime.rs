@@ -14,8 +14,11 @@ use crate::{Broker, Peers, audit_writer};
 use ottla_coordinator::group::consumer::GroupOptions;
 use ottla_coordinator::share::ShareCoordinator;
 use ottla_coordinator::transaction::{TransactionCoordinator, TransactionOptions};
+use ottla_host::Network;
 use ottla_metadata::Metadata;
+use ottla_mirror::Mirrors;
 use ottla_proto::NodeId;
+use ottla_proto::internal::v1::MirrorStatus;
 use ottla_proto::v1::ListedShareGroup;
 use ottla_replication::Replicas;
 use ottla_trace::Tracer;
@@ -35,6 +38,8 @@ pub struct BrokerOptions {
     pub metadata: Metadata,
     pub replicas: Replicas,
     pub peers: Arc<dyn Peers>,
+    /// Reaches other clusters, without this cluster's TLS.
+    pub external_network: Arc<dyn Network>,
     pub quotas: Arc<Quotas>,
     pub tracer: Tracer,
     pub auth: AuthOptions,
@@ -80,6 +85,8 @@ impl BrokerRuntime {
         let records = JobRecords::new(partitions.clone(), Arc::clone(&authorizer));
         let coordinator = ShareCoordinator::start(replicas.clone(), Arc::new(records.clone()));
         let router = Router { coordinator, metadata: metadata.clone(), peers: Arc::clone(&peers) };
+        let network = options.external_network;
+        let mirrors = Mirrors::new(node_id, metadata.clone(), replicas.clone(), network);
         let cpus = std::thread::available_parallelism().map_or(1, usize::from);
         let broker = Arc::new(Broker {
             cluster_id,
@@ -99,6 +106,8 @@ impl BrokerRuntime {
             transactions,
             markers,
             shares: Shares { router, records, redrives: Default::default() },
+            mirrors,
+            mirrored_commits: Default::default(),
             config_changes: Default::default(),
             snapshots: Semaphore::new((cpus / 2).max(1)),
             fetch_sessions: Budget::new(SESSION_CACHE_BYTES),
@@ -115,6 +124,8 @@ impl BrokerRuntime {
         }
         let broker = Arc::clone(&self.broker);
         tasks.spawn(async move { share::retention::run(&broker).await });
+        let broker = Arc::clone(&self.broker);
+        tasks.spawn(async move { broker.mirrors.run(broker.clone()).await });
         let authorizer = Arc::clone(&self.broker.authorizer);
         tasks.spawn(async move { authorizer.follow_keys().await });
         if records_lag_history {
@@ -138,6 +149,11 @@ impl BrokerRuntime {
 
     pub fn backlog(&self) -> watch::Receiver<Arc<Vec<ListedShareGroup>>> {
         self.backlog.subscribe()
+    }
+
+    /// This node's part of each mirror.
+    pub fn mirrors(&self) -> Vec<MirrorStatus> {
+        self.broker.mirrors.status("")
     }
 
     pub fn transactions(&self) -> TransactionCoordinator {

@@ -59,6 +59,8 @@ pub struct LogConfig {
     pub flush_messages: Option<u64>,
     /// Whether small appends are kept for the [`Journal`](crate::Journal) until they are synced.
     pub journaled: bool,
+    /// Whether the log copies another cluster's. A leader then appends only mirrored batches.
+    pub mirrored: bool,
 }
 
 /// What happens to old records. With neither, they are kept for ever.
@@ -99,6 +101,7 @@ impl Default for LogConfig {
             flush_ms: None,
             flush_messages: None,
             journaled: false,
+            mirrored: false,
         }
     }
 }

@@ -110,11 +110,12 @@ mod tests {
             }
         }
         rejected.sort();
-        let writes = "AbortTransaction AddVoter AlterAcls AlterConfig AlterShareGroup \
+        let writes = "AbortTransaction AddVoter AlterAcls AlterConfig AlterMirror AlterShareGroup \
             AlterTopicConfig AlterUser CancelJobs CancelReassignments CommitOffsets \
-            CreatePartitions CreateTopic DeleteGroup DeleteRecords DeleteShareGroup DeleteTopic \
+            CreateMirror CreatePartitions CreateTopic DeleteGroup DeleteMirror \
+            DeleteRecords DeleteShareGroup DeleteTopic \
             DeleteUser DrainNode ElectLeader EndTransaction Heartbeat InitProducerId \
-            InitTransactions PauseCommits Produce ProduceStream ReassignPartitions \
+            InitTransactions PauseCommits Produce ProduceStream PromoteMirror ReassignPartitions \
             RedriveDeadLetters RemoveNode ReplaceDisk UpgradeFeatures Work";
         assert_eq!(rejected.join(" "), writes);
     }

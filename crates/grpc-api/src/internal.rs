@@ -18,3 +18,10 @@ service! {
         hold(internal::HoldRequest) -> internal::HoldResponse;
     ]
 }
+
+service! {
+    internal::mirror_node_service_server::MirrorNodeService;
+    [
+        mirror(internal::MirrorRequest) -> internal::MirrorResponse;
+    ]
+}

@@ -11,6 +11,7 @@ mod identify;
 mod internal;
 mod limits;
 mod log;
+mod mirrors;
 mod peers;
 mod server;
 mod service;

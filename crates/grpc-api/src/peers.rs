@@ -4,6 +4,7 @@ use futures::FutureExt as _;
 use ottla_broker::{PeerResponse, Peers};
 use ottla_host::{ChannelOptions, Network};
 use ottla_proto::internal::v1 as internal;
+use ottla_proto::internal::v1::mirror_node_service_client::MirrorNodeServiceClient;
 use ottla_proto::internal::v1::share_coordinator_service_client::ShareCoordinatorServiceClient;
 use ottla_proto::internal::v1::transaction_service_client::TransactionServiceClient;
 use ottla_proto::v1::group_service_client::GroupServiceClient;
@@ -75,6 +76,7 @@ calls! {
     LogServiceClient::fetch(v1::FetchRequest) -> v1::FetchResponse;
     LogServiceClient::list_offsets(v1::ListOffsetsRequest) -> v1::ListOffsetsResponse;
     GroupServiceClient::fetch_offsets(v1::FetchOffsetsRequest) -> v1::FetchOffsetsResponse;
+    MirrorNodeServiceClient::mirror(internal::MirrorRequest) -> internal::MirrorResponse;
     TransactionServiceClient::coordinate(internal::CoordinateRequest) -> internal::CoordinateResponse;
     TransactionServiceClient::write_marker(internal::WriteMarkerRequest) -> internal::WriteMarkerResponse;
     ShareCoordinatorServiceClient::share(internal::ShareRequest) -> internal::ShareResponse;

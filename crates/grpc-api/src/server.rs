@@ -60,6 +60,8 @@ pub fn routes(
     .add_service(shares.max_encoding_message_size(MAX_GRPC_MESSAGE_BYTES))
     .add_service(forwarded.max_decoding_message_size(MAX_GRPC_MESSAGE_BYTES))
     .add_service(internal::transaction_service_server::TransactionServiceServer::new(api.clone()))
+    .add_service(internal::mirror_node_service_server::MirrorNodeServiceServer::new(api.clone()))
+    .add_service(v1::mirror_service_server::MirrorServiceServer::new(api.clone()))
     .add_service(v1::producer_service_server::ProducerServiceServer::new(api.clone()))
     .add_service(v1::transaction_service_server::TransactionServiceServer::new(api.clone()))
     .add_service(v1::topic_service_server::TopicServiceServer::new(api.clone()))

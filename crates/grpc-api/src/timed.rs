@@ -25,7 +25,9 @@ fn kind(path: &str) -> Option<RequestKind> {
     match (service, method) {
         ("LogService", "DeleteRecords")
         | ("TransactionService", "AbortTransaction" | "PauseCommits")
-        | ("TopicService" | "ClusterService" | "AccessService", _) => Some(RequestKind::Admin),
+        | ("TopicService" | "ClusterService" | "AccessService" | "MirrorService", _) => {
+            Some(RequestKind::Admin)
+        }
         ("LogService", "ListOffsets" | "DescribeLogs")
         | ("MetadataService", "GetMetadata")
         | ("ProducerService", _) => Some(RequestKind::Metadata),

@@ -73,7 +73,7 @@ pub(super) fn code(error: &ApiError) -> E {
         R::OffsetMetadataTooLarge => E::OffsetMetadataTooLarge,
         R::UnknownUser => E::ResourceNotFound,
         R::InvalidSubscription => E::InvalidRegularExpression,
-        R::InvalidRequest | R::UnknownNode => E::InvalidRequest,
+        R::InvalidRequest | R::UnknownNode | R::TopicReadOnly => E::InvalidRequest,
         _ if error.is_retriable() => E::RequestTimedOut,
         _ => E::UnknownServerError,
     }

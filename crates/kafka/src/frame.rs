@@ -24,11 +24,22 @@ pub fn header(frame: Bytes) -> Result<(RequestHeader, Bytes), Malformed> {
 /// A request with its length and header, as clients send it.
 #[must_use]
 pub fn encode_request<R: Request>(correlation_id: i32, version: i16, request: &R) -> Vec<u8> {
+    encode_request_of(None, correlation_id, version, request)
+}
+
+/// The same with a client id.
+#[must_use]
+pub fn encode_request_of<R: Request>(
+    client_id: Option<&str>,
+    correlation_id: i32,
+    version: i16,
+    request: &R,
+) -> Vec<u8> {
     let mut to = Writer::new(version, false);
     R::API.key.write(&mut to);
     version.write(&mut to);
     correlation_id.write(&mut to);
-    None::<String>.write(&mut to);
+    client_id.map(str::to_owned).write(&mut to);
     to.flexible = R::API.is_flexible(version);
     to.no_tags();
     request.write(&mut to);

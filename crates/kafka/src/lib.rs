@@ -29,7 +29,7 @@ pub use api::{APIS, AnyRequest, Api, Request, RequestHeader, decode};
 pub use assignment::{AssignedTopic, ConsumerAssignment, ConsumerSubscription};
 pub use client_errors::{Handling, handling};
 pub use error_code::ErrorCode;
-pub use frame::{encode_request, encode_response, header, read_response};
+pub use frame::{encode_request, encode_request_of, encode_response, header, read_response};
 pub use primitives::{Double, OrNull};
 pub use read::{Malformed, Reader};
 pub use write::Writer;

@@ -133,7 +133,10 @@ fn read(path: &Path) -> Result<String, TlsError> {
     ottla_input::decode(bytes).map_err(|error| TlsError::new(path, error))
 }
 
-fn certificates(path: &Path, text: &str) -> Result<Vec<CertificateDer<'static>>, TlsError> {
+pub(crate) fn certificates(
+    path: &Path,
+    text: &str,
+) -> Result<Vec<CertificateDer<'static>>, TlsError> {
     sections(path, text, "a certificate, which begins with -----BEGIN CERTIFICATE")
 }
 
@@ -146,7 +149,7 @@ fn sections<T: PemObject>(path: &Path, text: &str, expected: &str) -> Result<Vec
     Ok(found)
 }
 
-fn key(path: &Path, text: &str) -> Result<PrivateKeyDer<'static>, TlsError> {
+pub(crate) fn key(path: &Path, text: &str) -> Result<PrivateKeyDer<'static>, TlsError> {
     PrivateKeyDer::from_pem_slice(text.as_bytes()).map_err(|_| {
         let message = if text.contains("ENCRYPTED") {
             "the key is encrypted, which is not supported: `openssl pkey -in FILE` writes it \

@@ -20,6 +20,8 @@ mod incoming;
 #[cfg(feature = "server")]
 mod inspect;
 mod outgoing;
+#[cfg(feature = "server")]
+mod pem_client;
 mod settings;
 #[cfg(feature = "server")]
 mod subject;
@@ -37,6 +39,8 @@ pub use incoming::incoming;
 #[cfg(feature = "server")]
 pub use inspect::{Expiry, is_valid_for};
 pub use outgoing::outgoing;
+#[cfg(feature = "server")]
+pub use pem_client::PemClient;
 pub use settings::{Protocol, cryptography};
 #[cfg(feature = "server")]
 pub use subject::Subject;

@@ -12,7 +12,7 @@
 use crate::active_controller::{access_wire, quiesce, wire};
 use crate::context::Context;
 use crate::context::local_controller::Submitted;
-use crate::controller::{Command, Precondition, Reply, Requested};
+use crate::controller::{Command, MirrorCommand, Precondition, Reply, Requested};
 use crate::membership::voters;
 use bytes::Bytes;
 use ottla_proto::internal::v1 as internal;
@@ -84,6 +84,26 @@ calls! {
     AlterAcls: AlterAclsRequest => AlterAclsResponse;
 }
 
+impl AdminCall for MirrorCommand {
+    type Response = v1::AlterMirrorResponse;
+
+    fn into_call(self) -> Call {
+        let bytes = rmp_serde::to_vec_named(&self);
+        Call::Mirror(bytes.expect("plain structs always serialise into memory").into())
+    }
+
+    fn response_of(answer: Answer) -> Option<Self::Response> {
+        match answer {
+            Answer::Mirror(response) => Some(response),
+            _ => None,
+        }
+    }
+
+    fn header(response: &mut Self::Response) -> &mut Option<v1::ResponseHeader> {
+        &mut response.header
+    }
+}
+
 /// Handles a call with the controller on this node. NOT_CONTROLLER if it is not the active
 /// one.
 pub(crate) async fn decide_here(
@@ -129,6 +149,7 @@ pub(crate) fn request_id(call: &mut Call) -> Option<&mut Bytes> {
         Call::DescribeQuorum(_)
         | Call::AddVoter(_)
         | Call::RemoveNode(_)
+        | Call::Mirror(_)
         | Call::ReplaceDisk(_) => return None,
     })
 }
@@ -168,6 +189,9 @@ fn command(call: Call) -> Result<Command, ApiError> {
         Call::AlterUser(request) => access_wire::alter_user(request)?,
         Call::DeleteUser(request) => Command::DeleteUser { name: request.name },
         Call::AlterAcls(request) => access_wire::alter_acls(request)?,
+        Call::Mirror(bytes) => {
+            Command::Mirror(rmp_serde::from_slice(&bytes).map_err(|_| unknown_call())?)
+        }
     })
 }
 
@@ -225,6 +249,7 @@ fn answer(context: &Context, submitted: Submitted) -> Result<Answer, ApiError> {
             let (added, removed) = (added as u32, removed as u32);
             Answer::AlterAcls(v1::AlterAclsResponse { header, added, removed })
         }
+        Reply::MirrorChanged => Answer::Mirror(v1::AlterMirrorResponse { header }),
         reply => return Err(wire::unexpected(&reply)),
     })
 }

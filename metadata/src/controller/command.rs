@@ -113,6 +113,8 @@ pub enum Command {
     DeleteUser { name: String },
     /// Adds and removes ACLs. Answered by [`Reply::AclsAltered`].
     AlterAcls(AlterAcls),
+    /// Changes a mirror. Answered by [`Reply::MirrorChanged`], also if nothing changes.
+    Mirror(Box<super::MirrorCommand>),
     /// An operator's command that is executed once, however often it is sent with this id.
     /// Answered like the command itself.
     Requested(Requested),
@@ -445,6 +447,7 @@ pub enum Reply {
         user: User,
     },
     UserDeleted,
+    MirrorChanged,
     /// How many ACLs were not there before, and how many were.
     AclsAltered {
         added: usize,

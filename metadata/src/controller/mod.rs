@@ -29,6 +29,7 @@ mod hand_over;
 mod heartbeat;
 mod invariants;
 mod members;
+mod mirrors;
 mod offline;
 mod partitions;
 mod parts;
@@ -62,6 +63,7 @@ pub use members::{
     MAX_MEMBER_LAG, MAX_VOTERS, Member, Quorum, check_departure, check_gone, check_promotion,
     unknown as unknown_node,
 };
+pub use mirrors::{AlterMirror, MirrorAction, MirrorCommand, SourceTopic};
 pub use offline::MAX_OFFLINE_REPLICAS;
 pub use precondition::Precondition;
 pub use producer_ids::PRODUCER_ID_BLOCK;
@@ -206,9 +208,15 @@ impl Controller {
             }
             Command::CreateTopic(request) => topics::create(draft, &request),
             Command::DeleteTopic { name } => topics::delete(draft, &name),
-            Command::AlterTopicConfig(request) => topics::alter_config(draft, &request),
+            Command::AlterTopicConfig(request) => {
+                mirrors::check_options(draft.image(), &request)?;
+                topics::alter_config(draft, &request)
+            }
             Command::AlterConfig(request) => settings::alter(draft, &request),
-            Command::CreatePartitions(request) => create_partitions::create(draft, &request),
+            Command::CreatePartitions(request) => {
+                draft.image().check_writable(&request.name)?;
+                create_partitions::create(draft, &request)
+            }
             Command::Reassign(request) => reassign::begin(draft, &request),
             Command::CancelReassignment(request) => reassign::cancel(draft, &request),
             Command::ElectLeader(request) => elect::elect(draft, &request),
@@ -232,6 +240,7 @@ impl Controller {
             Command::AlterUser(request) => access::alter_user(draft, &request),
             Command::DeleteUser { name } => access::delete_user(draft, &name),
             Command::AlterAcls(request) => access::alter_acls(draft, &request),
+            Command::Mirror(command) => mirrors::run(draft, *command),
             Command::Requested(request) => self.request(draft, request, now_ms),
             Command::BalanceLeaders => Ok(balance::give_back(draft)),
         }

@@ -57,6 +57,7 @@ impl Command {
             | Self::AlterUser(_)
             | Self::DeleteUser { .. }
             | Self::AlterAcls(_)
+            | Self::Mirror(_)
             | Self::Requested(_) => false,
         }
     }

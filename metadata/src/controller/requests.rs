@@ -97,6 +97,7 @@ fn subject(command: &Command) -> Option<String> {
         | Command::ContinueDrains
         | Command::FinishLeftOver
         | Command::BalanceLeaders
+        | Command::Mirror(_)
         | Command::Requested(_) => return None,
     })
 }

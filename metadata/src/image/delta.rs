@@ -2,7 +2,7 @@
 //! reader can skip images.
 
 use super::{Broker, Image, Partition, Settings, Topic};
-use crate::records::ConfigResource;
+use crate::records::{ConfigResource, MirroredTopic};
 use imbl::ordmap::DiffItem;
 use imbl::{OrdMap, OrdSet};
 use ottla_proto::{NodeId, PartitionId, TopicId};
@@ -35,6 +35,8 @@ pub struct Delta {
     /// Cluster or nodes with changed options. Topics that inherit a changed default are in
     /// `topics`.
     pub settings: Vec<Change<ConfigResource, Settings>>,
+    /// Topics that became mirrors, or were promoted.
+    pub mirrored_topics: Vec<Change<TopicId, MirroredTopic>>,
 }
 
 impl Delta {
@@ -48,6 +50,7 @@ impl Delta {
             partitions: changes(&before.partitions, &after.partitions),
             offline_replicas: changes(&before.offline_replicas, &after.offline_replicas),
             settings: changes(&before.settings, &after.settings),
+            mirrored_topics: changes(&before.mirrors.topics, &after.mirrors.topics),
         }
     }
 
@@ -59,6 +62,7 @@ impl Delta {
             && self.partitions.is_empty()
             && self.offline_replicas.is_empty()
             && self.settings.is_empty()
+            && self.mirrored_topics.is_empty()
     }
 }
 

@@ -4,6 +4,7 @@
 //! Not its job: decisions. An image changes only by [`Image::replay`].
 
 mod delta;
+mod mirrors;
 mod offline;
 mod replay;
 mod settings;
@@ -12,6 +13,7 @@ mod snapshot;
 mod tests;
 
 pub use delta::{Change, Delta};
+pub use mirrors::Mirrors;
 pub use replay::ReplayError;
 pub use settings::Settings;
 pub(crate) use snapshot::partition_creation;
@@ -57,6 +59,7 @@ pub struct Image {
     pub draining: OrdSet<NodeId>,
     /// Users and ACLs.
     pub access: Access,
+    pub mirrors: Mirrors,
 }
 
 /// A registered broker: its registration record, updated by the later records about it.

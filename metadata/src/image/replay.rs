@@ -97,6 +97,7 @@ impl Image {
                 self.access.set_decoy_key(&r.key);
                 Ok(())
             }
+            MetadataRecord::MirrorChanged(r) => self.replay_mirror(r),
             MetadataRecord::SnapshotEnded(_) => unreachable!("handled by the caller"),
         }
     }
@@ -221,6 +222,7 @@ impl Image {
         let topic = self.topics.remove(&r.id).ok_or_else(|| format!("unknown topic {}", r.id))?;
         self.topic_ids.remove(&topic.name);
         self.forget_offline(r.id);
+        self.mirrors.forget_topic(r.id);
         for index in 0..topic.partitions {
             self.partitions.remove(&PartitionId { topic: r.id, index });
         }

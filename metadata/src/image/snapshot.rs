@@ -1,6 +1,6 @@
 //! Converts an image to the records of a snapshot, and back.
 
-use super::{Broker, CarriedOut, Image, Partition, ReplayError, Settings, Topic};
+use super::{Broker, CarriedOut, Image, Mirrors, Partition, ReplayError, Settings, Topic};
 use crate::records::{
     AclAdded, BrokerDraining, ConfigChanged, ConfigResource, DecoyKeyDrawn, DirectoryRetired,
     FeatureLevel, FeatureLevelFinalised, MetadataRecord, PartitionCreated, ProducerIdsAllocated,
@@ -46,12 +46,13 @@ impl Image {
         let acls = self.access.acls().iter().map(|acl| AclAdded { acl: Acl::clone(acl) }.into());
         let key = self.access.decoy_key().map(|key| DecoyKeyDrawn { key: key.clone() }.into());
         let access = key.into_iter().chain(users).chain(acls);
+        let mirrors = self.mirrors.changes_since(&Mirrors::default()).into_iter().map(Into::into);
         let end = std::iter::once(SnapshotEnded { offset: self.offset }.into());
         let members =
             level.into_iter().chain(producer_ids.map(Into::into)).chain(retired).chain(voters);
         let cluster =
             members.chain(brokers).chain(settings).chain(topics).chain(partitions).chain(offline);
-        cluster.chain(draining).chain(requests).chain(access).chain(end).collect()
+        cluster.chain(draining).chain(requests).chain(access).chain(mirrors).chain(end).collect()
     }
 
     /// Replays records on an empty image.

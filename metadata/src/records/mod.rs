@@ -20,6 +20,7 @@ mod access;
 mod broker;
 mod config;
 mod feature;
+mod mirror;
 mod overrides;
 mod partition;
 mod producer_ids;
@@ -46,6 +47,10 @@ pub use config::{
     TopicOptions, TopicSource, UNLIMITED, node_option, node_options, topic_option, topic_options,
 };
 pub use feature::{FeatureLevel, FeatureLevelFinalised, FeatureLevels};
+pub use mirror::{
+    MIRRORED_OPTIONS, MirrorChanged, MirrorCheckpoint, MirrorLink, MirrorOptions, MirrorSource,
+    MirroredTopic, StopReason,
+};
 pub use overrides::{ConfigChanged, ConfigResource};
 pub use partition::{
     Leadership, PartitionChanged, PartitionCreated, Reassignment, ReassignmentChange,
@@ -109,6 +114,9 @@ const ACCESS_VERSION: u8 = 12;
 /// First version with named listeners, and with a user's latest password.
 const LISTENERS_VERSION: u8 = 13;
 
+/// First version with mirrors.
+const MIRRORS_VERSION: u8 = 13;
+
 /// One record of the metadata log.
 ///
 /// Inside other messages it is serialised as the byte string of [`encode`](Self::encode), so
@@ -164,6 +172,8 @@ pub enum MetadataRecord {
     AclRemoved(AclRemoved),
     /// A secret that hides which users there are.
     DecoyKeyDrawn(DecoyKeyDrawn),
+    /// A mirror, or one of its topics or partitions, changed.
+    MirrorChanged(Box<MirrorChanged>),
     /// Last record of a snapshot.
     SnapshotEnded(SnapshotEnded),
 }
@@ -237,6 +247,7 @@ impl MetadataRecord {
             }
             Self::BrokerRegistered(record) if !record.listeners.is_empty() => LISTENERS_VERSION,
             Self::UserChanged(record) if record.user.latest.is_some() => LISTENERS_VERSION,
+            Self::MirrorChanged(_) => MIRRORS_VERSION,
             Self::TopicGrown(_) => GROWTH_VERSION,
             Self::PartitionCreated(record) if record.needs_reassignment() => REASSIGNMENT_VERSION,
             Self::PartitionChanged(record) if record.needs_reassignment() => REASSIGNMENT_VERSION,
@@ -323,6 +334,12 @@ macro_rules! from_each {
 impl From<ConfigChanged> for MetadataRecord {
     fn from(record: ConfigChanged) -> Self {
         Self::ConfigChanged(Box::new(record))
+    }
+}
+
+impl From<MirrorChanged> for MetadataRecord {
+    fn from(record: MirrorChanged) -> Self {
+        Self::MirrorChanged(Box::new(record))
     }
 }
 

@@ -192,7 +192,7 @@ pub struct AdministerRequest {
     /// As the node got it.
     #[prost(
         oneof = "administer_request::Call",
-        tags = "1, 2, 3, 4, 10, 20, 21, 22, 23, 24, 25, 11, 12, 13, 30, 31, 32"
+        tags = "1, 2, 3, 4, 10, 20, 21, 22, 23, 24, 25, 11, 12, 13, 30, 31, 32, 40"
     )]
     pub call: ::core::option::Option<administer_request::Call>,
     /// The metadata from which the node derived the call. The controller rejects the call if that has
@@ -239,6 +239,9 @@ pub mod administer_request {
         DeleteUser(super::super::super::v1::DeleteUserRequest),
         #[prost(message, tag = "32")]
         AlterAcls(super::super::super::v1::AlterAclsRequest),
+        /// A `MirrorCommand` as MessagePack, because it carries metadata records.
+        #[prost(bytes, tag = "40")]
+        Mirror(::prost::bytes::Bytes),
     }
     /// The metadata from which the node derived the call. The controller rejects the call if that has
     /// changed.
@@ -257,7 +260,7 @@ pub struct AdministerResponse {
     /// Of the same kind as the call.
     #[prost(
         oneof = "administer_response::Answer",
-        tags = "1, 2, 3, 4, 10, 20, 21, 22, 23, 24, 25, 11, 12, 13, 30, 31, 32"
+        tags = "1, 2, 3, 4, 10, 20, 21, 22, 23, 24, 25, 11, 12, 13, 30, 31, 32, 40"
     )]
     pub answer: ::core::option::Option<administer_response::Answer>,
 }
@@ -300,6 +303,8 @@ pub mod administer_response {
         DeleteUser(super::super::super::v1::DeleteUserResponse),
         #[prost(message, tag = "32")]
         AlterAcls(super::super::super::v1::AlterAclsResponse),
+        #[prost(message, tag = "40")]
+        Mirror(super::super::super::v1::AlterMirrorResponse),
     }
 }
 /// Generated client implementations.
@@ -1373,6 +1378,400 @@ impl ClassicGroupState {
             "CLASSIC_GROUP_STATE_STABLE" => Some(Self::Stable),
             _ => None,
         }
+    }
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct MirrorRequest {
+    #[prost(oneof = "mirror_request::Call", tags = "1, 2, 3")]
+    pub call: ::core::option::Option<mirror_request::Call>,
+}
+/// Nested message and enum types in `MirrorRequest`.
+pub mod mirror_request {
+    #[derive(Clone, PartialEq, ::prost::Oneof)]
+    pub enum Call {
+        /// To any node: its part of this mirror. Empty: of all mirrors.
+        #[prost(string, tag = "1")]
+        Status(::prost::alloc::string::String),
+        /// To a group's coordinator.
+        #[prost(message, tag = "2")]
+        Commit(super::MirroredOffsets),
+        /// To the active controller, which copies group offsets.
+        #[prost(message, tag = "3")]
+        Promote(super::super::super::v1::PromoteMirrorRequest),
+    }
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct MirrorResponse {
+    /// For `status`.
+    #[prost(message, repeated, tag = "1")]
+    pub mirrors: ::prost::alloc::vec::Vec<MirrorStatus>,
+    #[prost(uint64, optional, tag = "2")]
+    pub free_bytes: ::core::option::Option<u64>,
+    /// For `promote`.
+    #[prost(message, optional, tag = "3")]
+    pub promoted: ::core::option::Option<super::super::v1::PromoteMirrorResponse>,
+}
+/// The source's offsets of one group.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct MirroredOffsets {
+    #[prost(string, tag = "1")]
+    pub group: ::prost::alloc::string::String,
+    #[prost(bool, tag = "2")]
+    pub is_share_group: bool,
+    #[prost(message, repeated, tag = "3")]
+    pub offsets: ::prost::alloc::vec::Vec<MirroredOffset>,
+    /// The sender's Raft term. An earlier controller's offsets may be stale.
+    #[prost(uint64, tag = "4")]
+    pub term: u64,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct MirroredOffset {
+    #[prost(bytes = "bytes", tag = "1")]
+    pub topic_id: ::prost::bytes::Bytes,
+    #[prost(uint32, tag = "2")]
+    pub partition: u32,
+    #[prost(uint64, tag = "3")]
+    pub offset: u64,
+    #[prost(string, tag = "4")]
+    pub metadata: ::prost::alloc::string::String,
+}
+/// One node's part of a mirror.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct MirrorStatus {
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    /// The partitions that it leads.
+    #[prost(message, repeated, tag = "2")]
+    pub partitions: ::prost::alloc::vec::Vec<MirrorProgress>,
+    #[prost(uint64, tag = "3")]
+    pub copied_bytes: u64,
+    #[prost(uint64, tag = "4")]
+    pub bytes_per_second: u64,
+    #[prost(uint64, optional, tag = "5")]
+    pub remaining_ms: ::core::option::Option<u64>,
+    /// Only the active controller has these.
+    #[prost(string, repeated, tag = "6")]
+    pub problems: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    #[prost(uint64, optional, tag = "7")]
+    pub offsets_age_ms: ::core::option::Option<u64>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct MirrorProgress {
+    #[prost(bytes = "bytes", tag = "1")]
+    pub topic_id: ::prost::bytes::Bytes,
+    #[prost(uint32, tag = "2")]
+    pub partition: u32,
+    #[prost(uint64, tag = "3")]
+    pub start_offset: u64,
+    #[prost(uint64, tag = "4")]
+    pub end_offset: u64,
+    #[prost(uint64, optional, tag = "5")]
+    pub source_end_offset: ::core::option::Option<u64>,
+    /// The source's leader epoch in which the log was last found to match.
+    #[prost(int32, optional, tag = "6")]
+    pub source_epoch: ::core::option::Option<i32>,
+    #[prost(uint64, optional, tag = "7")]
+    pub lag_ms: ::core::option::Option<u64>,
+    #[prost(string, tag = "8")]
+    pub error: ::prost::alloc::string::String,
+    #[prost(bool, tag = "9")]
+    pub is_stopped: bool,
+}
+/// Generated client implementations.
+pub mod mirror_node_service_client {
+    #![allow(
+        unused_variables,
+        dead_code,
+        missing_docs,
+        clippy::wildcard_imports,
+        clippy::let_unit_value,
+    )]
+    use tonic::codegen::*;
+    use tonic::codegen::http::Uri;
+    /// Calls between the nodes of a cluster that mirrors another.
+    #[derive(Debug, Clone)]
+    pub struct MirrorNodeServiceClient<T> {
+        inner: tonic::client::Grpc<T>,
+    }
+    impl MirrorNodeServiceClient<tonic::transport::Channel> {
+        /// Attempt to create a new client by connecting to a given endpoint.
+        pub async fn connect<D>(dst: D) -> Result<Self, tonic::transport::Error>
+        where
+            D: TryInto<tonic::transport::Endpoint>,
+            D::Error: Into<StdError>,
+        {
+            let conn = tonic::transport::Endpoint::new(dst)?.connect().await?;
+            Ok(Self::new(conn))
+        }
+    }
+    impl<T> MirrorNodeServiceClient<T>
+    where
+        T: tonic::client::GrpcService<tonic::body::Body>,
+        T::Error: Into<StdError>,
+        T::ResponseBody: Body<Data = Bytes> + std::marker::Send + 'static,
+        <T::ResponseBody as Body>::Error: Into<StdError> + std::marker::Send,
+    {
+        pub fn new(inner: T) -> Self {
+            let inner = tonic::client::Grpc::new(inner);
+            Self { inner }
+        }
+        pub fn with_origin(inner: T, origin: Uri) -> Self {
+            let inner = tonic::client::Grpc::with_origin(inner, origin);
+            Self { inner }
+        }
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> MirrorNodeServiceClient<InterceptedService<T, F>>
+        where
+            F: tonic::service::Interceptor,
+            T::ResponseBody: Default,
+            T: tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+                Response = http::Response<
+                    <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
+                >,
+            >,
+            <T as tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+            >>::Error: Into<StdError> + std::marker::Send + std::marker::Sync,
+        {
+            MirrorNodeServiceClient::new(InterceptedService::new(inner, interceptor))
+        }
+        /// Compress requests with the given encoding.
+        ///
+        /// This requires the server to support it otherwise it might respond with an
+        /// error.
+        #[must_use]
+        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.inner = self.inner.send_compressed(encoding);
+            self
+        }
+        /// Enable decompressing responses.
+        #[must_use]
+        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.inner = self.inner.accept_compressed(encoding);
+            self
+        }
+        /// Limits the maximum size of a decoded message.
+        ///
+        /// Default: `4MB`
+        #[must_use]
+        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
+            self.inner = self.inner.max_decoding_message_size(limit);
+            self
+        }
+        /// Limits the maximum size of an encoded message.
+        ///
+        /// Default: `usize::MAX`
+        #[must_use]
+        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
+            self.inner = self.inner.max_encoding_message_size(limit);
+            self
+        }
+        pub async fn mirror(
+            &mut self,
+            request: impl tonic::IntoRequest<super::MirrorRequest>,
+        ) -> std::result::Result<tonic::Response<super::MirrorResponse>, tonic::Status> {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/ottla.internal.v1.MirrorNodeService/Mirror",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(
+                    GrpcMethod::new("ottla.internal.v1.MirrorNodeService", "Mirror"),
+                );
+            self.inner.unary(req, path, codec).await
+        }
+    }
+}
+/// Generated server implementations.
+pub mod mirror_node_service_server {
+    #![allow(
+        unused_variables,
+        dead_code,
+        missing_docs,
+        clippy::wildcard_imports,
+        clippy::let_unit_value,
+    )]
+    use tonic::codegen::*;
+    /// Generated trait containing gRPC methods that should be implemented for use with MirrorNodeServiceServer.
+    #[async_trait]
+    pub trait MirrorNodeService: std::marker::Send + std::marker::Sync + 'static {
+        async fn mirror(
+            &self,
+            request: tonic::Request<super::MirrorRequest>,
+        ) -> std::result::Result<tonic::Response<super::MirrorResponse>, tonic::Status>;
+    }
+    /// Calls between the nodes of a cluster that mirrors another.
+    #[derive(Debug)]
+    pub struct MirrorNodeServiceServer<T> {
+        inner: Arc<T>,
+        accept_compression_encodings: EnabledCompressionEncodings,
+        send_compression_encodings: EnabledCompressionEncodings,
+        max_decoding_message_size: Option<usize>,
+        max_encoding_message_size: Option<usize>,
+    }
+    impl<T> MirrorNodeServiceServer<T> {
+        pub fn new(inner: T) -> Self {
+            Self::from_arc(Arc::new(inner))
+        }
+        pub fn from_arc(inner: Arc<T>) -> Self {
+            Self {
+                inner,
+                accept_compression_encodings: Default::default(),
+                send_compression_encodings: Default::default(),
+                max_decoding_message_size: None,
+                max_encoding_message_size: None,
+            }
+        }
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> InterceptedService<Self, F>
+        where
+            F: tonic::service::Interceptor,
+        {
+            InterceptedService::new(Self::new(inner), interceptor)
+        }
+        /// Enable decompressing requests with the given encoding.
+        #[must_use]
+        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.accept_compression_encodings.enable(encoding);
+            self
+        }
+        /// Compress responses with the given encoding, if the client supports it.
+        #[must_use]
+        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.send_compression_encodings.enable(encoding);
+            self
+        }
+        /// Limits the maximum size of a decoded message.
+        ///
+        /// Default: `4MB`
+        #[must_use]
+        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
+            self.max_decoding_message_size = Some(limit);
+            self
+        }
+        /// Limits the maximum size of an encoded message.
+        ///
+        /// Default: `usize::MAX`
+        #[must_use]
+        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
+            self.max_encoding_message_size = Some(limit);
+            self
+        }
+    }
+    impl<T, B> tonic::codegen::Service<http::Request<B>> for MirrorNodeServiceServer<T>
+    where
+        T: MirrorNodeService,
+        B: Body + std::marker::Send + 'static,
+        B::Error: Into<StdError> + std::marker::Send + 'static,
+    {
+        type Response = http::Response<tonic::body::Body>;
+        type Error = std::convert::Infallible;
+        type Future = BoxFuture<Self::Response, Self::Error>;
+        fn poll_ready(
+            &mut self,
+            _cx: &mut Context<'_>,
+        ) -> Poll<std::result::Result<(), Self::Error>> {
+            Poll::Ready(Ok(()))
+        }
+        fn call(&mut self, req: http::Request<B>) -> Self::Future {
+            match req.uri().path() {
+                "/ottla.internal.v1.MirrorNodeService/Mirror" => {
+                    #[allow(non_camel_case_types)]
+                    struct MirrorSvc<T: MirrorNodeService>(pub Arc<T>);
+                    impl<
+                        T: MirrorNodeService,
+                    > tonic::server::UnaryService<super::MirrorRequest>
+                    for MirrorSvc<T> {
+                        type Response = super::MirrorResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::MirrorRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as MirrorNodeService>::mirror(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = MirrorSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                _ => {
+                    Box::pin(async move {
+                        let mut response = http::Response::new(
+                            tonic::body::Body::default(),
+                        );
+                        let headers = response.headers_mut();
+                        headers
+                            .insert(
+                                tonic::Status::GRPC_STATUS,
+                                (tonic::Code::Unimplemented as i32).into(),
+                            );
+                        headers
+                            .insert(
+                                http::header::CONTENT_TYPE,
+                                tonic::metadata::GRPC_CONTENT_TYPE,
+                            );
+                        Ok(response)
+                    })
+                }
+            }
+        }
+    }
+    impl<T> Clone for MirrorNodeServiceServer<T> {
+        fn clone(&self) -> Self {
+            let inner = self.inner.clone();
+            Self {
+                inner,
+                accept_compression_encodings: self.accept_compression_encodings,
+                send_compression_encodings: self.send_compression_encodings,
+                max_decoding_message_size: self.max_decoding_message_size,
+                max_encoding_message_size: self.max_encoding_message_size,
+            }
+        }
+    }
+    /// Generated gRPC service name
+    pub const SERVICE_NAME: &str = "ottla.internal.v1.MirrorNodeService";
+    impl<T> tonic::server::NamedService for MirrorNodeServiceServer<T> {
+        const NAME: &'static str = SERVICE_NAME;
     }
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

@@ -3002,6 +3002,15 @@ pub enum ErrorReason {
     AuthenticationFailed = 120,
     /// The user lacks permission: see metadata `user`, `operation` and `resource`.
     AccessDenied = 121,
+    /// Mirrors; nothing was changed.
+    /// The topic is mirrored from another cluster: see metadata `mirror`.
+    TopicReadOnly = 130,
+    UnknownMirror = 131,
+    MirrorAlreadyExists = 132,
+    /// A planned promotion could not verify that nothing is missing.
+    MirrorNotReady = 133,
+    /// The source is unreachable, or rejected the login or a request.
+    SourceUnavailable = 134,
 }
 impl ErrorReason {
     /// String value of the enum field names used in the ProtoBuf definition.
@@ -3090,6 +3099,11 @@ impl ErrorReason {
             Self::JobNotLeased => "ERROR_REASON_JOB_NOT_LEASED",
             Self::AuthenticationFailed => "ERROR_REASON_AUTHENTICATION_FAILED",
             Self::AccessDenied => "ERROR_REASON_ACCESS_DENIED",
+            Self::TopicReadOnly => "ERROR_REASON_TOPIC_READ_ONLY",
+            Self::UnknownMirror => "ERROR_REASON_UNKNOWN_MIRROR",
+            Self::MirrorAlreadyExists => "ERROR_REASON_MIRROR_ALREADY_EXISTS",
+            Self::MirrorNotReady => "ERROR_REASON_MIRROR_NOT_READY",
+            Self::SourceUnavailable => "ERROR_REASON_SOURCE_UNAVAILABLE",
         }
     }
     /// Creates an enum from field names used in the ProtoBuf definition.
@@ -3191,8 +3205,948 @@ impl ErrorReason {
             "ERROR_REASON_JOB_NOT_LEASED" => Some(Self::JobNotLeased),
             "ERROR_REASON_AUTHENTICATION_FAILED" => Some(Self::AuthenticationFailed),
             "ERROR_REASON_ACCESS_DENIED" => Some(Self::AccessDenied),
+            "ERROR_REASON_TOPIC_READ_ONLY" => Some(Self::TopicReadOnly),
+            "ERROR_REASON_UNKNOWN_MIRROR" => Some(Self::UnknownMirror),
+            "ERROR_REASON_MIRROR_ALREADY_EXISTS" => Some(Self::MirrorAlreadyExists),
+            "ERROR_REASON_MIRROR_NOT_READY" => Some(Self::MirrorNotReady),
+            "ERROR_REASON_SOURCE_UNAVAILABLE" => Some(Self::SourceUnavailable),
             _ => None,
         }
+    }
+}
+/// How to reach the source. Only `bootstrap_servers` is ever returned.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct MirrorSource {
+    /// `HOST:PORT` of the source's Kafka listeners.
+    #[prost(string, repeated, tag = "1")]
+    pub bootstrap_servers: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    #[prost(bool, tag = "2")]
+    pub tls: bool,
+    /// PEM. Empty: the CAs of the nodes' operating system.
+    #[prost(string, tag = "3")]
+    pub tls_ca: ::prost::alloc::string::String,
+    /// PEM. Optional, for mutual TLS.
+    #[prost(string, tag = "4")]
+    pub tls_certificate: ::prost::alloc::string::String,
+    #[prost(string, tag = "5")]
+    pub tls_key: ::prost::alloc::string::String,
+    /// `PLAIN`, `SCRAM-SHA-256`, `SCRAM-SHA-512` or `OAUTHBEARER`. Empty: no login.
+    #[prost(string, tag = "6")]
+    pub sasl_mechanism: ::prost::alloc::string::String,
+    /// With `OAUTHBEARER`, the client ID and secret.
+    #[prost(string, tag = "7")]
+    pub sasl_username: ::prost::alloc::string::String,
+    #[prost(string, tag = "8")]
+    pub sasl_password: ::prost::alloc::string::String,
+    /// With `OAUTHBEARER`, the endpoint for the client credentials grant, and an optional scope.
+    #[prost(string, tag = "9")]
+    pub oauth_token_url: ::prost::alloc::string::String,
+    #[prost(string, tag = "10")]
+    pub oauth_scope: ::prost::alloc::string::String,
+}
+/// Patterns are regular expressions that must match the whole name.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct MirrorOptions {
+    /// Empty: all topics except internal ones.
+    #[prost(string, repeated, tag = "1")]
+    pub topics: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    #[prost(string, repeated, tag = "2")]
+    pub exclude_topics: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// The consumer groups and share groups whose offsets are copied. Empty: all.
+    #[prost(string, repeated, tag = "3")]
+    pub groups: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    #[prost(string, repeated, tag = "4")]
+    pub exclude_groups: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// The limit for each node. 0 means no limit.
+    #[prost(uint64, tag = "5")]
+    pub bytes_per_second: u64,
+    /// Copies the source's ACLs, and removes copied ones that the source no longer has.
+    #[prost(bool, tag = "6")]
+    pub acls: bool,
+    /// Deletes records here when the source has deleted them.
+    #[prost(bool, tag = "7")]
+    pub follow_deletes: bool,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct CreateMirrorRequest {
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    #[prost(message, optional, tag = "2")]
+    pub source: ::core::option::Option<MirrorSource>,
+    #[prost(message, optional, tag = "3")]
+    pub options: ::core::option::Option<MirrorOptions>,
+    /// Only checks the source.
+    #[prost(bool, tag = "4")]
+    pub validate_only: bool,
+    /// For swapping roles: existing topics that the source mirrors from this cluster, by their 16-byte
+    /// IDs here. They become read-only, and are copied after `AlterMirrorRequest.reversed`.
+    #[prost(bytes = "bytes", repeated, tag = "5")]
+    pub adopt_topic_ids: ::prost::alloc::vec::Vec<::prost::bytes::Bytes>,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct CreateMirrorResponse {
+    #[prost(message, optional, tag = "1")]
+    pub header: ::core::option::Option<ResponseHeader>,
+    #[prost(message, optional, tag = "2")]
+    pub check: ::core::option::Option<MirrorCheck>,
+}
+/// What a mirror would copy, and what is in its way.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct MirrorCheck {
+    #[prost(string, tag = "1")]
+    pub source_cluster_id: ::prost::alloc::string::String,
+    #[prost(message, repeated, tag = "2")]
+    pub topics: ::prost::alloc::vec::Vec<CheckedTopic>,
+    /// The number of groups whose offsets would be copied.
+    #[prost(uint32, tag = "3")]
+    pub groups: u32,
+    /// Users of the source that do not exist here. Passwords cannot be copied.
+    #[prost(string, repeated, tag = "4")]
+    pub missing_users: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// What would not be copied, a sentence each.
+    #[prost(string, repeated, tag = "5")]
+    pub problems: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// What would differ, or could not be checked, a sentence each.
+    #[prost(string, repeated, tag = "6")]
+    pub warnings: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// Disk space for all replicas, and free space of all nodes, in bytes. Absent if unknown.
+    #[prost(uint64, optional, tag = "7")]
+    pub required_bytes: ::core::option::Option<u64>,
+    #[prost(uint64, optional, tag = "8")]
+    pub free_bytes: ::core::option::Option<u64>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct CheckedTopic {
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    #[prost(uint32, tag = "2")]
+    pub partitions: u32,
+    /// Size of one replica at the source. Absent if unknown.
+    #[prost(uint64, optional, tag = "3")]
+    pub bytes: ::core::option::Option<u64>,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct AlterMirrorRequest {
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    /// Replaces the addresses and all credentials. It must be the same cluster.
+    #[prost(message, optional, tag = "2")]
+    pub source: ::core::option::Option<MirrorSource>,
+    /// Replaces all options. Topics that are already mirrored stay mirrored.
+    #[prost(message, optional, tag = "3")]
+    pub options: ::core::option::Option<MirrorOptions>,
+    #[prost(bool, optional, tag = "4")]
+    pub paused: ::core::option::Option<bool>,
+    /// Restarts the stopped partitions of these topics, without the records that are missing.
+    #[prost(string, repeated, tag = "5")]
+    pub accept_loss: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// Starts copying adopted topics, which the source has promoted.
+    #[prost(message, repeated, tag = "6")]
+    pub reversed: ::prost::alloc::vec::Vec<ReversedTopic>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ReversedTopic {
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    /// The source's `MirrorTopic.promoted_epochs`.
+    #[prost(uint32, repeated, tag = "2")]
+    pub promoted_epochs: ::prost::alloc::vec::Vec<u32>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct AlterMirrorResponse {
+    #[prost(message, optional, tag = "1")]
+    pub header: ::core::option::Option<ResponseHeader>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct DescribeMirrorsRequest {
+    /// Empty: all mirrors.
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    /// Lists every partition, not only those with an error.
+    #[prost(bool, tag = "2")]
+    pub all_partitions: bool,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct DescribeMirrorsResponse {
+    #[prost(message, optional, tag = "1")]
+    pub header: ::core::option::Option<ResponseHeader>,
+    #[prost(message, repeated, tag = "2")]
+    pub mirrors: ::prost::alloc::vec::Vec<Mirror>,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct Mirror {
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    #[prost(string, repeated, tag = "2")]
+    pub bootstrap_servers: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// Such as `SASL_SSL (SCRAM-SHA-256)`.
+    #[prost(string, tag = "3")]
+    pub security: ::prost::alloc::string::String,
+    #[prost(string, tag = "4")]
+    pub source_cluster_id: ::prost::alloc::string::String,
+    #[prost(message, optional, tag = "5")]
+    pub options: ::core::option::Option<MirrorOptions>,
+    #[prost(enumeration = "MirrorState", tag = "6")]
+    pub state: i32,
+    #[prost(message, repeated, tag = "7")]
+    pub topics: ::prost::alloc::vec::Vec<MirrorTopic>,
+    /// Why topics, options, offsets or ACLs are not being copied, a sentence each.
+    #[prost(string, repeated, tag = "8")]
+    pub problems: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    #[prost(message, optional, tag = "9")]
+    pub lag: ::core::option::Option<MirrorLag>,
+    #[prost(uint64, tag = "10")]
+    pub bytes_per_second: u64,
+    /// Estimated time to catch up. Absent if the lag is unknown or not shrinking.
+    #[prost(uint64, optional, tag = "11")]
+    pub remaining_ms: ::core::option::Option<u64>,
+    /// Age of the copied group offsets. Absent if the active controller has not copied any yet.
+    #[prost(uint64, optional, tag = "12")]
+    pub offsets_age_ms: ::core::option::Option<u64>,
+}
+/// Both are absent if any partition's is unknown.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct MirrorLag {
+    /// Offsets that the source had at the last contact, and that are not committed here.
+    #[prost(uint64, optional, tag = "1")]
+    pub records: ::core::option::Option<u64>,
+    /// Time since everything that the source had committed was also committed here.
+    #[prost(uint64, optional, tag = "2")]
+    pub ms: ::core::option::Option<u64>,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct MirrorTopic {
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    /// 16 bytes. All zero if the source has no topic IDs.
+    #[prost(bytes = "bytes", tag = "2")]
+    pub source_topic_id: ::prost::bytes::Bytes,
+    #[prost(enumeration = "MirrorState", tag = "3")]
+    pub state: i32,
+    #[prost(uint32, tag = "4")]
+    pub partition_count: u32,
+    #[prost(message, optional, tag = "5")]
+    pub lag: ::core::option::Option<MirrorLag>,
+    /// The number of offsets that the partitions have here.
+    #[prost(uint64, tag = "6")]
+    pub records: u64,
+    #[prost(message, repeated, tag = "7")]
+    pub partitions: ::prost::alloc::vec::Vec<MirrorPartition>,
+    /// After promotion: for each partition, the last leader epoch in which it was copied.
+    #[prost(uint32, repeated, tag = "8")]
+    pub promoted_epochs: ::prost::alloc::vec::Vec<u32>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct MirrorPartition {
+    #[prost(uint32, tag = "1")]
+    pub partition: u32,
+    #[prost(enumeration = "MirrorState", tag = "2")]
+    pub state: i32,
+    /// The high watermarks here and, at the last contact, at the source. Absent if unknown.
+    #[prost(uint64, optional, tag = "3")]
+    pub end_offset: ::core::option::Option<u64>,
+    #[prost(uint64, optional, tag = "4")]
+    pub source_end_offset: ::core::option::Option<u64>,
+    #[prost(message, optional, tag = "5")]
+    pub lag: ::core::option::Option<MirrorLag>,
+    /// Why it is stopped or retrying.
+    #[prost(string, tag = "6")]
+    pub error: ::prost::alloc::string::String,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct PromoteMirrorRequest {
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    /// Empty: all topics. The mirror then stops looking for new ones.
+    #[prost(string, repeated, tag = "2")]
+    pub topics: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// Promotes immediately, without contacting the source.
+    #[prost(bool, tag = "3")]
+    pub force: bool,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct PromoteMirrorResponse {
+    #[prost(message, optional, tag = "1")]
+    pub header: ::core::option::Option<ResponseHeader>,
+    /// The topics that this call promoted, with all partitions, as they were just before.
+    #[prost(message, repeated, tag = "2")]
+    pub topics: ::prost::alloc::vec::Vec<MirrorTopic>,
+    /// What may be missing or needs attention, a sentence each.
+    #[prost(string, repeated, tag = "3")]
+    pub warnings: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct DeleteMirrorRequest {
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct DeleteMirrorResponse {
+    #[prost(message, optional, tag = "1")]
+    pub header: ::core::option::Option<ResponseHeader>,
+}
+/// In increasing order of precedence: a topic has the last state of its partitions, and a mirror that
+/// of its topics.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+#[repr(i32)]
+pub enum MirrorState {
+    Unspecified = 0,
+    Promoted = 1,
+    Copying = 2,
+    Paused = 3,
+    /// Adopted, and waiting for the source's promotion.
+    Waiting = 4,
+    /// The last attempt failed, and is repeated.
+    Retrying = 5,
+    /// Copying cannot continue without an operator.
+    Stopped = 6,
+}
+impl MirrorState {
+    /// String value of the enum field names used in the ProtoBuf definition.
+    ///
+    /// The values are not transformed in any way and thus are considered stable
+    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+    pub fn as_str_name(&self) -> &'static str {
+        match self {
+            Self::Unspecified => "MIRROR_STATE_UNSPECIFIED",
+            Self::Promoted => "MIRROR_STATE_PROMOTED",
+            Self::Copying => "MIRROR_STATE_COPYING",
+            Self::Paused => "MIRROR_STATE_PAUSED",
+            Self::Waiting => "MIRROR_STATE_WAITING",
+            Self::Retrying => "MIRROR_STATE_RETRYING",
+            Self::Stopped => "MIRROR_STATE_STOPPED",
+        }
+    }
+    /// Creates an enum from field names used in the ProtoBuf definition.
+    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+        match value {
+            "MIRROR_STATE_UNSPECIFIED" => Some(Self::Unspecified),
+            "MIRROR_STATE_PROMOTED" => Some(Self::Promoted),
+            "MIRROR_STATE_COPYING" => Some(Self::Copying),
+            "MIRROR_STATE_PAUSED" => Some(Self::Paused),
+            "MIRROR_STATE_WAITING" => Some(Self::Waiting),
+            "MIRROR_STATE_RETRYING" => Some(Self::Retrying),
+            "MIRROR_STATE_STOPPED" => Some(Self::Stopped),
+            _ => None,
+        }
+    }
+}
+/// Generated client implementations.
+pub mod mirror_service_client {
+    #![allow(
+        unused_variables,
+        dead_code,
+        missing_docs,
+        clippy::wildcard_imports,
+        clippy::let_unit_value,
+    )]
+    use tonic::codegen::*;
+    use tonic::codegen::http::Uri;
+    /// Copies topics from another cluster that speaks Kafka's protocol, with the same offsets. A mirrored
+    /// topic rejects writes with `TOPIC_READ_ONLY` until it is promoted. Any node serves these calls, and
+    /// all of them can be repeated safely.
+    #[derive(Debug, Clone)]
+    pub struct MirrorServiceClient<T> {
+        inner: tonic::client::Grpc<T>,
+    }
+    impl MirrorServiceClient<tonic::transport::Channel> {
+        /// Attempt to create a new client by connecting to a given endpoint.
+        pub async fn connect<D>(dst: D) -> Result<Self, tonic::transport::Error>
+        where
+            D: TryInto<tonic::transport::Endpoint>,
+            D::Error: Into<StdError>,
+        {
+            let conn = tonic::transport::Endpoint::new(dst)?.connect().await?;
+            Ok(Self::new(conn))
+        }
+    }
+    impl<T> MirrorServiceClient<T>
+    where
+        T: tonic::client::GrpcService<tonic::body::Body>,
+        T::Error: Into<StdError>,
+        T::ResponseBody: Body<Data = Bytes> + std::marker::Send + 'static,
+        <T::ResponseBody as Body>::Error: Into<StdError> + std::marker::Send,
+    {
+        pub fn new(inner: T) -> Self {
+            let inner = tonic::client::Grpc::new(inner);
+            Self { inner }
+        }
+        pub fn with_origin(inner: T, origin: Uri) -> Self {
+            let inner = tonic::client::Grpc::with_origin(inner, origin);
+            Self { inner }
+        }
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> MirrorServiceClient<InterceptedService<T, F>>
+        where
+            F: tonic::service::Interceptor,
+            T::ResponseBody: Default,
+            T: tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+                Response = http::Response<
+                    <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
+                >,
+            >,
+            <T as tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+            >>::Error: Into<StdError> + std::marker::Send + std::marker::Sync,
+        {
+            MirrorServiceClient::new(InterceptedService::new(inner, interceptor))
+        }
+        /// Compress requests with the given encoding.
+        ///
+        /// This requires the server to support it otherwise it might respond with an
+        /// error.
+        #[must_use]
+        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.inner = self.inner.send_compressed(encoding);
+            self
+        }
+        /// Enable decompressing responses.
+        #[must_use]
+        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.inner = self.inner.accept_compressed(encoding);
+            self
+        }
+        /// Limits the maximum size of a decoded message.
+        ///
+        /// Default: `4MB`
+        #[must_use]
+        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
+            self.inner = self.inner.max_decoding_message_size(limit);
+            self
+        }
+        /// Limits the maximum size of an encoded message.
+        ///
+        /// Default: `usize::MAX`
+        #[must_use]
+        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
+            self.inner = self.inner.max_encoding_message_size(limit);
+            self
+        }
+        /// Checks the source and starts copying. Fails with `SOURCE_UNAVAILABLE` if it cannot log in.
+        pub async fn create_mirror(
+            &mut self,
+            request: impl tonic::IntoRequest<super::CreateMirrorRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::CreateMirrorResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/ottla.v1.MirrorService/CreateMirror",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("ottla.v1.MirrorService", "CreateMirror"));
+            self.inner.unary(req, path, codec).await
+        }
+        pub async fn alter_mirror(
+            &mut self,
+            request: impl tonic::IntoRequest<super::AlterMirrorRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::AlterMirrorResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/ottla.v1.MirrorService/AlterMirror",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("ottla.v1.MirrorService", "AlterMirror"));
+            self.inner.unary(req, path, codec).await
+        }
+        pub async fn describe_mirrors(
+            &mut self,
+            request: impl tonic::IntoRequest<super::DescribeMirrorsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::DescribeMirrorsResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/ottla.v1.MirrorService/DescribeMirrors",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("ottla.v1.MirrorService", "DescribeMirrors"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Stops copying and makes topics writable. Unless forced, it waits until the call's deadline for
+        /// the copy to complete, and fails with `MIRROR_NOT_READY` if anything may be missing.
+        pub async fn promote_mirror(
+            &mut self,
+            request: impl tonic::IntoRequest<super::PromoteMirrorRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::PromoteMirrorResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/ottla.v1.MirrorService/PromoteMirror",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("ottla.v1.MirrorService", "PromoteMirror"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Deletes a mirror and its credentials. Its topics must have been promoted or deleted.
+        pub async fn delete_mirror(
+            &mut self,
+            request: impl tonic::IntoRequest<super::DeleteMirrorRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::DeleteMirrorResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/ottla.v1.MirrorService/DeleteMirror",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("ottla.v1.MirrorService", "DeleteMirror"));
+            self.inner.unary(req, path, codec).await
+        }
+    }
+}
+/// Generated server implementations.
+pub mod mirror_service_server {
+    #![allow(
+        unused_variables,
+        dead_code,
+        missing_docs,
+        clippy::wildcard_imports,
+        clippy::let_unit_value,
+    )]
+    use tonic::codegen::*;
+    /// Generated trait containing gRPC methods that should be implemented for use with MirrorServiceServer.
+    #[async_trait]
+    pub trait MirrorService: std::marker::Send + std::marker::Sync + 'static {
+        /// Checks the source and starts copying. Fails with `SOURCE_UNAVAILABLE` if it cannot log in.
+        async fn create_mirror(
+            &self,
+            request: tonic::Request<super::CreateMirrorRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::CreateMirrorResponse>,
+            tonic::Status,
+        >;
+        async fn alter_mirror(
+            &self,
+            request: tonic::Request<super::AlterMirrorRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::AlterMirrorResponse>,
+            tonic::Status,
+        >;
+        async fn describe_mirrors(
+            &self,
+            request: tonic::Request<super::DescribeMirrorsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::DescribeMirrorsResponse>,
+            tonic::Status,
+        >;
+        /// Stops copying and makes topics writable. Unless forced, it waits until the call's deadline for
+        /// the copy to complete, and fails with `MIRROR_NOT_READY` if anything may be missing.
+        async fn promote_mirror(
+            &self,
+            request: tonic::Request<super::PromoteMirrorRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::PromoteMirrorResponse>,
+            tonic::Status,
+        >;
+        /// Deletes a mirror and its credentials. Its topics must have been promoted or deleted.
+        async fn delete_mirror(
+            &self,
+            request: tonic::Request<super::DeleteMirrorRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::DeleteMirrorResponse>,
+            tonic::Status,
+        >;
+    }
+    /// Copies topics from another cluster that speaks Kafka's protocol, with the same offsets. A mirrored
+    /// topic rejects writes with `TOPIC_READ_ONLY` until it is promoted. Any node serves these calls, and
+    /// all of them can be repeated safely.
+    #[derive(Debug)]
+    pub struct MirrorServiceServer<T> {
+        inner: Arc<T>,
+        accept_compression_encodings: EnabledCompressionEncodings,
+        send_compression_encodings: EnabledCompressionEncodings,
+        max_decoding_message_size: Option<usize>,
+        max_encoding_message_size: Option<usize>,
+    }
+    impl<T> MirrorServiceServer<T> {
+        pub fn new(inner: T) -> Self {
+            Self::from_arc(Arc::new(inner))
+        }
+        pub fn from_arc(inner: Arc<T>) -> Self {
+            Self {
+                inner,
+                accept_compression_encodings: Default::default(),
+                send_compression_encodings: Default::default(),
+                max_decoding_message_size: None,
+                max_encoding_message_size: None,
+            }
+        }
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> InterceptedService<Self, F>
+        where
+            F: tonic::service::Interceptor,
+        {
+            InterceptedService::new(Self::new(inner), interceptor)
+        }
+        /// Enable decompressing requests with the given encoding.
+        #[must_use]
+        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.accept_compression_encodings.enable(encoding);
+            self
+        }
+        /// Compress responses with the given encoding, if the client supports it.
+        #[must_use]
+        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.send_compression_encodings.enable(encoding);
+            self
+        }
+        /// Limits the maximum size of a decoded message.
+        ///
+        /// Default: `4MB`
+        #[must_use]
+        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
+            self.max_decoding_message_size = Some(limit);
+            self
+        }
+        /// Limits the maximum size of an encoded message.
+        ///
+        /// Default: `usize::MAX`
+        #[must_use]
+        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
+            self.max_encoding_message_size = Some(limit);
+            self
+        }
+    }
+    impl<T, B> tonic::codegen::Service<http::Request<B>> for MirrorServiceServer<T>
+    where
+        T: MirrorService,
+        B: Body + std::marker::Send + 'static,
+        B::Error: Into<StdError> + std::marker::Send + 'static,
+    {
+        type Response = http::Response<tonic::body::Body>;
+        type Error = std::convert::Infallible;
+        type Future = BoxFuture<Self::Response, Self::Error>;
+        fn poll_ready(
+            &mut self,
+            _cx: &mut Context<'_>,
+        ) -> Poll<std::result::Result<(), Self::Error>> {
+            Poll::Ready(Ok(()))
+        }
+        fn call(&mut self, req: http::Request<B>) -> Self::Future {
+            match req.uri().path() {
+                "/ottla.v1.MirrorService/CreateMirror" => {
+                    #[allow(non_camel_case_types)]
+                    struct CreateMirrorSvc<T: MirrorService>(pub Arc<T>);
+                    impl<
+                        T: MirrorService,
+                    > tonic::server::UnaryService<super::CreateMirrorRequest>
+                    for CreateMirrorSvc<T> {
+                        type Response = super::CreateMirrorResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::CreateMirrorRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as MirrorService>::create_mirror(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = CreateMirrorSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/ottla.v1.MirrorService/AlterMirror" => {
+                    #[allow(non_camel_case_types)]
+                    struct AlterMirrorSvc<T: MirrorService>(pub Arc<T>);
+                    impl<
+                        T: MirrorService,
+                    > tonic::server::UnaryService<super::AlterMirrorRequest>
+                    for AlterMirrorSvc<T> {
+                        type Response = super::AlterMirrorResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::AlterMirrorRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as MirrorService>::alter_mirror(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = AlterMirrorSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/ottla.v1.MirrorService/DescribeMirrors" => {
+                    #[allow(non_camel_case_types)]
+                    struct DescribeMirrorsSvc<T: MirrorService>(pub Arc<T>);
+                    impl<
+                        T: MirrorService,
+                    > tonic::server::UnaryService<super::DescribeMirrorsRequest>
+                    for DescribeMirrorsSvc<T> {
+                        type Response = super::DescribeMirrorsResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::DescribeMirrorsRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as MirrorService>::describe_mirrors(&inner, request)
+                                    .await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = DescribeMirrorsSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/ottla.v1.MirrorService/PromoteMirror" => {
+                    #[allow(non_camel_case_types)]
+                    struct PromoteMirrorSvc<T: MirrorService>(pub Arc<T>);
+                    impl<
+                        T: MirrorService,
+                    > tonic::server::UnaryService<super::PromoteMirrorRequest>
+                    for PromoteMirrorSvc<T> {
+                        type Response = super::PromoteMirrorResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::PromoteMirrorRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as MirrorService>::promote_mirror(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = PromoteMirrorSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/ottla.v1.MirrorService/DeleteMirror" => {
+                    #[allow(non_camel_case_types)]
+                    struct DeleteMirrorSvc<T: MirrorService>(pub Arc<T>);
+                    impl<
+                        T: MirrorService,
+                    > tonic::server::UnaryService<super::DeleteMirrorRequest>
+                    for DeleteMirrorSvc<T> {
+                        type Response = super::DeleteMirrorResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::DeleteMirrorRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as MirrorService>::delete_mirror(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = DeleteMirrorSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                _ => {
+                    Box::pin(async move {
+                        let mut response = http::Response::new(
+                            tonic::body::Body::default(),
+                        );
+                        let headers = response.headers_mut();
+                        headers
+                            .insert(
+                                tonic::Status::GRPC_STATUS,
+                                (tonic::Code::Unimplemented as i32).into(),
+                            );
+                        headers
+                            .insert(
+                                http::header::CONTENT_TYPE,
+                                tonic::metadata::GRPC_CONTENT_TYPE,
+                            );
+                        Ok(response)
+                    })
+                }
+            }
+        }
+    }
+    impl<T> Clone for MirrorServiceServer<T> {
+        fn clone(&self) -> Self {
+            let inner = self.inner.clone();
+            Self {
+                inner,
+                accept_compression_encodings: self.accept_compression_encodings,
+                send_compression_encodings: self.send_compression_encodings,
+                max_decoding_message_size: self.max_decoding_message_size,
+                max_encoding_message_size: self.max_encoding_message_size,
+            }
+        }
+    }
+    /// Generated gRPC service name
+    pub const SERVICE_NAME: &str = "ottla.v1.MirrorService";
+    impl<T> tonic::server::NamedService for MirrorServiceServer<T> {
+        const NAME: &'static str = SERVICE_NAME;
     }
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

@@ -90,7 +90,8 @@ async fn apply(
         touched.extend(lists.into_iter().flatten().flat_map(|list| list.iter().copied()));
     }
     let brokers: BTreeSet<NodeId> = delta.brokers.iter().map(|change| change.key).collect();
-    let topics: BTreeSet<TopicId> = delta.topics.iter().map(|change| change.key).collect();
+    let mut topics: BTreeSet<TopicId> = delta.topics.iter().map(|change| change.key).collect();
+    topics.extend(delta.mirrored_topics.iter().map(|change| change.key));
     if !brokers.is_empty() || !topics.is_empty() {
         for id in context.partitions.read().keys() {
             let concerned = topics.contains(&id.topic)
@@ -168,7 +169,8 @@ fn settle(context: &Arc<Context>, image: &Image, id: PartitionId, start: Option<
     let journaled = view.durability == Durability::Disk
         && image.feature_level >= FeatureLevel::JOURNAL
         && context.limits().journal_bytes > 0;
-    let config = LogConfig { journaled, ..log_config(&topic.config) };
+    let mirrored = image.mirrors.following(id.topic).is_some();
+    let config = LogConfig { journaled, mirrored, ..log_config(&topic.config) };
     if let Some(known) = context.partition(id) {
         known.configure(config);
         known.set_adding(partition.adding());

@@ -54,6 +54,7 @@ impl Operation for v1::DeleteRecordsRequest {
     async fn execute(self, call: Call<'_>) -> Result<Self::Response, ApiError> {
         let Self { topic, partition, before_offset, .. } = self;
         check_not_internal(&topic)?;
+        call.broker.metadata.image().check_writable(&topic)?;
         let low_watermark = call
             .broker
             .replicas

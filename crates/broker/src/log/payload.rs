@@ -78,15 +78,11 @@ fn encode(set: v1::RecordSet, options: &BatchOptions, now_ms: i64) -> Result<Byt
     }
     let mut records = Vec::with_capacity(set.records.len());
     for record in set.records {
-        let timestamp_ms = record.timestamp_ms.unwrap_or(now_ms);
-        if timestamp_ms < 0 {
-            return Err(ApiError::invalid(format!("timestamp {timestamp_ms} is before 1970")));
-        }
         records.push(NewRecord {
             key: record.key,
             value: record.value,
             headers: record.headers.into_iter().map(header).collect(),
-            timestamp_ms,
+            timestamp_ms: record.timestamp_ms.unwrap_or(now_ms),
         });
     }
     format::encode_batch(&records, options).map_err(format_error)

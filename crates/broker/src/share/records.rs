@@ -15,7 +15,7 @@ use ottla_proto::{ApiError, MAX_BATCH_BYTES, Offset, PartitionId};
 use parking_lot::Mutex;
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, sleep, timeout};
 
 const READ_BYTES: usize = 1024 * 1024;
 
@@ -108,6 +108,13 @@ impl JobRecords {
             ReadFrom::Start => return Ok(empty_at(self.position(id, 0).await?.next)),
             ReadFrom::End => return Ok(empty_at(self.position(id, 0).await?.high_watermark)),
         };
+        // A mirrored topic has no jobs: the source's workers do them.
+        let mut images = self.partitions.metadata.images();
+        if images.borrow().mirrors.following(id.topic).is_some() {
+            let promoted = images.wait_for(|image| image.mirrors.following(id.topic).is_none());
+            let _ = timeout(POLL_TIMEOUT, promoted).await;
+            return Ok(empty_at(offset));
+        }
         let topic = self.topic(id)?;
         let found = self
             .partitions

@@ -146,6 +146,8 @@ impl Markers {
         match written {
             // The marker is a duplicate, and the next transaction has started.
             Err(error) if error.reason == R::InvalidProducerEpoch => Ok(()),
+            // An empty mirror has no transaction to end.
+            Err(error) if error.reason == R::TopicReadOnly => Ok(()),
             written => written,
         }
     }

@@ -49,7 +49,7 @@ pub fn encoded_len_bound(records: &[NewRecord]) -> usize {
 /// Encodes one batch with base offset 0 and leader epoch 0.
 ///
 /// # Errors
-/// No records or too many, too many headers, a negative timestamp, more than 2^31 - 1 bytes, a
+/// No records or too many, too many headers, timestamps 2^63 apart, more than 2^31 - 1 bytes, a
 /// negative producer id, epoch or sequence, a transaction without a producer.
 pub fn encode_batch(
     records: &[NewRecord],
@@ -73,7 +73,7 @@ pub fn encode_batch(
         attributes: if options.transactional { TRANSACTIONAL } else { 0 },
         last_offset_delta: count - 1,
         base_timestamp: first.timestamp_ms,
-        max_timestamp: records.iter().fold(0, |max, record| max.max(record.timestamp_ms)),
+        max_timestamp: records.iter().fold(i64::MIN, |max, record| max.max(record.timestamp_ms)),
         record_count: count,
         ..blank(options.producer)
     };
@@ -105,7 +105,7 @@ fn check_options(options: &BatchOptions) -> Result<(), FormatError> {
 
 fn check_new(records: &[NewRecord]) -> Result<(), FormatError> {
     for record in records {
-        if record.timestamp_ms < 0 {
+        if record.timestamp_ms.checked_sub(records[0].timestamp_ms).is_none() {
             return Err(FormatError::Field { field: "timestamp", value: record.timestamp_ms });
         }
         let headers = record.headers.len();

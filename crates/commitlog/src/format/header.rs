@@ -245,8 +245,13 @@ impl BatchHeader {
     /// timestamp alone. Updates the CRC.
     pub(super) fn set_append_time(&mut self, batch: &mut [u8], now_ms: i64) {
         self.attributes |= APPEND_TIME;
-        self.max_timestamp = now_ms;
         batch[CRC_START..CRC_START + 2].copy_from_slice(&self.attributes.to_be_bytes());
+        self.set_max_timestamp(batch, now_ms);
+    }
+
+    /// Sets the largest timestamp in `batch`, and updates the CRC.
+    pub(super) fn set_max_timestamp(&mut self, batch: &mut [u8], now_ms: i64) {
+        self.max_timestamp = now_ms;
         batch[35..43].copy_from_slice(&now_ms.to_be_bytes());
         self.crc = crc32c::crc32c(&batch[CRC_START..]);
         batch[17..21].copy_from_slice(&self.crc.to_be_bytes());
@@ -270,6 +275,12 @@ pub(super) fn know_no_epoch(bytes: &mut [u8]) {
     if bytes.get(EPOCH) == Some(&[0xff; 4]) {
         bytes[EPOCH].fill(0);
     }
+}
+
+/// Removes the producer and the transactional attribute. The CRC must be updated afterwards.
+pub(super) fn forget_producer(batch: &mut [u8]) {
+    batch[CRC_START + 1] &= !TRANSACTIONAL.to_be_bytes()[1];
+    batch[43..57].fill(0xff);
 }
 
 /// A whole batch whose records have no time (-1), with `now_ms` as the time of all. `None` for any

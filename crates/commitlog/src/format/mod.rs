@@ -84,7 +84,7 @@ pub struct NewRecord {
     pub value: Option<Bytes>,
     /// Headers, in order.
     pub headers: Vec<RecordHeader>,
-    /// Milliseconds since the Unix epoch; not negative.
+    /// Milliseconds since the Unix epoch.
     pub timestamp_ms: i64,
 }
 

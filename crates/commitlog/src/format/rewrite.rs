@@ -102,8 +102,9 @@ pub fn encode_kept(
         attributes,
         base_timestamp: horizon.unwrap_or(first.timestamp_ms),
         max_timestamp: match header.timestamp_type() {
-            TimestampType::CreateTime => newest,
-            TimestampType::LogAppendTime => header.max_timestamp,
+            TimestampType::CreateTime if newest >= 0 => newest,
+            // The append time or, for records without a time, the arrival time.
+            _ => header.max_timestamp,
         },
         record_count: u32::try_from(records.len())
             .map_err(|_| FormatError::TooManyRecords { count: records.len() })?,

@@ -1,19 +1,20 @@
-//! Validation of batches from clients.
+//! Validation of batches from clients and from other clusters.
 
 use super::encode::{compress, seal};
-use super::header::know_no_epoch;
+use super::header::{forget_producer, know_no_epoch};
 use super::records::parse_record;
 use super::varint::{Cursor, Input};
 use super::{
     BatchHeader, CRC_START, Compression, FormatError, HEADER_LEN, MAX_HEADERS_PER_BATCH,
-    MAX_RECORDS_PER_BATCH, Premise, Reserved, TimestampType, check_batch, codec, codec::Inflated,
-    decode_marker,
+    MAX_RECORDS_PER_BATCH, Placeholder, Premise, Reserved, TimestampType, check_batch, codec,
+    codec::Inflated, decode_marker, encode_placeholder,
 };
 use bytes::BytesMut;
-use ottla_proto::{LeaderEpoch, MAX_BATCH_BYTES};
+use ottla_proto::{LeaderEpoch, MAX_BATCH_BYTES, Offset};
+use std::ops::Range;
 
 /// Exactly one whole batch, checked to the last record: a leader appends nothing else. Its
-/// base offset and leader epoch have no meaning before the append.
+/// leader epoch has no meaning before the append, nor has its base offset unless it is mirrored.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ValidBatch {
     bytes: BytesMut,
@@ -21,6 +22,7 @@ pub struct ValidBatch {
     records: Records,
     premise: Premise,
     waits_for: Option<i32>,
+    is_mirrored: bool,
 }
 
 /// Properties of all records that the header does not have.
@@ -28,6 +30,7 @@ pub struct ValidBatch {
 struct Records {
     have_keys: bool,
     min_timestamp: i64,
+    max_timestamp: i64,
 }
 
 impl ValidBatch {
@@ -37,8 +40,8 @@ impl ValidBatch {
     ///
     /// # Errors
     /// Anything but exactly one batch of at most `max_batch_bytes`, of magic 2, with a valid
-    /// CRC, with at least one record, with every record well-framed and numbered from 0,
-    /// without negative timestamps; and [`Reserved`] for features that only nodes may use.
+    /// CRC, with at least one record, with every record well-framed and numbered from 0;
+    /// and [`Reserved`] for features that only nodes may use.
     pub fn new(bytes: impl Into<BytesMut>, max_batch_bytes: usize) -> Result<Self, FormatError> {
         let mut bytes = bytes.into();
         know_no_epoch(&mut bytes);
@@ -46,7 +49,67 @@ impl ValidBatch {
         check_reserved(&header)?;
         check_counts(&header)?;
         let records = check_records(&header, &bytes)?;
-        Ok(Self { bytes, header, records, premise: Premise::Nothing, waits_for: None })
+        // Clients disagree on the header's value if no record has a time.
+        if records.max_timestamp >= 0 && records.max_timestamp != header.max_timestamp {
+            let (stated, actual) = (header.max_timestamp, records.max_timestamp);
+            return Err(FormatError::MaxTimestamp { stated, actual });
+        }
+        Ok(Self::checked(bytes, header, records))
+    }
+
+    /// Validates a committed batch of another cluster, which must keep its offsets. It may be
+    /// compacted. Its producer is removed, because the id may mean another one here.
+    ///
+    /// # Errors
+    /// Anything but exactly one batch of magic 2 with a valid CRC and well-framed records.
+    pub fn mirrored(batch: &[u8]) -> Result<Self, FormatError> {
+        let mut bytes = BytesMut::from(batch);
+        know_no_epoch(&mut bytes);
+        let header = check_whole(&bytes, MAX_BATCH_BYTES)?;
+        if header.is_control() {
+            return Err(FormatError::Reserved(Reserved::Control));
+        }
+        check_record_count(&header)?;
+        let records = check_records(&header, &bytes)?;
+        if header.producer().is_some() {
+            forget_producer(&mut bytes);
+            seal(&mut bytes);
+        }
+        let header = BatchHeader::parse(&bytes)?;
+        Ok(Self { is_mirrored: true, ..Self::checked(bytes, header, records) })
+    }
+
+    /// A placeholder for offsets at which another cluster has no committed records.
+    ///
+    /// # Panics
+    /// If `offsets` is empty, or has more than 2^31 offsets.
+    #[must_use]
+    pub fn mirrored_gap(offsets: Range<Offset>, timestamp_ms: i64) -> Self {
+        let max_timestamp = timestamp_ms.max(-1);
+        let bytes = encode_placeholder(&Placeholder {
+            base_offset: offsets.start,
+            last_offset: offsets.end - 1,
+            leader_epoch: LeaderEpoch(0),
+            max_timestamp_ms: max_timestamp,
+            timestamp_type: TimestampType::CreateTime,
+            producer: None,
+            transactional: false,
+            control: false,
+        });
+        let header = BatchHeader::parse(&bytes).expect("just encoded");
+        let records = Records { have_keys: true, min_timestamp: max_timestamp, max_timestamp };
+        Self { is_mirrored: true, ..Self::checked(bytes, header, records) }
+    }
+
+    fn checked(bytes: BytesMut, header: BatchHeader, records: Records) -> Self {
+        let premise = Premise::Nothing;
+        Self { bytes, header, records, premise, waits_for: None, is_mirrored: false }
+    }
+
+    /// Whether it is a copy from another cluster, and is appended only at its own base offset.
+    #[must_use]
+    pub fn is_mirrored(&self) -> bool {
+        self.is_mirrored
     }
 
     /// Validates `bytes`, a transaction marker that a node made, and takes them.
@@ -62,9 +125,9 @@ impl ValidBatch {
         let bytes = bytes.freeze();
         decode_marker(&bytes)?;
         check_counts(&header)?;
-        let records = Records { have_keys: true, min_timestamp: header.base_timestamp };
-        let (bytes, premise) = (bytes.into(), Premise::Nothing);
-        Ok(Self { bytes, header, records, premise, waits_for: None })
+        let (min_timestamp, max_timestamp) = (header.base_timestamp, header.max_timestamp);
+        let records = Records { have_keys: true, min_timestamp, max_timestamp };
+        Ok(Self::checked(bytes.into(), header, records))
     }
 
     /// Whether every record has a key, as compacted topics require.
@@ -85,6 +148,17 @@ impl ValidBatch {
         self.header.set_append_time(&mut self.bytes, now_ms);
     }
 
+    /// Gives the header `now_ms` if no record has a time after 1970. The records keep theirs, and
+    /// retention does not take them for ancient.
+    pub(crate) fn set_arrival_time(&mut self, now_ms: i64) {
+        if self.records.max_timestamp < 0
+            && !self.header.is_placeholder()
+            && self.header.timestamp_type() == TimestampType::CreateTime
+        {
+            self.header.set_max_timestamp(&mut self.bytes, now_ms);
+        }
+    }
+
     /// The same records compressed by `codec`, whatever they are compressed by now. Where that
     /// makes them no smaller they are not compressed.
     ///
@@ -95,13 +169,13 @@ impl ValidBatch {
         if before == codec {
             return Ok(self);
         }
-        let Self { mut bytes, records, premise, waits_for, .. } = self;
+        let mut bytes = self.bytes;
         let packed = bytes.split_off(HEADER_LEN).freeze();
         bytes.extend_from_slice(&codec::decompress(before, packed)?);
         bytes[CRC_START + 1] ^= before.code();
         compress(&mut bytes, codec);
         seal(&mut bytes);
-        Ok(Self { header: check_batch(&bytes)?, bytes, records, premise, waits_for })
+        Ok(Self { header: check_batch(&bytes)?, bytes, ..self })
     }
 
     /// Appended only if this holds.
@@ -184,14 +258,19 @@ fn check_reserved(header: &BatchHeader) -> Result<(), FormatError> {
     Err(FormatError::Reserved(reserved))
 }
 
-/// Checks the counts of a client's batch: records without gaps between them.
-fn check_counts(header: &BatchHeader) -> Result<(), FormatError> {
+fn check_record_count(header: &BatchHeader) -> Result<(), FormatError> {
     if header.is_placeholder() {
         return Err(FormatError::NoRecords);
     }
     if header.record_count > MAX_RECORDS_PER_BATCH {
         return Err(FormatError::TooManyRecords { count: header.record_count as usize });
     }
+    Ok(())
+}
+
+/// Checks the counts of a client's batch: records without gaps between them.
+fn check_counts(header: &BatchHeader) -> Result<(), FormatError> {
+    check_record_count(header)?;
     if header.last_offset_delta != header.record_count - 1 {
         let value = i64::from(header.last_offset_delta);
         return Err(FormatError::Field { field: "last offset delta", value });
@@ -211,17 +290,19 @@ fn check_records(header: &BatchHeader, batch: &[u8]) -> Result<Records, FormatEr
 fn walk_records(header: &BatchHeader, records: &mut impl Input) -> Result<Records, FormatError> {
     let mut record_headers = 0;
     let (mut min_timestamp, mut max_timestamp) = (i64::MAX, i64::MIN);
-    let mut have_keys = true;
+    let (mut have_keys, mut next_delta) = (true, 0);
     for index in 0..header.record_count {
         let record = parse_record(records, index)?;
         let delta = record.offset_delta;
-        if u32::try_from(delta).ok() != Some(index) {
-            return Err(FormatError::OffsetDelta { index, delta });
+        // The highest delta that leaves an offset for each later record: `index`, without gaps.
+        let highest = header.last_offset_delta - (header.record_count - 1 - index);
+        match u32::try_from(delta) {
+            Ok(delta) if (next_delta..=highest).contains(&delta) => next_delta = delta + 1,
+            _ => return Err(FormatError::OffsetDelta { index, delta }),
         }
         let timestamp = header
             .base_timestamp
             .checked_add(record.timestamp_delta)
-            .filter(|&timestamp| timestamp >= 0)
             .ok_or(FormatError::Field { field: "timestamp", value: record.timestamp_delta })?;
         min_timestamp = min_timestamp.min(timestamp);
         max_timestamp = max_timestamp.max(timestamp);
@@ -233,12 +314,5 @@ fn walk_records(header: &BatchHeader, records: &mut impl Input) -> Result<Record
         }
     }
     records.end()?;
-    if header.base_timestamp < 0 {
-        return Err(FormatError::Field { field: "base timestamp", value: header.base_timestamp });
-    }
-    if max_timestamp != header.max_timestamp {
-        let stated = header.max_timestamp;
-        return Err(FormatError::MaxTimestamp { stated, actual: max_timestamp });
-    }
-    Ok(Records { have_keys, min_timestamp })
+    Ok(Records { have_keys, min_timestamp, max_timestamp })
 }

@@ -53,7 +53,8 @@ impl Log {
         if now_ms < 0 {
             return Err(FormatError::Field { field: "append time", value: now_ms }.into());
         }
-        let at_append = self.config().timestamp_type == TimestampType::LogAppendTime;
+        let config = self.config();
+        let at_append = config.timestamp_type == TimestampType::LogAppendTime && !config.mirrored;
         let append_time = at_append.then_some(now_ms);
         let mut writer = self.writer.lock();
         let (placed, steps, end) = {
@@ -67,8 +68,13 @@ impl Log {
             let mut next = state.end;
             for batch in &mut batches {
                 check_offset(next)?;
-                if let Some(append_time) = append_time {
-                    batch.set_append_time(append_time);
+                if let Some(place) = admission.check_origin(batch, next, config.mirrored) {
+                    placed.push(place);
+                    continue;
+                }
+                match append_time {
+                    Some(append_time) => batch.set_append_time(append_time),
+                    None => batch.set_arrival_time(now_ms),
                 }
                 batch.stamp(next, epoch);
                 let place = admission.admit(batch)?;

@@ -56,6 +56,32 @@ impl<'a> Admission<'a> {
         Self { judge: Judge::new(&state.producers), steps: Vec::new() }
     }
 
+    /// Keeps a mirrored log identical to its source, and mirrored batches out of other logs. Returns
+    /// the placement of a batch that must not be appended at `next`.
+    pub(super) fn check_origin(
+        &self,
+        batch: &ValidBatch,
+        next: Offset,
+        is_mirrored_log: bool,
+    ) -> Option<Placement> {
+        let header = batch.header();
+        let refusal = match (is_mirrored_log, batch.is_mirrored()) {
+            (false, false) => return None,
+            (true, true) if header.base_offset == next => return None,
+            (_, true) => ProducerRefusal::Misplaced { offset: header.base_offset },
+            // A transaction that was open when the log became a mirror must still end.
+            (true, false) if header.is_control() && self.judge.is_open(header.producer_id) => {
+                return None;
+            }
+            // Any other marker succeeds once the log is committed: it may repeat one that is not.
+            (true, false) if header.is_control() && next > 0 => {
+                return Some(Placement::Duplicate(next - 1));
+            }
+            (true, false) => ProducerRefusal::ReadOnly,
+        };
+        Some(Placement::Refused(refusal))
+    }
+
     /// Whether to append the batch, which is stamped with the offset that it would get.
     pub(super) fn admit(&mut self, batch: &ValidBatch) -> Result<Placement, FormatError> {
         let copy = || Bytes::copy_from_slice(batch.as_bytes());

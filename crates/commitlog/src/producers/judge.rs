@@ -47,6 +47,12 @@ pub enum ProducerRefusal {
     /// [`MAX_PRODUCERS`] producers have open transactions, so none can be forgotten.
     #[error("{MAX_PRODUCERS} producers of this log have transactions open")]
     TooManyTransactions { producer_id: i64 },
+    /// The log is a mirror.
+    #[error("the topic is read-only until its mirror is promoted")]
+    ReadOnly,
+    /// A mirrored batch does not continue a mirrored log.
+    #[error("the mirrored batch at offset {offset} does not continue the log")]
+    Misplaced { offset: Offset },
 }
 
 /// What to do with a batch.
@@ -85,6 +91,13 @@ impl<'a> Judge<'a> {
             self.changed.insert(step.producer, after);
         }
         verdict
+    }
+
+    /// Whether a producer has an open transaction.
+    pub(crate) fn is_open(&self, producer_id: i64) -> bool {
+        let producer =
+            self.changed.get(&producer_id).or_else(|| self.known.known.get(&producer_id));
+        producer.is_some_and(|producer| !producer.is_idle())
     }
 
     /// Whether `step` comes before one that must come first. Of a known producer

@@ -2,7 +2,7 @@
 //! the image needs. Every value is a metadata record.
 
 use crate::image::{Delta, Image};
-use crate::records::{ConfigResource, MetadataRecord};
+use crate::records::{ConfigResource, MetadataRecord, MirrorChanged};
 use imbl::ordmap::DiffItem;
 use imbl::ordset::DiffItem as AclChange;
 use ottla_access::{Acl, User};
@@ -25,6 +25,7 @@ const PRODUCER_IDS: u8 = 10;
 const USER: u8 = 11;
 const ACL: u8 = 12;
 const DECOY_KEY: u8 = 13;
+const MIRROR: u8 = 14;
 
 fn broker_key(node: NodeId) -> Vec<u8> {
     [&[BROKER], &node.0.to_be_bytes()[..]].concat()
@@ -77,6 +78,16 @@ fn acl_key(acl: &Acl) -> Vec<u8> {
     [&[ACL], &fields[..]].concat()
 }
 
+/// The key of a mirror's entry, and whether the entry exists. Topics precede their partitions.
+fn mirror_key(record: &MirrorChanged) -> (Vec<u8>, bool) {
+    let (key, exists) = match record {
+        MirrorChanged::Link { name, link } => ([&[0], name.as_bytes()].concat(), link.is_some()),
+        MirrorChanged::Topic { id, topic } => (topic_key(*id), topic.is_some()),
+        MirrorChanged::Partition { id, checkpoint } => (partition_key(*id), checkpoint.is_some()),
+    };
+    ([&[MIRROR], &key[..]].concat(), exists)
+}
+
 /// The key for a record of `Image::to_records`. `None` for the end mark, whose content is in
 /// the head.
 fn key_of(record: &MetadataRecord) -> Option<Vec<u8>> {
@@ -95,6 +106,7 @@ fn key_of(record: &MetadataRecord) -> Option<Vec<u8>> {
         MetadataRecord::UserChanged(record) => Some(user_key(&record.name)),
         MetadataRecord::AclAdded(record) => Some(acl_key(&record.acl)),
         MetadataRecord::DecoyKeyDrawn(_) => Some(vec![DECOY_KEY]),
+        MetadataRecord::MirrorChanged(record) => Some(mirror_key(record).0),
         // The end mark, and records that never occur in a snapshot.
         MetadataRecord::SnapshotEnded(_)
         | MetadataRecord::BrokerFenced(_)
@@ -205,6 +217,10 @@ pub(crate) fn changes(before: &Image, after: &Image) -> BTreeMap<Vec<u8>, Option
     }
     if let Some(key) = after.access.decoy_key() {
         changed.access.set_decoy_key(key);
+    }
+    for record in after.mirrors.changes_since(&before.mirrors) {
+        let (key, exists) = mirror_key(&record);
+        writes.insert(key, exists.then(|| MetadataRecord::from(record).encode()));
     }
     // These values only increase.
     changed.next_producer_id = after.next_producer_id;

@@ -186,6 +186,8 @@ fn producer_error(refusal: ProducerRefusal, name: &str) -> ApiError {
             of(R::InvalidTransactionState)
         }
         ProducerRefusal::TooManyTransactions { .. } => of(R::Overloaded),
+        ProducerRefusal::ReadOnly => of(R::TopicReadOnly),
+        ProducerRefusal::Misplaced { .. } => of(R::OffsetOutOfRange),
     };
     error.message += match error.is_indefinite() {
         true => "; an earlier attempt may have written this batch",

@@ -180,8 +180,8 @@ fn refusals_are_named() {
 #[test]
 fn encoding_refuses_what_no_batch_can_hold() {
     assert_eq!(plain(&[]), Err(FormatError::NoRecords));
-    let negative = plain(&[record(None, None, -1)]);
-    assert_eq!(negative, Err(FormatError::Field { field: "timestamp", value: -1 }));
+    let far_apart = plain(&[record(None, None, i64::MAX), record(None, None, -2)]);
+    assert_eq!(far_apart, Err(FormatError::Field { field: "timestamp", value: -2 }));
     let header = RecordHeader { name: Bytes::new(), value: None };
     let many =
         NewRecord { headers: vec![header; MAX_HEADERS_PER_RECORD + 1], ..record(None, None, 0) };

@@ -1,0 +1,201 @@
+//! Turns the batches of a `read_committed` fetch into batches for the local log.
+
+use ottla_commitlog::MAX_OFFSET;
+use ottla_commitlog::format::{BatchHeader, FormatError, ValidBatch};
+use ottla_kafka::messages::AbortedTransaction;
+use ottla_proto::Offset;
+use std::collections::BTreeSet;
+
+/// The offsets that one append may span. It goes into one segment, whose offsets have 31 bits.
+const MAX_SPAN: u64 = 1 << 30;
+
+/// Every format starts with an offset, a length, four more bytes and the format's version.
+const PREFIX_BYTES: usize = 17;
+const LENGTH_END: usize = 12;
+
+/// Bounds a checkpoint.
+const MAX_EPOCHS: usize = 16;
+
+pub(crate) struct Conversion<'a> {
+    /// The end of the local log.
+    pub(crate) position: Offset,
+    /// The offset that was fetched. The source has nothing between the two.
+    pub(crate) fetch_offset: Offset,
+    pub(crate) source_end: Offset,
+    pub(crate) records: &'a [u8],
+    pub(crate) aborted: &'a [AbortedTransaction],
+    pub(crate) skips_unsupported: bool,
+}
+
+#[derive(Debug, Default)]
+pub(crate) struct Converted {
+    /// Contiguous, from the position to `end`.
+    pub(crate) batches: Vec<ValidBatch>,
+    pub(crate) end: Offset,
+    /// The source's leader epochs, each with the offset at which it starts in `batches`.
+    pub(crate) epochs: Vec<(i32, Offset)>,
+    /// Whether compaction has removed records.
+    pub(crate) is_compacted: bool,
+    /// The number of unsupported batches that became placeholders.
+    pub(crate) skipped: usize,
+    /// Why the batch after `end` was not converted.
+    pub(crate) obstacle: Option<Obstacle>,
+}
+
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) enum Obstacle {
+    Unsupported(String),
+    /// The batch contains the position, so the logs have different batches.
+    Overlaps,
+}
+
+/// One batch of any format.
+struct Entry<'a> {
+    bytes: &'a [u8],
+    /// `None` for formats 0 and 1, which state only their last offset.
+    header: Option<BatchHeader>,
+    next_offset: Offset,
+    epoch: i32,
+}
+
+/// The output so far, and the gap that follows it.
+struct Output {
+    converted: Converted,
+    gap_end: Offset,
+    gap_timestamp_ms: i64,
+    limit: Offset,
+}
+
+impl Conversion<'_> {
+    pub(crate) fn run(&self) -> Converted {
+        let mut output = Output {
+            converted: Converted { end: self.position, ..Converted::default() },
+            gap_end: self.position,
+            gap_timestamp_ms: -1,
+            limit: self.position.saturating_add(MAX_SPAN).min(MAX_OFFSET),
+        };
+        // Otherwise the first batch decides where the gap ends: a log may start within one.
+        if self.source_end == self.fetch_offset {
+            output.gap_end = self.fetch_offset;
+        }
+        output.converted.obstacle = self.convert(&mut output).err();
+        output.close_gap();
+        output.converted
+    }
+
+    fn convert(&self, output: &mut Output) -> Result<(), Obstacle> {
+        let mut upcoming: Vec<_> = self.aborted.iter().collect();
+        upcoming.sort_by_key(|transaction| std::cmp::Reverse(transaction.first_offset));
+        let (mut rest, mut aborting) = (self.records, BTreeSet::new());
+        while let Some(entry) = next_entry(&mut rest, output.gap_end)? {
+            while let Some(transaction) =
+                upcoming.pop_if(|it| it.first_offset < entry.next_offset.cast_signed())
+            {
+                aborting.insert(transaction.producer_id);
+            }
+            let is_data = entry.header.as_ref().is_none_or(|header| {
+                if header.is_control() {
+                    aborting.remove(&header.producer_id);
+                }
+                let is_aborted =
+                    header.is_transactional() && aborting.contains(&header.producer_id);
+                !header.is_control() && !header.is_placeholder() && !is_aborted
+            });
+            if entry.next_offset > output.gap_end && !self.add(output, &entry, is_data)? {
+                break;
+            }
+        }
+        Ok(())
+    }
+
+    /// Adds a batch or its placeholder. Returns false if the output is full.
+    fn add(&self, output: &mut Output, entry: &Entry, is_data: bool) -> Result<bool, Obstacle> {
+        let (position, epochs) = (output.gap_end, &output.converted.epochs);
+        let is_new_epoch = epochs.last().is_none_or(|(epoch, _)| *epoch != entry.epoch);
+        if is_new_epoch && epochs.len() == MAX_EPOCHS {
+            return Ok(false);
+        }
+        let base = entry.header.map_or(position, |header| header.base_offset);
+        if is_data && base < position {
+            return Err(Obstacle::Overlaps);
+        }
+        let batch = match is_data.then(|| validate(entry)) {
+            Some(Err(cause)) if !self.skips_unsupported => return Err(unsupported(base, cause)),
+            Some(Err(_)) => {
+                output.converted.skipped += 1;
+                None
+            }
+            batch => batch.and_then(Result::ok),
+        };
+        if let Some(header) = &entry.header {
+            let offsets = header.next_offset() - base;
+            output.converted.is_compacted |= base > position.max(self.fetch_offset)
+                || (!header.is_control() && u64::from(header.record_count) < offsets);
+            output.gap_timestamp_ms = output.gap_timestamp_ms.max(header.max_timestamp);
+        }
+        // A batch that spans more than the limit is appended alone.
+        let fits = entry.next_offset <= output.limit || (batch.is_some() && base == self.position);
+        output.gap_end = if batch.is_some() { base } else { entry.next_offset };
+        // Offsets before the source's log start belong to no epoch.
+        if is_new_epoch && (fits || output.gap_end.min(output.limit) > self.fetch_offset) {
+            output.converted.epochs.push((entry.epoch, position));
+        }
+        if let Some(batch) = batch.filter(|_| fits) {
+            output.close_gap();
+            output.converted.batches.push(batch);
+            (output.converted.end, output.gap_end) = (entry.next_offset, entry.next_offset);
+        }
+        Ok(fits)
+    }
+}
+
+impl Output {
+    fn close_gap(&mut self) {
+        let offsets = self.converted.end..self.gap_end.min(self.limit);
+        if !offsets.is_empty() {
+            self.converted.end = offsets.end;
+            self.converted.batches.push(ValidBatch::mirrored_gap(offsets, self.gap_timestamp_ms));
+        }
+        self.gap_timestamp_ms = -1;
+    }
+}
+
+fn validate(entry: &Entry) -> Result<ValidBatch, String> {
+    match entry.header {
+        Some(_) => ValidBatch::mirrored(entry.bytes).map_err(|error| error.to_string()),
+        None => Err("it has the message format of Kafka 0.10 or older".to_owned()),
+    }
+}
+
+fn unsupported(offset: Offset, cause: impl std::fmt::Display) -> Obstacle {
+    Obstacle::Unsupported(format!(
+        "the source's batch at offset {offset} is not supported: {cause}"
+    ))
+}
+
+/// Takes the next batch. A fetch may end with part of one, which the next fetch repeats.
+fn next_entry<'a>(rest: &mut &'a [u8], position: Offset) -> Result<Option<Entry<'a>>, Obstacle> {
+    let Some(prefix) = rest.first_chunk::<PREFIX_BYTES>() else { return Ok(None) };
+    let number = |range: std::ops::Range<usize>| {
+        prefix[range].iter().fold(0, |number, byte| number << 8 | u64::from(*byte))
+    };
+    let length = (LENGTH_END as u64 + number(8..LENGTH_END)).max(PREFIX_BYTES as u64);
+    let Some(bytes) = usize::try_from(length).ok().and_then(|length| rest.split_off(..length))
+    else {
+        return Ok(None);
+    };
+    let entry = match BatchHeader::of_client(bytes) {
+        Ok(header) => {
+            let epoch = number(LENGTH_END..16) as i32;
+            Entry { bytes, header: Some(header), next_offset: header.next_offset(), epoch }
+        }
+        Err(FormatError::Magic(_) | FormatError::Truncated { .. }) if prefix[16] < 2 => {
+            Entry { bytes, header: None, next_offset: number(0..8).saturating_add(1), epoch: -1 }
+        }
+        Err(error) => return Err(unsupported(position, error)),
+    };
+    match entry.next_offset > MAX_OFFSET {
+        true => Err(unsupported(position, "its offsets are too large")),
+        false => Ok(Some(entry)),
+    }
+}

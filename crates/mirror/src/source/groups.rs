@@ -1,0 +1,140 @@
+//! The offsets of the source's consumer groups and share groups.
+
+use super::{Address, PartitionName, Source, explain, unavailable};
+use crate::Result;
+use ottla_kafka::ErrorCode;
+use ottla_kafka::messages::*;
+use ottla_proto::Offset;
+use std::collections::{BTreeMap, BTreeSet};
+
+const GROUPS_PER_REQUEST: usize = 200;
+
+/// The first version of OffsetFetch that takes several groups.
+const BATCHED_VERSION: i16 = 8;
+
+/// Ottla allows a consumer group and a share group with the same name.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct GroupKey {
+    pub(crate) name: String,
+    pub(crate) is_share: bool,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) struct SourceGroup {
+    pub(crate) has_members: bool,
+    /// With their metadata. Leader epochs are left out: Java's consumer would wait for this cluster
+    /// to reach them.
+    pub(crate) offsets: BTreeMap<PartitionName, (Offset, String)>,
+    /// Why offsets may be missing.
+    pub(crate) error: Option<ErrorCode>,
+}
+
+impl SourceGroup {
+    fn note(&mut self, code: ErrorCode) {
+        self.error = self.error.or(Some(code).filter(|code| *code != ErrorCode::None));
+    }
+
+    fn add(&mut self, topic: &str, index: i32, offset: i64, metadata: Option<String>) {
+        if let (Ok(index), Ok(offset)) = (index.try_into(), offset.try_into()) {
+            self.offsets.insert((topic.to_owned(), index), (offset, metadata.unwrap_or_default()));
+        }
+    }
+}
+
+type Groups = BTreeMap<GroupKey, SourceGroup>;
+
+impl Source {
+    /// Reads the selected groups from their coordinators. With `is_stable`, offsets in an open
+    /// transaction are an error of their group.
+    pub(crate) async fn groups(
+        &mut self,
+        is_selected: impl Fn(&str) -> bool,
+        is_stable: bool,
+    ) -> Result<Groups> {
+        let mut all = Groups::new();
+        for address in self.topology(Some(&BTreeSet::new())).await?.brokers.into_values() {
+            let listed = self.call(&address, &ListGroupsRequest::default()).await?;
+            if listed.error_code != ErrorCode::None {
+                let cause = explain(listed.error_code);
+                return Err(unavailable(format!("{address} cannot list its groups: {cause}")));
+            }
+            let (mut consumers, mut shares) = (Vec::new(), Vec::new());
+            for group in listed.groups.into_iter().filter(|group| is_selected(&group.group_id)) {
+                let is_share = group.protocol_type == "share";
+                let has_members = !matches!(group.group_state.as_str(), "" | "Empty" | "Dead");
+                let key = GroupKey { name: group.group_id.clone(), is_share };
+                all.insert(key, SourceGroup { has_members, ..Default::default() });
+                if is_share { &mut shares } else { &mut consumers }.push(group.group_id);
+            }
+            let version =
+                self.connections.get(&address).and_then(|it| it.version::<OffsetFetchRequest>());
+            let chunk = if version >= Some(BATCHED_VERSION) { GROUPS_PER_REQUEST } else { 1 };
+            for names in consumers.chunks(chunk) {
+                self.add_commits(&address, names, is_stable, &mut all).await?;
+            }
+            for names in shares.chunks(GROUPS_PER_REQUEST) {
+                self.add_share_offsets(&address, names, &mut all).await?;
+            }
+        }
+        Ok(all)
+    }
+
+    async fn add_commits(
+        &mut self,
+        address: &Address,
+        names: &[String],
+        require_stable: bool,
+        all: &mut Groups,
+    ) -> Result<()> {
+        let group =
+            |name: &String| OffsetFetchGroup { group_id: name.clone(), ..Default::default() };
+        let (group_id, groups) = (names[0].clone(), names.iter().map(group).collect());
+        let request = OffsetFetchRequest { group_id, topics: None, groups, require_stable };
+        let OffsetFetchResponse { topics, error_code, mut groups, .. } =
+            self.call(address, &request).await?;
+        if groups.is_empty() {
+            groups.push(FetchedOffsetsGroup { group_id: request.group_id, topics, error_code });
+        }
+        for FetchedOffsetsGroup { group_id: name, topics, error_code } in groups {
+            let Some(group) = all.get_mut(&GroupKey { name, is_share: false }) else { continue };
+            group.note(error_code);
+            for FetchedOffsetsTopic { name, partitions } in topics {
+                for partition in partitions {
+                    group.note(partition.error_code);
+                    group.add(
+                        &name,
+                        partition.index,
+                        partition.committed_offset,
+                        partition.metadata,
+                    );
+                }
+            }
+        }
+        Ok(())
+    }
+
+    async fn add_share_offsets(
+        &mut self,
+        address: &Address,
+        names: &[String],
+        all: &mut Groups,
+    ) -> Result<()> {
+        let group =
+            |name: &String| ShareGroupOffsetsWanted { group_id: name.clone(), topics: None };
+        let request =
+            DescribeShareGroupOffsetsRequest { groups: names.iter().map(group).collect() };
+        for found in self.call(address, &request).await?.groups {
+            let key = GroupKey { name: found.group_id, is_share: true };
+            let Some(group) = all.get_mut(&key) else { continue };
+            group.note(found.error_code);
+            for topic in found.topics {
+                for partition in topic.partitions {
+                    group.note(partition.error_code);
+                    let (index, offset) = (partition.partition_index, partition.start_offset);
+                    group.add(&topic.topic_name, index, offset, None);
+                }
+            }
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,314 @@
+//! Mirrors: their links, topics and checkpoints.
+//!
+//! Each command requests a state, so it can be repeated without a request id. Checkpoints are
+//! frequent, and would evict the ids of operators' requests.
+
+use super::draft::Draft;
+use super::partitions::confirmed;
+use super::topics::{self, unknown_topic};
+use super::{AlterTopicConfig, CreatePartitions, CreateTopic, Reply, create_partitions};
+use crate::image::Image;
+use crate::records::{
+    MIRRORED_OPTIONS, MirrorChanged, MirrorCheckpoint, MirrorLink, MirrorOptions, MirrorSource,
+    MirroredTopic, PartitionChanged, StopReason,
+};
+use ottla_proto::v1::ErrorReason as R;
+use ottla_proto::{ApiError, LeaderEpoch, PartitionId, TopicId};
+use serde::{Deserialize, Serialize};
+use std::collections::{BTreeMap, BTreeSet};
+
+/// Mirrors of a cluster. Each has connections and buffers on every node.
+const MAX_LINKS: usize = 16;
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct MirrorCommand {
+    /// The mirror's name.
+    pub name: String,
+    pub action: MirrorAction,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum MirrorAction {
+    /// `adopt` has existing topics, with their ids at the source.
+    Create {
+        link: MirrorLink,
+        adopt: Vec<(TopicId, [u8; 16])>,
+    },
+    Alter(AlterMirror),
+    Delete,
+    SyncTopic(SourceTopic),
+    /// Replaces [`MirrorLink::copied_acls`].
+    CopiedAcls(BTreeSet<u64>),
+    /// From a partition's leader. A checkpoint with a stale leader epoch or version is ignored.
+    Checkpoints(Vec<(PartitionId, LeaderEpoch, MirrorCheckpoint)>),
+    /// `None` promotes the whole mirror.
+    Promote(Option<Vec<TopicId>>),
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct AlterMirror {
+    pub source: Option<MirrorSource>,
+    pub options: Option<MirrorOptions>,
+    pub paused: Option<bool>,
+    pub accept_loss: Vec<String>,
+    /// Adopted topics, with the source's [`MirroredTopic::promoted_epochs`].
+    pub reversed: Vec<(String, Vec<u32>)>,
+}
+
+/// A topic as the source has it.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SourceTopic {
+    pub name: String,
+    pub source_id: [u8; 16],
+    pub partitions: u32,
+    pub configs: BTreeMap<String, String>,
+    /// The id and the placement of the topic, if it is new here.
+    pub new_id: TopicId,
+    pub placement_seed: u64,
+}
+
+pub(super) fn run(draft: &mut Draft, command: MirrorCommand) -> Result<Reply, ApiError> {
+    let (MirrorCommand { name, action }, before) = (command, draft.mark());
+    let result = match action {
+        MirrorAction::Create { link, adopt } => create(draft, &name, link, &adopt),
+        MirrorAction::Alter(change) => alter(draft, &name, change),
+        MirrorAction::Delete => delete(draft, &name),
+        MirrorAction::SyncTopic(topic) => sync_topic(draft, &name, topic),
+        MirrorAction::CopiedAcls(acls) => change_link(draft, &name, |link| link.copied_acls = acls),
+        MirrorAction::Checkpoints(checkpoints) => {
+            store_checkpoints(draft, checkpoints);
+            Ok(())
+        }
+        MirrorAction::Promote(topics) => promote(draft, &name, topics),
+    };
+    result.map(|()| Reply::MirrorChanged).inspect_err(|_| draft.restore(&before))
+}
+
+/// Rejects a change of options that the mirror would revert.
+pub(super) fn check_options(image: &Image, request: &AlterTopicConfig) -> Result<(), ApiError> {
+    let mut names = request.set.keys().chain(&request.unset);
+    match names.any(|name| MIRRORED_OPTIONS.contains(&name.as_str())) {
+        true => image.check_writable(&request.name),
+        false => Ok(()),
+    }
+}
+
+fn create(
+    draft: &mut Draft,
+    name: &str,
+    link: MirrorLink,
+    adopt: &[(TopicId, [u8; 16])],
+) -> Result<(), ApiError> {
+    let links = &draft.image().mirrors.links;
+    match links.get(name) {
+        None if links.len() >= MAX_LINKS => {
+            return Err(ApiError::invalid(format!("a cluster can have {MAX_LINKS} mirrors")));
+        }
+        Some(known) if !known.is_promoted => {
+            if (&known.source, &known.options) != (&link.source, &link.options) {
+                let message = format!("mirror `{name}` already exists with other settings");
+                return Err(ApiError::new(R::MirrorAlreadyExists, message));
+            }
+        }
+        _ => draft.push(MirrorChanged::Link { name: name.to_owned(), link: Some(link) }),
+    }
+    for &(id, source_id) in adopt {
+        let image = draft.image();
+        let topic = image.topics.get(&id).ok_or_else(|| unknown_topic(&id.to_string()))?;
+        topics::check_topic_name(&topic.name)?;
+        if image.mirrors.following(id).is_some_and(|topic| topic.link == name) {
+            continue;
+        }
+        image.check_writable(&topic.name)?;
+        let topic = MirroredTopic { link: name.to_owned(), source_id, promoted_epochs: None };
+        draft.push(MirrorChanged::Topic { id, topic: Some(topic) });
+        start_new_epochs(draft, id);
+        let message = "waiting for the source's promotion: run `ottla mirror reverse` again";
+        change_checkpoints(draft, id, |_, checkpoint| {
+            checkpoint.stopped = Some((StopReason::Waiting, message.to_owned()));
+            Ok(())
+        })?;
+    }
+    Ok(())
+}
+
+fn alter(draft: &mut Draft, name: &str, change: AlterMirror) -> Result<(), ApiError> {
+    let AlterMirror { source, options, paused, accept_loss, reversed } = change;
+    check_active(draft.image(), name)?;
+    change_link(draft, name, |link| {
+        link.source = source.unwrap_or_else(|| link.source.clone());
+        link.options = options.unwrap_or_else(|| link.options.clone());
+        link.is_paused = paused.unwrap_or(link.is_paused);
+    })?;
+    for topic in accept_loss {
+        let id = follower(draft.image(), name, &topic)?;
+        change_checkpoints(draft, id, |index, checkpoint| {
+            match checkpoint.stopped.take() {
+                Some((reason, _)) if reason.is_acceptable() => checkpoint.accepted = Some(reason),
+                Some((_, cause)) => {
+                    return Err(ApiError::invalid(format!(
+                        "{topic}-{index} cannot resume: {cause}"
+                    )));
+                }
+                None => {}
+            }
+            Ok(())
+        })?;
+    }
+    for (topic, epochs) in reversed {
+        let id = follower(draft.image(), name, &topic)?;
+        change_checkpoints(draft, id, |index, checkpoint| {
+            if checkpoint.stopped.take_if(|(reason, _)| *reason == StopReason::Waiting).is_some() {
+                // A partition that the source never copied must be empty here.
+                let epoch = epochs.get(index as usize).map(|epoch| epoch.cast_signed());
+                checkpoint.inherited_epoch = Some(epoch.unwrap_or(-1));
+            }
+            Ok(())
+        })?;
+    }
+    Ok(())
+}
+
+fn delete(draft: &mut Draft, name: &str) -> Result<(), ApiError> {
+    let image = draft.image().clone();
+    if let Some((id, _)) = image.mirrors.followers_of(name).next() {
+        let topic = &image.topics[&id].name;
+        return Err(ApiError::invalid(format!(
+            "mirror `{name}` still copies topics such as `{topic}`: promote them, or pause the \
+             mirror and delete them"
+        )));
+    }
+    let topics = image.mirrors.topics.iter().filter(|(_, topic)| topic.link == name);
+    draft.extend(topics.map(|(&id, _)| MirrorChanged::Topic { id, topic: None }));
+    if image.mirrors.links.contains_key(name) {
+        draft.push(MirrorChanged::Link { name: name.to_owned(), link: None });
+    }
+    Ok(())
+}
+
+fn sync_topic(draft: &mut Draft, link: &str, topic: SourceTopic) -> Result<(), ApiError> {
+    let SourceTopic { name, source_id, partitions, configs, new_id, placement_seed } = topic;
+    check_active(draft.image(), link)?;
+    let (validate_only, assignments) = (false, Vec::new());
+    let Some(local) = draft.image().topic_by_name(&name).cloned() else {
+        topics::check_topic_name(&name)?;
+        let request = CreateTopic {
+            name,
+            topic_id: new_id,
+            partitions,
+            replication_factor: 0,
+            configs,
+            validate_only,
+            placement_seed,
+            assignments,
+        };
+        topics::create(draft, &request)?;
+        let topic = MirroredTopic { link: link.to_owned(), source_id, promoted_epochs: None };
+        draft.push(MirrorChanged::Topic { id: new_id, topic: Some(topic) });
+        return Ok(());
+    };
+    let id = follower(draft.image(), link, &name)?;
+    if !draft.image().mirrors.topics[&id].is_copy_of(source_id) {
+        let message = "the source's topic was deleted and created again; delete the topic here to \
+                       copy the new one, or promote it with --force to keep the old one";
+        return change_checkpoints(draft, id, |_, checkpoint| {
+            checkpoint.stopped = Some((StopReason::Recreated, message.to_owned()));
+            Ok(())
+        });
+    }
+    let options =
+        AlterTopicConfig { name: name.clone(), set: configs, unset: [].into(), validate_only };
+    topics::alter_config(draft, &options)?;
+    if partitions > local.partitions {
+        let request =
+            CreatePartitions { name, partitions, validate_only, placement_seed, assignments };
+        create_partitions::create(draft, &request)?;
+    }
+    Ok(())
+}
+
+fn store_checkpoints(draft: &mut Draft, all: Vec<(PartitionId, LeaderEpoch, MirrorCheckpoint)>) {
+    for (id, leader_epoch, checkpoint) in all {
+        let image = draft.image();
+        if image.mirrors.following(id.topic).is_some()
+            && image.partitions.get(&id).is_some_and(|it| it.leader_epoch == leader_epoch)
+            && image.mirrors.checkpoint(id).version + 1 == checkpoint.version
+        {
+            draft.push(MirrorChanged::Partition { id, checkpoint: Some(checkpoint) });
+        }
+    }
+}
+
+fn promote(draft: &mut Draft, name: &str, only: Option<Vec<TopicId>>) -> Result<(), ApiError> {
+    change_link(draft, name, |link| link.is_promoted |= only.is_none())?;
+    let image = draft.image().clone();
+    for (id, topic) in image.mirrors.followers_of(name) {
+        if only.as_ref().is_none_or(|only| only.contains(&id)) {
+            let epochs = image.partitions_of(id).map(|(_, partition)| partition.leader_epoch);
+            let promoted_epochs = Some(epochs.collect());
+            let topic = MirroredTopic { promoted_epochs, ..MirroredTopic::clone(topic) };
+            draft.push(MirrorChanged::Topic { id, topic: Some(topic) });
+            start_new_epochs(draft, id);
+        }
+    }
+    Ok(())
+}
+
+/// Separates a topic's copied records from its own by a leader epoch. A partition without a leader
+/// gets one with its next election.
+fn start_new_epochs(draft: &mut Draft, topic: TopicId) {
+    let image = draft.image().clone();
+    let led = image.partitions_of(topic).filter(|(_, partition)| partition.leader.is_some());
+    draft.extend(led.map(|(id, partition)| PartitionChanged {
+        leader: Some(partition.leader.into()),
+        leader_epoch: partition.leader_epoch.next(),
+        ..confirmed(id, partition)
+    }));
+}
+
+fn check_active(image: &Image, name: &str) -> Result<(), ApiError> {
+    match image.mirrors.link(name)?.is_promoted {
+        true => Err(ApiError::invalid(format!("mirror `{name}` was promoted"))),
+        false => Ok(()),
+    }
+}
+
+fn follower(image: &Image, link: &str, topic: &str) -> Result<TopicId, ApiError> {
+    let id = *image.topic_ids.get(topic).ok_or_else(|| unknown_topic(topic))?;
+    match image.mirrors.following(id) {
+        Some(mirrored) if mirrored.link == link => Ok(id),
+        _ => Err(ApiError::invalid(format!("mirror `{link}` does not copy topic `{topic}`"))),
+    }
+}
+
+fn change_link(
+    draft: &mut Draft,
+    name: &str,
+    change: impl FnOnce(&mut MirrorLink),
+) -> Result<(), ApiError> {
+    let before = draft.image().mirrors.link(name)?;
+    let mut link = MirrorLink::clone(before);
+    change(&mut link);
+    if link != **before {
+        draft.push(MirrorChanged::Link { name: name.to_owned(), link: Some(link) });
+    }
+    Ok(())
+}
+
+fn change_checkpoints(
+    draft: &mut Draft,
+    topic: TopicId,
+    change: impl Fn(u32, &mut MirrorCheckpoint) -> Result<(), ApiError>,
+) -> Result<(), ApiError> {
+    let image = draft.image().clone();
+    for (id, _) in image.partitions_of(topic) {
+        let before = image.mirrors.checkpoint(id);
+        let mut checkpoint = MirrorCheckpoint::clone(&before);
+        change(id.index, &mut checkpoint)?;
+        if checkpoint != *before {
+            checkpoint.version += 1;
+            draft.push(MirrorChanged::Partition { id, checkpoint: Some(checkpoint) });
+        }
+    }
+    Ok(())
+}
