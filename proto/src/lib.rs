@@ -45,14 +45,31 @@ pub mod internal {
 #[cfg(feature = "grpc")]
 pub const FILE_DESCRIPTOR_SET: &[u8] = include_bytes!("generated/descriptors.bin");
 
-/// Largest record batch that a topic may allow (`max.message.bytes`), in bytes. Every gRPC
-/// message limit is derived from it.
-pub const MAX_BATCH_BYTES: usize = 8 * 1024 * 1024;
+/// Largest record batch that a log accepts and a topic may allow (`max.message.bytes`), in bytes.
+/// It fits a value of 64 MiB with its key and headers.
+pub const MAX_BATCH_BYTES: usize = 65 * 1024 * 1024;
 
-/// Largest gRPC message, in bytes, for encoding and decoding. It fits a response with one full
-/// batch and its envelope, or with friendly records, which take at most about twice the size
-/// of their batch.
-pub const MAX_GRPC_MESSAGE_BYTES: usize = 2 * MAX_BATCH_BYTES + 1024 * 1024;
+/// Largest record batch that every release can store and read, in bytes. A topic needs feature
+/// level 5 to allow more. Coordinators and the metadata log never write more.
+pub const STANDARD_BATCH_BYTES: usize = 8 * 1024 * 1024;
+
+/// Most bytes that one read returns to a client, unless a single batch or record is larger.
+pub const MAX_FETCH_BYTES: usize = 8 * 1024 * 1024;
+
+/// Largest gRPC message that carries records, in bytes. It equals Kafka's limit for a request, and
+/// fits the largest batch in either payload format.
+pub const MAX_GRPC_MESSAGE_BYTES: usize = 100 * 1024 * 1024;
+
+/// Largest message that every release accepts, in bytes. A node buffers a larger one only for a
+/// topic that allows its records.
+pub const STANDARD_MESSAGE_BYTES: usize = message_bytes_for(STANDARD_BATCH_BYTES);
+
+/// Returns the size of a gRPC message that fits a batch of `batch_bytes` and its envelope. Plain
+/// records take at most about twice the size of their batch.
+#[must_use]
+pub const fn message_bytes_for(batch_bytes: usize) -> usize {
+    2 * batch_bytes + 1024 * 1024
+}
 
 /// Creates a generated gRPC client that accepts responses of up to [`MAX_GRPC_MESSAGE_BYTES`]
 /// instead of tonic's 4 MiB. The server enforces the limit on requests.

@@ -12,7 +12,7 @@ use ottla_host::{
     CoalescingWriter, HTTP2_CONNECTION_WINDOW_BYTES, HTTP2_FRAME_BYTES, HTTP2_STREAM_WINDOW_BYTES,
 };
 use ottla_proto::internal::v1 as internal;
-use ottla_proto::{FILE_DESCRIPTOR_SET, MAX_GRPC_MESSAGE_BYTES, v1};
+use ottla_proto::{FILE_DESCRIPTOR_SET, MAX_GRPC_MESSAGE_BYTES, STANDARD_MESSAGE_BYTES, v1};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio_util::sync::CancellationToken;
@@ -56,9 +56,9 @@ pub fn routes(
         log.max_decoding_message_size(MAX_GRPC_MESSAGE_BYTES)
             .max_encoding_message_size(MAX_GRPC_MESSAGE_BYTES),
     )
-    .add_service(metadata.max_encoding_message_size(MAX_GRPC_MESSAGE_BYTES))
+    .add_service(metadata.max_encoding_message_size(STANDARD_MESSAGE_BYTES))
     .add_service(shares.max_encoding_message_size(MAX_GRPC_MESSAGE_BYTES))
-    .add_service(forwarded.max_decoding_message_size(MAX_GRPC_MESSAGE_BYTES))
+    .add_service(forwarded.max_decoding_message_size(STANDARD_MESSAGE_BYTES))
     .add_service(internal::transaction_service_server::TransactionServiceServer::new(api.clone()))
     .add_service(internal::mirror_node_service_server::MirrorNodeServiceServer::new(api.clone()))
     .add_service(v1::mirror_service_server::MirrorServiceServer::new(api.clone()))

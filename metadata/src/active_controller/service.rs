@@ -13,7 +13,7 @@ use ottla_proto::internal::v1::controller_service_server::{
     ControllerService, ControllerServiceServer,
 };
 use ottla_proto::v1::ErrorReason;
-use ottla_proto::{ApiError, BrokerEpoch, MAX_GRPC_MESSAGE_BYTES, MetadataOffset, NodeId};
+use ottla_proto::{ApiError, BrokerEpoch, MetadataOffset, NodeId, STANDARD_MESSAGE_BYTES};
 use std::ops::Range;
 use std::sync::Arc;
 use tokio::sync::mpsc;
@@ -34,8 +34,8 @@ pub struct ControllerRpc {
 impl ControllerRpc {
     pub(crate) fn server(context: Arc<Context>) -> ControllerServiceServer<Self> {
         ControllerServiceServer::new(Self { context })
-            .max_decoding_message_size(MAX_GRPC_MESSAGE_BYTES)
-            .max_encoding_message_size(MAX_GRPC_MESSAGE_BYTES)
+            .max_decoding_message_size(STANDARD_MESSAGE_BYTES)
+            .max_encoding_message_size(STANDARD_MESSAGE_BYTES)
     }
 }
 

@@ -43,6 +43,9 @@ impl FeatureLevel {
     /// not replay.
     pub const JOURNAL: Self = Self(5);
 
+    /// From this level on a batch may exceed 8 MiB, which older releases take for corruption.
+    pub const LARGE_BATCHES: Self = Self(5);
+
     /// From this level on nodes register their named listeners.
     pub const LISTENERS: Self = Self(5);
 

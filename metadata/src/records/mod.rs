@@ -111,6 +111,9 @@ const DATES_VERSION: u8 = 11;
 /// First version with users and ACLs, and with transactions.
 const ACCESS_VERSION: u8 = 12;
 
+/// First version in which `max.message.bytes` may exceed 8 MiB.
+const LARGE_BATCHES_VERSION: u8 = 13;
+
 /// First version with named listeners, and with a user's latest password.
 const LISTENERS_VERSION: u8 = 13;
 
@@ -230,6 +233,15 @@ impl MetadataRecord {
 
     fn version(&self) -> u8 {
         match self {
+            Self::TopicCreated(record) if record.config.options().allows_large_batches() => {
+                LARGE_BATCHES_VERSION
+            }
+            Self::TopicConfigChanged(record) if record.config.options().allows_large_batches() => {
+                LARGE_BATCHES_VERSION
+            }
+            Self::ConfigChanged(record) if record.topics.options().allows_large_batches() => {
+                LARGE_BATCHES_VERSION
+            }
             Self::TopicCreated(record) if record.config.options().came_with_dates() => {
                 DATES_VERSION
             }

@@ -141,6 +141,27 @@ fn later_options_of_nodes_take_one_version_for_all() {
     }
 }
 
+/// Older releases can neither replicate nor open such batches.
+#[test]
+fn batches_above_8_mib_need_their_feature_level() {
+    for (bytes, level) in
+        [("8388608", FeatureLevel::DATES), ("8388609", FeatureLevel::LARGE_BATCHES)]
+    {
+        let options = [("max.message.bytes", bytes), ("compression.type", "zstd")];
+        let config = TopicConfig::parse(options).expect("options");
+        let id = TopicId(Uuid::from_u128(7));
+        let nodes = NodeOptions::default();
+        let (resource, topics) = (ConfigResource::Cluster, config.clone());
+        for record in [
+            MetadataRecord::from(TopicConfigChanged { id, config }),
+            MetadataRecord::from(ConfigChanged { resource, topics, nodes }),
+        ] {
+            assert_eq!(record.level(), level, "{bytes}");
+            assert_eq!(MetadataRecord::decode(&record.encode()), Ok(record));
+        }
+    }
+}
+
 /// A release that does not know these topic options stops.
 #[test]
 fn later_options_of_topics_take_a_version_of_their_own() {

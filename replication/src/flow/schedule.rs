@@ -106,6 +106,18 @@ impl<K: Copy + Eq + Hash> Schedule<K> {
         self.window.returned(bytes, now);
     }
 
+    /// Restores the credit of bytes that were [`pushed`](Self::pushed) but will be sent in pieces,
+    /// each of which is then [`charged`](Self::charge). Otherwise a batch larger than the credit
+    /// would stop in-sync traffic until most of it is sent.
+    pub(crate) fn defer(&mut self, bytes: usize) {
+        self.credit = self.credit.saturating_add(clamp(bytes as u64));
+    }
+
+    /// Takes the credit for [deferred](Self::defer) bytes.
+    pub(crate) fn charge(&mut self, bytes: usize) {
+        self.credit = self.credit.saturating_sub(clamp(bytes as u64));
+    }
+
     /// Whether a piece for a follower outside the ISR may be sent now.
     pub(crate) fn may_go(&self) -> bool {
         self.window.has_room() || self.since_catch_up >= LIVE_BYTES_PER_CATCH_UP

@@ -309,3 +309,19 @@ fn a_speed_changes_at_once() {
     bucket.take(1, 7);
     assert_eq!(bucket.wait(1_007), None);
 }
+
+#[test]
+fn a_batch_in_pieces_leaves_credit_for_live_traffic() {
+    const BATCH: usize = 64 << 20;
+    let mut schedule = Schedule::new(8 << 20);
+    schedule.ready(0_u8, Traffic::CatchUp);
+    schedule.ready(1, Traffic::Live);
+    let grant = schedule.next(Traffic::CatchUp).expect("its turn");
+    schedule.pushed(grant.key, BATCH, false);
+    assert!(!schedule.has(Traffic::Live));
+    schedule.defer(BATCH);
+    schedule.charge(PIECE_BYTES);
+    assert!(schedule.has(Traffic::Live));
+    schedule.charge(BATCH - PIECE_BYTES);
+    assert!(!schedule.has(Traffic::Live), "no piece was acknowledged");
+}

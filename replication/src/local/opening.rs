@@ -12,7 +12,7 @@ use tokio::time::Instant;
 
 /// Logs opened at the same time in one data directory. Most of the time is spent on syncs of
 /// small files, which a disk batches; more threads would only make it seek. Each holds a scan
-/// buffer of 1 MiB that grows to the largest batch found (8 MiB): at most 36 MiB a directory.
+/// buffer of 1 MiB that grows to the largest batch found.
 const OPENS_PER_DIRECTORY: usize = 4;
 
 /// Interval of the progress lines in the log.

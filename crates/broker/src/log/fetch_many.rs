@@ -16,7 +16,7 @@ use crate::quotas::Quota;
 use bytes::Bytes;
 use ottla_access::Operation::Read;
 use ottla_proto::v1::{self, ErrorReason};
-use ottla_proto::{ApiError, LeaderEpoch, MAX_BATCH_BYTES, Offset};
+use ottla_proto::{ApiError, LeaderEpoch, MAX_FETCH_BYTES, Offset};
 use ottla_replication::{Isolation, LocalPartition};
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -90,7 +90,7 @@ impl Operation for FetchMany<'_> {
         quota.charge(Quota::Requests, 1);
         let Self { session, min_bytes, max_bytes } = self;
         // One batch is always returned, whatever its size.
-        let limit = quota.limit_read(max_bytes.min(MAX_BATCH_BYTES)).max(1);
+        let limit = quota.limit_read(max_bytes.min(MAX_FETCH_BYTES)).max(1);
         let (mut results, mut bytes) = (Results::new(), 0);
         loop {
             let (pending, mut is_complete) = (session.take_pending(), false);
@@ -109,7 +109,7 @@ impl Operation for FetchMany<'_> {
                 results.insert(slot, result);
             }
             if is_complete
-                || bytes >= min_bytes.min(MAX_BATCH_BYTES)
+                || bytes >= min_bytes.min(MAX_FETCH_BYTES)
                 || Instant::now() >= call.deadline
             {
                 break;

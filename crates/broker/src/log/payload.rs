@@ -9,7 +9,7 @@ use ottla_commitlog::format::{
 };
 use ottla_metadata::records::CompressionType;
 use ottla_proto::v1::{self, ErrorReason, PayloadFormat, produce_request::Payload};
-use ottla_proto::{ApiError, MAX_BATCH_BYTES};
+use ottla_proto::{ApiError, MAX_BATCH_BYTES, MAX_FETCH_BYTES};
 
 /// The payload format that a reader requests.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -119,7 +119,7 @@ pub(crate) fn format_error(error: FormatError) -> ApiError {
 
 /// Maximum bytes of keys, values and headers per response, unless a single record is larger.
 /// Decompressed records can be a thousand times the size of their batch.
-const MAX_DECODED_BYTES: usize = MAX_BATCH_BYTES;
+const MAX_DECODED_BYTES: usize = MAX_FETCH_BYTES;
 
 /// Whether any batch must be decompressed to read its records.
 pub(crate) fn is_compressed(batches: &Bytes) -> bool {

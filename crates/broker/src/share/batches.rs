@@ -12,7 +12,7 @@ use ottla_access::Operation::Read;
 use ottla_coordinator::share::Take;
 use ottla_metadata::image::Image;
 use ottla_proto::v1::ErrorReason as R;
-use ottla_proto::{ApiError, MAX_BATCH_BYTES, Offset, PartitionId};
+use ottla_proto::{ApiError, MAX_FETCH_BYTES, Offset, PartitionId};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
@@ -103,7 +103,7 @@ impl Operation for AcquireBatches {
         // If the permission ended during the wait, all jobs are returned and the next request fails.
         let allowed = context.reauthorize(&Permission::group(Read, &key.group));
         let mut left = allowed
-            .map_or(0, |()| context.quota.limit_read(self.max_bytes.clamp(1, MAX_BATCH_BYTES)));
+            .map_or(0, |()| context.quota.limit_read(self.max_bytes.clamp(1, MAX_FETCH_BYTES)));
         let mut returned = Vec::new();
         for (partition, mut leases) in by_partition {
             let (batches, end) =

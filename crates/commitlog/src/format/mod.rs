@@ -33,6 +33,7 @@ mod varint;
 #[cfg(test)]
 mod tests;
 
+pub use codec::{STANDARD_INFLATED_BYTES, inflated_len};
 pub use encode::{
     BatchOptions, encode_batch, encoded_len_bound, encoded_len_of, encoded_record_len,
 };
@@ -53,8 +54,7 @@ const CRC_START: usize = 21;
 const LENGTH_END: usize = 12;
 
 /// Most records in one batch. This bounds the offsets that a batch may take, so that a few
-/// batches cannot use up a segment's relative offsets (31 bits). A record takes at least 7
-/// bytes, so an 8 MiB batch cannot hold more anyway.
+/// batches cannot use up a segment's relative offsets (31 bits).
 pub const MAX_RECORDS_PER_BATCH: u32 = 2 * 1024 * 1024;
 
 /// Most headers of one record. A decoded header takes about 64 bytes of memory and may take

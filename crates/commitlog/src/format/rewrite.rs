@@ -11,7 +11,7 @@ use super::{
     BatchHeader, FormatError, HEADER_LEN, ProducerSequence, Record, TimestampType, check_batch,
 };
 use bytes::BytesMut;
-use ottla_proto::{LeaderEpoch, MAX_BATCH_BYTES};
+use ottla_proto::{LeaderEpoch, MAX_BATCH_BYTES, STANDARD_BATCH_BYTES};
 
 /// An empty batch that takes the place of removed ones. Kafka's log cleaner writes the same
 /// (`DefaultRecordBatch.writeEmptyHeader`) for the last batch of a producer.
@@ -80,9 +80,9 @@ pub fn encode_placeholder(placeholder: &Placeholder) -> BytesMut {
 /// set if given; otherwise one in `header` is kept.
 ///
 /// # Errors
-/// `NoRecords` (write a placeholder). `TooLarge` if the result would exceed
-/// [`MAX_BATCH_BYTES`], which another encoder or longer deltas can cause: keep the batch as it
-/// is. `OffsetDelta` or `Field` for records of another batch or an unknown codec.
+/// `NoRecords` (write a placeholder). `TooLarge` if the result would grow past
+/// [`STANDARD_BATCH_BYTES`] or [`MAX_BATCH_BYTES`], which another encoder or longer deltas can
+/// cause: keep the batch as it is. `OffsetDelta` or `Field` for records of another batch or an unknown codec.
 pub fn encode_kept(
     header: &BatchHeader,
     records: &[Record],
@@ -127,9 +127,12 @@ pub fn encode_kept(
         let (key, value) = (record.key.as_ref(), record.value.as_ref());
         put_record(&mut out, delta, timestamp_delta, key, value, &record.headers);
     }
+    // A batch that older nodes and clients can read must stay readable for them.
+    let is_standard = header.total_len() <= STANDARD_BATCH_BYTES;
+    let limit = if is_standard { STANDARD_BATCH_BYTES } else { MAX_BATCH_BYTES };
     compress(&mut out, codec);
-    if out.len() > MAX_BATCH_BYTES {
-        return Err(FormatError::TooLarge { size: out.len(), limit: MAX_BATCH_BYTES });
+    if out.len() > limit {
+        return Err(FormatError::TooLarge { size: out.len(), limit });
     }
     seal(&mut out);
     Ok(out)

@@ -9,9 +9,9 @@ use bytes::Bytes;
 use ottla_proto::Offset;
 use std::ops::Range;
 
-/// Most bytes that one read returns, unless a single batch is larger. It is twice the largest
-/// batch, so that a caller without a limit cannot load a whole segment into memory.
-const MAX_READ_BYTES: usize = 2 * ottla_proto::MAX_BATCH_BYTES;
+/// Most bytes that one read returns, unless a single batch is larger. It keeps a caller without a
+/// limit from loading a whole segment into memory.
+const MAX_READ_BYTES: usize = 2 * ottla_proto::MAX_FETCH_BYTES;
 
 /// The segments that a read uses; valid while the generation stays the same.
 struct View {

@@ -23,7 +23,7 @@ use crate::transaction::Marker;
 use classic::Waiter;
 use futures::future::OptionFuture;
 use ottla_metadata::image::Image;
-use ottla_proto::{ApiError, GROUPS_TOPIC, MAX_BATCH_BYTES, Offset};
+use ottla_proto::{ApiError, GROUPS_TOPIC, Offset, STANDARD_BATCH_BYTES};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::watch;
@@ -34,7 +34,7 @@ use tokio::time::{Instant, sleep_until};
 const BACKGROUND_RECORDS: usize = 4096;
 
 /// Most bytes of records for one request. They still fit into a log batch that is almost full.
-const REQUEST_BYTES: usize = MAX_BATCH_BYTES / 2;
+const REQUEST_BYTES: usize = STANDARD_BATCH_BYTES / 2;
 
 /// How often expired offsets are removed. Their retention is days, so this can be rare.
 const RETENTION_INTERVAL: Duration = Duration::from_secs(600);

@@ -2,7 +2,7 @@
 
 use crate::records::EncodedRecord;
 use ottla_proto::v1::ErrorReason;
-use ottla_proto::{ApiError, MAX_BATCH_BYTES};
+use ottla_proto::{ApiError, STANDARD_BATCH_BYTES};
 use tokio::sync::oneshot;
 
 /// Bytes of records after which a batch is full. The records of one more request still fit into
@@ -13,7 +13,7 @@ const FULL_BYTES: usize = 1024 * 1024;
 const RECORD_OVERHEAD: usize = 24;
 
 /// Most bytes of records in a log batch, which leaves space for its header.
-const LOG_BATCH_BYTES: usize = MAX_BATCH_BYTES - 1024;
+const LOG_BATCH_BYTES: usize = STANDARD_BATCH_BYTES - 1024;
 
 /// The channel to a request's caller.
 pub(crate) type Reply<T, E = ApiError> = oneshot::Sender<Result<T, E>>;

@@ -4,7 +4,7 @@ use crate::records::{EncodedRecord, UnreadableRecord};
 use bytes::Bytes;
 use ottla_commitlog::format::{self, BatchOptions, FormatError, NewRecord, ValidBatch};
 use ottla_proto::v1::ErrorReason as R;
-use ottla_proto::{ApiError, LeaderEpoch, MAX_BATCH_BYTES, Offset, PartitionId};
+use ottla_proto::{ApiError, LeaderEpoch, Offset, PartitionId, STANDARD_BATCH_BYTES};
 use ottla_replication::{
     Acks, FetchOptions, Isolation, LocalPartition, ProduceOptions, ProduceTicket, ReplicaStatus,
     Replicas,
@@ -138,7 +138,7 @@ fn encode(records: Vec<EncodedRecord>) -> Result<ValidBatch, FormatError> {
     };
     let records: Vec<NewRecord> = records.into_iter().map(record).collect();
     let batch = format::encode_batch(&records, &BatchOptions::default())?;
-    ValidBatch::new(batch, MAX_BATCH_BYTES)
+    ValidBatch::new(batch, STANDARD_BATCH_BYTES)
 }
 
 /// Milliseconds since the Unix epoch, by this node's clock.

@@ -13,7 +13,7 @@ use ottla_broker::log::{
 use ottla_broker::metrics::RequestKind;
 use ottla_grpc::{Answers, Messages, answer};
 use ottla_proto::v1;
-use ottla_proto::{ApiError, MAX_BATCH_BYTES, MAX_GRPC_MESSAGE_BYTES};
+use ottla_proto::{ApiError, MAX_FETCH_BYTES, MAX_GRPC_MESSAGE_BYTES};
 use std::time::Duration;
 use tokio::time::Instant;
 use tonic::{Request, Response, Streaming};
@@ -114,7 +114,7 @@ fn fetch(request: v1::FetchRequest, deadline: Instant) -> Result<Fetch, ApiError
         offset: request.offset,
         max_bytes: match request.max_bytes {
             0 => DEFAULT_FETCH_BYTES,
-            bytes => (bytes as usize).min(MAX_BATCH_BYTES),
+            bytes => (bytes as usize).min(MAX_FETCH_BYTES),
         },
         wait: Duration::from_millis(request.max_wait_ms.into()).min(deadline - Instant::now()),
         from: read_from(request.allow_follower),

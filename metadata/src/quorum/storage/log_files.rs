@@ -21,9 +21,9 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use tokio::sync::watch;
 
-/// Largest log entry including its batch, in bytes. This is the log engine's limit, and enough
+/// Largest log entry including its batch, in bytes. Every release can read this, and it is enough
 /// for about 70,000 partition changes.
-pub(crate) const MAX_ENTRY_BYTES: usize = ottla_proto::MAX_BATCH_BYTES;
+pub(crate) const MAX_ENTRY_BYTES: usize = ottla_proto::STANDARD_BATCH_BYTES;
 
 /// Bytes of recent entries kept in memory, so that applying them and sending them to followers
 /// that keep up needs no disk reads.

@@ -4,7 +4,7 @@ use super::MAX_LONG;
 use crate::records::config::node_value::{
     MAX_NODE_MEMORY_BYTES, MS, NodeDefault, NodeOption, NodeValue,
 };
-use ottla_proto::MAX_GRPC_MESSAGE_BYTES;
+use ottla_proto::STANDARD_MESSAGE_BYTES;
 
 const fn fixed(
     name: &'static str,
@@ -177,7 +177,7 @@ pub(super) const FIXED: &[NodeOption] = &[
     ),
     fixed(
         "max_connection_bytes",
-        NodeValue::Number(MAX_GRPC_MESSAGE_BYTES as u64, MAX_NODE_MEMORY_BYTES),
+        NodeValue::Number(STANDARD_MESSAGE_BYTES as u64, MAX_NODE_MEMORY_BYTES),
         NodeDefault::Number(32 * 1024 * 1024),
         "The maximum bytes of requests, and separately of responses, that the node buffers for \
          one connection. At the limit, the connection waits for the client.",

@@ -28,7 +28,7 @@ pub use node_value::{MAX_NODE_MEMORY_BYTES, MAX_NODE_MS, NodeDefault, NodeOption
 pub use quotas::{ClientQuotas, Quota};
 pub use values::{CleanupPolicy, CompressionType, Durability, LogFilter, Ratio, TimestampType};
 
-use ottla_proto::MAX_BATCH_BYTES;
+use ottla_proto::{MAX_BATCH_BYTES, STANDARD_BATCH_BYTES};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Display;
@@ -40,7 +40,7 @@ use values::{A_WHOLE_NUMBER, OptionValue};
 pub const MIN_MAX_MESSAGE_BYTES: u32 = 100;
 
 /// Largest `max.message.bytes`, in bytes.
-#[expect(clippy::cast_possible_truncation, reason = "8 MiB")]
+#[expect(clippy::cast_possible_truncation, reason = "65 MiB")]
 pub const MAX_MAX_MESSAGE_BYTES: u32 = MAX_BATCH_BYTES as u32;
 
 /// Smallest `segment.bytes`. Smaller segments would be mostly overhead.
@@ -222,6 +222,12 @@ pub enum TopicSource {
 }
 
 impl TopicOptions {
+    /// Whether `max.message.bytes` needs
+    /// [`FeatureLevel::LARGE_BATCHES`](super::FeatureLevel::LARGE_BATCHES).
+    pub(in crate::records) fn allows_large_batches(&self) -> bool {
+        self.max_message_bytes.is_some_and(|bytes| bytes as usize > STANDARD_BATCH_BYTES)
+    }
+
     /// Whether an option is set that came with [`FeatureLevel::DATES`](super::FeatureLevel::DATES).
     pub(in crate::records) fn came_with_dates(&self) -> bool {
         self.compression_type.is_some()

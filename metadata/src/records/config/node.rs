@@ -11,15 +11,16 @@ use crate::records::config::node_value::{
     MAX_NODE_MEMORY_BYTES, MAX_NODE_MS, MS, NodeDefault, NodeOption, NodeValue,
 };
 use ottla_commitlog::{DEFAULT_HOT_TAIL_BYTES, DEFAULT_KEY_MAP_BYTES, MAX_APPEND_BYTES};
-use ottla_proto::MAX_BATCH_BYTES;
+use ottla_proto::STANDARD_BATCH_BYTES;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
 const MEMORY: NodeValue = NodeValue::Number(1, MAX_NODE_MEMORY_BYTES);
 
-/// Must allow one batch of the largest size. All waiting batches of a partition are appended
-/// in one write, so the largest write is the upper bound.
-const IN_FLIGHT: NodeValue = NodeValue::Number(MAX_BATCH_BYTES as u64, MAX_APPEND_BYTES as u64);
+/// A batch above the limit takes all of it. All waiting batches of a partition are appended in one
+/// write, so the largest write is the upper bound.
+const IN_FLIGHT: NodeValue =
+    NodeValue::Number(STANDARD_BATCH_BYTES as u64, MAX_APPEND_BYTES as u64);
 
 /// Lowest limit for copies to followers, in bytes a second. With less, a gigabyte takes hours
 /// and a large batch minutes.

@@ -238,7 +238,7 @@ fn every_refusal_names_the_option_and_what_it_takes() {
         ("min.insync.replicas", "two", "a whole number"),
         ("min.insync.replicas", "0", "1 to 4294967295"),
         ("durability", "Disk", "disk or memory"),
-        ("max.message.bytes", "8388609", "100 to 8388608"),
+        ("max.message.bytes", "68157441", "100 to 68157440"),
         ("segment.bytes", "4095", "4096 to 2147483647"),
         ("segment.bytes", "-1", "a whole number"),
         ("segment.bytes", "1G", ottla_input::A_SIZE),

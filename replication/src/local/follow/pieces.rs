@@ -2,11 +2,14 @@
 
 use bytes::Bytes;
 use bytes::BytesMut;
-use ottla_proto::MAX_GRPC_MESSAGE_BYTES;
+use ottla_proto::MAX_BATCH_BYTES;
 use ottla_proto::internal::v1::PartitionKey;
 use ottla_proto::internal::v1::Piece;
 
 use std::collections::HashMap;
+
+/// Two batches of the largest size; see [`Pieces`].
+const MAX_INCOMPLETE_BYTES: usize = 2 * MAX_BATCH_BYTES;
 
 /// Incomplete batches of one connection.
 ///
@@ -24,8 +27,8 @@ impl Pieces {
     pub(super) fn keep(&mut self, piece: &Piece) -> Result<(), String> {
         let Some(partition) = &piece.partition else { return Ok(()) };
         self.bytes += piece.record_batches.len();
-        if self.bytes > MAX_GRPC_MESSAGE_BYTES {
-            let most = MAX_GRPC_MESSAGE_BYTES;
+        if self.bytes > MAX_INCOMPLETE_BYTES {
+            let most = MAX_INCOMPLETE_BYTES;
             return Err(format!(
                 "incomplete batches total {} bytes, but the limit is {most}",
                 self.bytes
@@ -74,12 +77,8 @@ mod tests {
     /// A leader that never completes a batch cannot fill the memory.
     #[test]
     fn without_an_end_they_are_refused() {
-        let mut pieces = Pieces::default();
-        let part = piece(0, &[0; 1 << 20]);
-        let mut kept = 0;
-        while pieces.keep(&part).is_ok() {
-            kept += part.record_batches.len();
-        }
-        assert!(kept <= MAX_GRPC_MESSAGE_BYTES, "{kept}");
+        let mut pieces = Pieces { bytes: MAX_INCOMPLETE_BYTES - 3, ..Pieces::default() };
+        pieces.keep(&piece(0, b"abc")).expect("at the limit");
+        pieces.keep(&piece(0, b"d")).expect_err("over the limit");
     }
 }

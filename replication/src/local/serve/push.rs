@@ -119,6 +119,7 @@ async fn from_disk(
 /// the connection has ended.
 async fn send_in_pieces(session: &Session, responses: &Responses, mut body: Body) -> bool {
     if let Body::Append(append) = &mut body {
+        session.defer(append.record_batches.len());
         while session.takes_pieces() && append.record_batches.len() > PIECE_BYTES {
             session.go(PIECE_BYTES).await;
             let record_batches = append.record_batches.split_to(PIECE_BYTES);

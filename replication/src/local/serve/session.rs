@@ -216,8 +216,15 @@ impl Session {
         }
     }
 
+    /// Restores the credit of `bytes` that [`go`](Self::go) will charge piece by piece.
+    pub(super) fn defer(&self, bytes: usize) {
+        let mut state = self.state.lock();
+        state.schedule.defer(bytes);
+        self.tell(&state);
+    }
+
     /// Waits until the congestion window allows `bytes` outside live traffic, and counts them
-    /// as sent.
+    /// as sent. They must have been [deferred](Self::defer).
     pub(super) async fn go(&self, bytes: usize) {
         loop {
             let room = self.room.notified();
@@ -226,6 +233,7 @@ impl Session {
             {
                 let schedule = &mut self.state.lock().schedule;
                 if schedule.may_go() {
+                    schedule.charge(bytes);
                     return schedule.goes(bytes, self.clock.micros());
                 }
             }

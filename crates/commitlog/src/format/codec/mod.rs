@@ -8,15 +8,18 @@ mod inflate;
 mod lz4;
 mod snappy;
 
+pub use inflate::inflated_len;
 pub(super) use inflate::{Inflated, decompress};
 
 use super::{Compression, FormatError};
 use std::io::{Read, Write};
 
-/// Most bytes of a batch's records after decompression: eight times the largest batch. Text
-/// shrinks to a fifth or a tenth, so it can still fill a batch, and no batch takes more memory
-/// than a node can spare.
-pub(super) const MAX_INFLATED_BYTES: usize = 64 * 1024 * 1024;
+/// Most bytes of a batch's records after decompression. The largest record may be compressed, and
+/// no compressed batch takes more memory than the largest uncompressed one.
+pub(super) const MAX_INFLATED_BYTES: usize = ottla_proto::MAX_BATCH_BYTES;
+
+/// Most bytes of a batch's records that releases below feature level 5 can decompress.
+pub const STANDARD_INFLATED_BYTES: usize = 64 * 1024 * 1024;
 
 /// The default of zstd and of Kafka.
 const ZSTD_LEVEL: i32 = 3;

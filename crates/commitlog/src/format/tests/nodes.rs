@@ -2,7 +2,7 @@
 //! compaction.
 
 use super::*;
-use ottla_proto::MAX_BATCH_BYTES;
+use ottla_proto::STANDARD_BATCH_BYTES;
 
 const PRODUCER: ProducerSequence = ProducerSequence { id: 7, epoch: 3, base_sequence: 40 };
 
@@ -197,8 +197,11 @@ fn only_records_of_the_batch_are_kept() {
     assert!(matches!(keep(&swapped), Err(FormatError::OffsetDelta { index: 1, .. })));
     let foreign = Record { offset: 104, ..records[0].clone() };
     assert!(matches!(keep(&[foreign]), Err(FormatError::OffsetDelta { index: 0, .. })));
-    let large = Record { value: Some(vec![1; MAX_BATCH_BYTES].into()), ..records[0].clone() };
-    assert!(matches!(keep(&[large]), Err(FormatError::TooLarge { .. })));
+    let large = Record { value: Some(vec![1; STANDARD_BATCH_BYTES].into()), ..records[0].clone() };
+    let large = [large];
+    assert!(matches!(keep(&large), Err(FormatError::TooLarge { .. })));
+    let was_large = BatchHeader { batch_length: STANDARD_BATCH_BYTES as u32, ..header(&original) };
+    encode_kept(&was_large, &large, None).expect("it may stay large");
 }
 
 /// Compaction may leave gaps; offsets that go back or beyond the end are refused.

@@ -13,8 +13,8 @@
 //!   placeholder.
 //!
 //! The rules are those of Kafka's `LogCleaner` (KIP-534, KAFKA-14055), except for placeholders
-//! and for records without a key, which Kafka removes. A batch that would exceed 8 MiB with
-//! the horizon, or as re-encoded, stays as it is. As in Kafka, a replica that lags by more
+//! and for records without a key, which Kafka removes. A batch that would grow past a size limit
+//! with the horizon, or as re-encoded, stays as it is. As in Kafka, a replica that lags by more
 //! than `delete.retention.ms` can miss a tombstone.
 
 use super::keymap::Cleaner;
