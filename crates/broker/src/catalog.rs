@@ -3,7 +3,7 @@
 use ottla_metadata::image::Image;
 pub use ottla_metadata::image::{Broker as NodeInfo, Partition, Topic};
 use ottla_metadata::records::FeatureLevel;
-use ottla_proto::{NodeId, PartitionId, TopicId};
+use ottla_proto::{NodeId, PartitionId, STANDARD_BATCH_BYTES, TopicId};
 use std::sync::Arc;
 use tokio::sync::watch;
 
@@ -18,6 +18,18 @@ impl Catalog {
 
     pub fn topic_by_id(&self, id: TopicId) -> Option<&Arc<Topic>> {
         self.0.topics.get(&id)
+    }
+
+    /// The `max.message.bytes` of a topic that exists.
+    pub fn max_message_bytes(&self, topic: &str) -> Option<usize> {
+        self.topic(topic).map(|topic| topic.config.max_message_bytes as usize)
+    }
+
+    /// Whether a client's batch is too large for a topic whatever it contains. A standard batch is
+    /// not: the topic's `compression.type` may shrink it.
+    pub fn is_oversized(&self, topic: &str, bytes: usize) -> bool {
+        bytes > STANDARD_BATCH_BYTES
+            && self.max_message_bytes(topic).is_none_or(|limit| bytes > limit)
     }
 
     /// The id of a partition that exists.

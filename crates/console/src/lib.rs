@@ -22,7 +22,7 @@ use forward::Forward;
 use guard::Guard;
 use ottla_broker::Broker;
 use ottla_broker::auth::Session;
-use ottla_grpc_api::{GrpcPeers, Identified, Timed};
+use ottla_grpc_api::{GrpcPeers, Identified, Screened, Timed};
 use ottla_schemas::Decoder;
 use std::sync::Arc;
 use tonic::service::Routes;
@@ -72,7 +72,8 @@ impl Console {
             let state = DecodeState { guard, authorizer, decoder: Arc::new(decoder.into()) };
             Router::new().route("/console/decode", post(decode::handle)).with_state(Arc::new(state))
         });
-        let calls = Timed { inner: routes, metrics: Arc::clone(broker.metrics()) };
+        let calls = Screened { inner: routes, broker: Arc::clone(&broker) };
+        let calls = Timed { inner: calls, metrics: Arc::clone(broker.metrics()) };
         let calls = Identified { inner: Forward { inner: calls, broker, peers }, authorizer };
         let calls = GrpcWebLayer::new().layer(calls);
         Router::new()

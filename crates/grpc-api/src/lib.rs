@@ -21,6 +21,7 @@ mod transactions;
 mod work;
 
 pub use identify::Identified;
+pub use limits::Screened;
 pub use peers::GrpcPeers;
 pub use server::{routes, serve};
 pub use timed::Timed;

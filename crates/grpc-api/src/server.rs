@@ -1,7 +1,7 @@
 //! The gRPC server: its services, layers and HTTP/2 settings.
 
 use crate::identify::Identified;
-use crate::limits::Limited;
+use crate::limits::{Limited, Screened};
 use crate::service::Api;
 use crate::timed::Timed;
 use futures::TryStreamExt as _;
@@ -97,6 +97,7 @@ pub async fn serve(
         .http2_max_header_list_size(MAX_HEADER_BYTES)
         .http2_max_pending_accept_reset_streams(Some(MAX_CANCELLED_CALLS))
         .layer(layer_fn(move |inner| Timed { inner, metrics: Arc::clone(&metrics) }))
+        .layer(layer_fn(move |inner| Screened { inner, broker: Arc::clone(&broker) }))
         .layer(layer_fn(Limited))
         .layer(layer_fn(move |inner| Identified { inner, authorizer: Arc::clone(&authorizer) }))
         .layer(ServerLayer)

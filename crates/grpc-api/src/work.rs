@@ -6,11 +6,11 @@
 use crate::deadline::DEFAULT_TIMEOUT;
 use crate::service::{Api, ResponseSender, ResponseStream, shutting_down};
 use futures::FutureExt as _;
+use ottla_broker::connection::LARGE_MESSAGE_BYTES;
 use ottla_broker::quotas::Quota;
 use ottla_broker::share::{Settled, Worker};
 use ottla_broker::{Broker, RequestContext};
-use ottla_proto::v1;
-use ottla_proto::{ApiError, MAX_BATCH_BYTES};
+use ottla_proto::{ApiError, v1};
 use prost::Message as _;
 use std::pin::pin;
 use std::sync::Arc;
@@ -23,7 +23,7 @@ use tonic::{Status, Streaming};
 const RESPONSE_QUEUE: usize = 16;
 
 /// Maximum bytes of jobs per message, unless a single job is larger.
-const MESSAGE_BYTES: usize = MAX_BATCH_BYTES / 8;
+const MESSAGE_BYTES: usize = 1024 * 1024;
 
 /// Maximum credit of a worker, in jobs.
 const MAX_CREDIT: usize = 10_000;
@@ -199,7 +199,12 @@ impl Stream<'_> {
 
     /// Returns false if the worker has disconnected.
     async fn send_one(&self, response: v1::WorkResponse) -> bool {
-        self.responses.send(Ok(response)).await.is_ok()
+        let is_large = response.encoded_len() > LARGE_MESSAGE_BYTES;
+        if self.responses.send(Ok(response)).await.is_err() {
+            return false;
+        }
+        // Wait until the queue is empty, so that it holds at most one large job.
+        !is_large || self.responses.reserve_many(RESPONSE_QUEUE).await.is_ok()
     }
 
     /// Sends a response, split up if its jobs are large. Returns false if the worker has

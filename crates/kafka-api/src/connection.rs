@@ -1,5 +1,7 @@
 //! Reads requests from a connection, dispatches them and writes the responses.
 
+mod long_produce;
+
 use super::Handler;
 use super::abandoned::OnClose;
 use super::cluster::{api_versions, api_versions_for};
@@ -22,7 +24,7 @@ use ottla_kafka::{
     AnyRequest, ErrorCode, Malformed, Request, RequestHeader, Wire as _, encode_response, header,
 };
 use ottla_proto::v1::ErrorReason;
-use ottla_proto::{ApiError, MAX_GRPC_MESSAGE_BYTES};
+use ottla_proto::{ApiError, STANDARD_MESSAGE_BYTES};
 use std::io;
 use std::sync::Arc;
 use thiserror::Error;
@@ -30,8 +32,11 @@ use tokio::io::ReadHalf;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
-/// The same limit as on the gRPC port.
-const MAX_REQUEST_BYTES: usize = MAX_GRPC_MESSAGE_BYTES;
+/// Kafka's default for `socket.request.max.bytes`.
+const MAX_REQUEST_BYTES: usize = 100 * 1024 * 1024;
+
+/// The limit for a request that is read as a whole. Only a Produce request may be longer.
+const MAX_BUFFERED_REQUEST_BYTES: usize = STANDARD_MESSAGE_BYTES;
 
 /// The limit for requests other than Produce, JoinGroup and SyncGroup. A response can be many times
 /// larger than its request.
@@ -121,6 +126,11 @@ impl Client {
             let limit = if is_anonymous { MAX_ANONYMOUS_REQUEST_BYTES } else { MAX_REQUEST_BYTES };
             let length = usize::try_from(announced).ok().filter(|length| *length <= limit);
             let length = length.ok_or(CloseReason::TooLarge(announced))?;
+            if length > MAX_BUFFERED_REQUEST_BYTES {
+                let response = self.long_produce(&mut socket, length).boxed().await?;
+                responses.push(response).await;
+                continue;
+            }
             let reservation = self.connection.incoming.reserve(length).await;
             let frame = socket.frame(length).await?;
             if self.sasl.is_raw() {
@@ -366,19 +376,27 @@ impl Client {
         request: ProduceRequest,
         handler: &Handler,
     ) -> impl Future<Output = Result<Vec<Bytes>, CloseReason>> + use<> {
-        let (version, id, awaited) = (header.version, header.correlation_id, request.acks != 0);
-        let fails = |topic: &ProducedTopic| {
-            topic.partitions.iter().any(|one| one.error_code != ErrorCode::None)
-        };
-        let response = handler.produce(request, &mut self.produce).boxed().await;
-        response.map(move |response| match awaited {
-            // With acks=0, closing the connection is the only way to report an error.
-            false if response.topics.iter().any(fails) => Err(CloseReason::ProduceRejected),
-            false => Ok(Vec::new()),
-            true => {
-                encode::<ProduceRequest>(id, version, response).ok_or(CloseReason::ResponseTooLarge)
-            }
-        })
+        let (version, id, acks) = (header.version, header.correlation_id, request.acks);
+        let response = handler.produce(request, None, &mut self.produce).boxed().await;
+        response.map(move |response| encode_produced(id, version, acks, response))
+    }
+}
+
+/// Encodes the response to a Produce request, if the client expects one.
+fn encode_produced(
+    id: i32,
+    version: i16,
+    acks: i16,
+    response: ProduceResponse,
+) -> Result<Vec<Bytes>, CloseReason> {
+    let fails = |topic: &ProducedTopic| {
+        topic.partitions.iter().any(|one| one.error_code != ErrorCode::None)
+    };
+    match acks {
+        // With acks=0, closing the connection is the only way to report an error.
+        0 if response.topics.iter().any(fails) => Err(CloseReason::ProduceRejected),
+        0 => Ok(Vec::new()),
+        _ => encode::<ProduceRequest>(id, version, response).ok_or(CloseReason::ResponseTooLarge),
     }
 }
 

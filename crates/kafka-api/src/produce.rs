@@ -5,7 +5,7 @@ use super::sequences::{BatchId, Unacknowledged};
 use super::transactions::PRODUCE_ADDS_PARTITION_VERSION;
 use super::{Handler, deadline, int32, offset_number, partition_index};
 use futures::future::join_all;
-use ottla_broker::log::{INVALID_RECORDS, PendingAppend, Produce};
+use ottla_broker::log::{Discarded, INVALID_RECORDS, PendingAppend, Produce};
 use ottla_broker::now_ms;
 use ottla_broker::quotas::{Quota, Throttle};
 use ottla_commitlog::format::{BatchHeader, dated};
@@ -34,10 +34,11 @@ struct PendingBatch {
 
 impl Handler {
     /// Queues the request's batches at their partitions. The returned future waits for their
-    /// acknowledgements.
+    /// acknowledgements. If the batches were `discarded`, the request has only their headers.
     pub(super) async fn produce(
         &self,
         request: ProduceRequest,
+        discarded: Option<Discarded>,
         state: &mut ProduceState,
     ) -> impl Future<Output = ProduceResponse> + use<> {
         let context = self.context.admit_write_after(state.throttle).await;
@@ -82,6 +83,7 @@ impl Handler {
                         request: write,
                         adds_partition: self.version >= PRODUCE_ADDS_PARTITION_VERSION,
                         waits_for: id.as_ref().and_then(|id| state.unacknowledged.lock().start(id)),
+                        discarded,
                     };
                     self.broker.call(&context, write, deadline).await
                 };

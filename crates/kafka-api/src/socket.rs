@@ -17,6 +17,9 @@ const GROWTH_FACTOR: usize = 8;
 /// How far [`Socket::closed`] reads ahead through pipelined requests.
 const READ_AHEAD_BYTES: usize = 64 * 1024;
 
+/// Bytes that [`Socket::skip`] reads at a time.
+const SKIP_BYTES: usize = 128 * 1024;
+
 /// Idle connections are closed after this time. Clients close theirs after nine minutes.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(600);
 
@@ -53,6 +56,30 @@ impl<S: AsyncRead + Unpin> Socket<S> {
 
     pub(super) async fn frame(&mut self, length: usize) -> io::Result<Bytes> {
         timeout(IO_TIMEOUT, self.read(length)).await?
+    }
+
+    /// Returns the next `length` bytes without consuming them.
+    pub(super) async fn peek(&mut self, length: usize) -> io::Result<Bytes> {
+        while let missing @ 1.. = length.saturating_sub(self.read_ahead.len()) {
+            let more = timeout(IO_TIMEOUT, self.read_more(missing)).await??;
+            if more == 0 {
+                return Err(io::ErrorKind::UnexpectedEof.into());
+            }
+        }
+        Ok(Bytes::copy_from_slice(&self.read_ahead[..length]))
+    }
+
+    async fn read_more(&mut self, most: usize) -> io::Result<usize> {
+        self.read_ahead.reserve(most);
+        self.stream.read_buf(&mut (&mut self.read_ahead).limit(most)).await
+    }
+
+    /// Consumes `length` bytes without keeping them.
+    pub(super) async fn skip(&mut self, mut length: usize) -> io::Result<()> {
+        while length > 0 {
+            length -= self.frame(length.min(SKIP_BYTES)).await?.len();
+        }
+        Ok(())
     }
 
     async fn read(&mut self, length: usize) -> io::Result<Bytes> {
@@ -158,6 +185,20 @@ mod tests {
             assert_eq!(socket.frame(2).await.unwrap(), expected);
         }
         assert_eq!(socket.next_length().await.unwrap(), None);
+    }
+
+    #[tokio::test]
+    async fn peeked_bytes_stay_readable_and_skipped_ones_do_not() {
+        let bytes = [&b"abc"[..], &[0; 2 * SKIP_BYTES], b"end"].concat();
+        let (mut client, server) = duplex(bytes.len());
+        let mut socket = Socket::new(server);
+        client.write_all(&bytes).await.unwrap();
+        drop(client);
+        assert_eq!(socket.peek(3).await.unwrap(), "abc");
+        assert_eq!(socket.frame(2).await.unwrap(), "ab");
+        socket.skip(1 + 2 * SKIP_BYTES).await.unwrap();
+        assert_eq!(socket.peek(3).await.unwrap(), "end");
+        assert_eq!(socket.peek(4).await.unwrap_err().kind(), io::ErrorKind::UnexpectedEof);
     }
 
     #[tokio::test]

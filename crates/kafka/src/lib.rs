@@ -22,6 +22,7 @@ mod structure;
 mod assignment;
 pub mod messages;
 mod primitives;
+mod produce_scanner;
 mod read;
 mod write;
 
@@ -31,6 +32,7 @@ pub use client_errors::{Handling, handling};
 pub use error_code::ErrorCode;
 pub use frame::{encode_request, encode_request_of, encode_response, header, read_response};
 pub use primitives::{Double, OrNull};
+pub use produce_scanner::{ProduceScanner, ScannedPartition};
 pub use read::{Malformed, Reader};
 pub use write::Writer;
 

@@ -1,6 +1,7 @@
 //! Tracks the open connections of a port, and evicts one at the limit. See [`super`].
 
 use super::budget::Budget;
+use super::large::LargeBudgets;
 use crate::auth::{Authorizer, Session};
 use futures::task::AtomicWaker;
 use parking_lot::Mutex;
@@ -52,6 +53,7 @@ pub struct Connection {
     pub incoming: Budget,
     /// The budget for bytes to send.
     pub outgoing: Budget,
+    pub large: LargeBudgets,
 }
 
 /// Counts as an open request until dropped.
@@ -131,6 +133,7 @@ impl Connections {
             session: Arc::new(session),
             incoming: Budget::new(self.limits.bytes),
             outgoing: Budget::new(self.limits.bytes),
+            large: LargeBudgets::new(self.limits.bytes),
         });
         open.by_id.insert(id, Arc::clone(&connection));
         connection

@@ -2,7 +2,7 @@
 
 use super::{FetchParams, Format, payload};
 use crate::auth::Permission;
-use crate::connection::Reservation;
+use crate::connection::{Budget, LARGE_MESSAGE_BYTES, Reservation};
 use crate::metrics::RequestKind;
 use crate::operation::{Call, Operation};
 use crate::quotas::Quota;
@@ -29,7 +29,7 @@ pub struct FetchResult {
     pub response: v1::FetchResponse,
     pub bytes: usize,
     pub records: u64,
-    /// To be kept until the response is encoded.
+    /// To be kept until the response is encoded or, if it is large, sent.
     pub reservation: Option<Reservation>,
 }
 
@@ -107,6 +107,8 @@ pub(crate) async fn read(
     Ok(ClientRead { fetched, next, reservation })
 }
 
+/// Reads a response and charges it to the client. A large response is read again if it has to wait
+/// for memory, because its size is known only after a read.
 async fn read_as(
     broker: &Broker,
     context: &RequestContext,
@@ -115,8 +117,37 @@ async fn read_as(
     max_records: u64,
     deadline: Option<Instant>,
 ) -> Result<FetchResult, ApiError> {
+    let mut large = None;
+    let mut result = loop {
+        let (mut result, memory) =
+            read_once(broker, context, params, format, max_records, deadline).await?;
+        let budget = match &context.connection {
+            Some(connection) if memory > LARGE_MESSAGE_BYTES => &connection.large.outgoing,
+            _ => break result,
+        };
+        if let Some(reservation) = large.take().or_else(|| budget.try_reserve(memory)) {
+            result.reservation = Some(reservation);
+            break result;
+        }
+        drop(result);
+        large = Some(reserve(budget, memory, deadline).await?);
+    };
+    result.response.throttle_ms = charge(broker, context, result.bytes, result.records);
+    Ok(result)
+}
+
+/// Reads a response. Also returns the bytes that it keeps in memory.
+async fn read_once(
+    broker: &Broker,
+    context: &RequestContext,
+    params: &FetchParams,
+    format: Format,
+    max_records: u64,
+    deadline: Option<Instant>,
+) -> Result<(FetchResult, usize), ApiError> {
     let (fetched, reservation) = fetch(broker, context, params, deadline).await?;
     let Fetched { batches, aborted, .. } = fetched;
+    let stored = batches.len();
     let (payload, aborted, bytes, records, next_offset) = match format {
         Format::Batches => {
             let ((records, next), bytes) =
@@ -142,37 +173,35 @@ async fn read_as(
         leader_epoch: fetched.leader_epoch.0,
         next_offset,
         payload: Some(payload),
-        throttle_ms: charge(broker, context, bytes, records),
+        throttle_ms: 0,
         last_stable_offset: (params.isolation == Isolation::ReadCommitted)
             .then_some(fetched.last_stable_offset),
         aborted,
     };
-    Ok(FetchResult { response, bytes, records, reservation })
+    Ok((FetchResult { response, bytes, records, reservation }, bytes.max(stored)))
 }
 
-/// Reads within the connection's budget. Without a deadline it waits for the budget indefinitely.
+/// Reads within the connection's budget.
 async fn fetch(
     broker: &Broker,
     context: &RequestContext,
     params: &FetchParams,
     deadline: Option<Instant>,
 ) -> Result<(Fetched, Option<Reservation>), ApiError> {
-    let (mut reservation, mut started) = (None, None);
-    let reserve = async {
+    let (mut reservation, mut large_read, mut started) = (None, None, None);
+    let admit = async {
         if let Some(connection) = &context.connection {
-            let (budget, bytes) = (&connection.outgoing, params.max_bytes);
-            reservation = Some(match (budget.try_reserve(bytes), deadline) {
-                (Some(reserved), _) => reserved,
-                (None, None) => budget.reserve(bytes).await,
-                (None, Some(deadline)) => {
-                    budget.reserve_until(bytes, deadline).await.ok_or_else(not_reading)?
-                }
-            });
+            reservation = Some(reserve(&connection.outgoing, params.max_bytes, deadline).await?);
+            let limit = broker.catalog().max_message_bytes(&params.topic);
+            if limit.is_some_and(|limit| limit > LARGE_MESSAGE_BYTES) {
+                large_read = Some(connection.large.reads.reserve(1).await);
+            }
         }
         started = Some(Instant::now());
         Ok(())
     };
-    let fetched = broker.partitions.fetch(params, reserve).await;
+    let fetched = broker.partitions.fetch(params, admit).await;
+    drop(large_read);
     context.reauthorize(&Permission::topic(Read, &params.topic))?;
     let fetched = fetched?;
     if let Some(started) = started {
@@ -180,6 +209,21 @@ async fn fetch(
     }
     let unused = params.max_bytes.saturating_sub(fetched.batches.len());
     Ok((fetched, reservation.map(|reservation| reservation.release(unused))))
+}
+
+/// Reserves memory for a response. Without a deadline it waits indefinitely.
+async fn reserve(
+    budget: &Budget,
+    bytes: usize,
+    deadline: Option<Instant>,
+) -> Result<Reservation, ApiError> {
+    match (budget.try_reserve(bytes), deadline) {
+        (Some(reserved), _) => Ok(reserved),
+        (None, None) => Ok(budget.reserve(bytes).await),
+        (None, Some(deadline)) => {
+            budget.reserve_until(bytes, deadline).await.ok_or_else(not_reading)
+        }
+    }
 }
 
 fn not_reading() -> ApiError {

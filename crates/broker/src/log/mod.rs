@@ -2,6 +2,7 @@
 
 mod decompression;
 mod describe;
+mod discarded;
 mod fetch;
 mod fetch_many;
 mod fetch_session;
@@ -13,6 +14,7 @@ mod positions;
 mod produce;
 mod search;
 
+pub use discarded::Discarded;
 pub use fetch::{Consume, Consumer, Fetch, FetchResult};
 pub use fetch_many::{FetchMany, FetchManyResponse, FetchedPartition, PartitionResult};
 pub use fetch_session::{FetchPartition, FetchSession};

@@ -1,11 +1,14 @@
 //! Validates and appends client writes.
 
-use super::{check_not_internal, payload};
+use super::{Discarded, check_not_internal, payload};
 use crate::operation::{Call, Operation};
 use crate::quotas::{Quota, Throttle};
 use crate::transaction::TransactionRef;
 use crate::{Broker, now_ms};
-use ottla_commitlog::format::ValidBatch;
+use ottla_commitlog::format::{
+    FormatError, HEADER_LEN, STANDARD_INFLATED_BYTES, ValidBatch, inflated_len,
+};
+use ottla_metadata::records::FeatureLevel;
 use ottla_proto::v1::{self, ErrorReason};
 use ottla_proto::{AUDIT_TOPIC, ApiError};
 use ottla_replication::{Acks, ProduceOptions, ProduceTicket};
@@ -21,11 +24,13 @@ pub struct Produce {
     pub adds_partition: bool,
     /// See [`ValidBatch::waiting_for`].
     pub waits_for: Option<i32>,
+    /// Set if the port did not buffer the payload. The write then fails.
+    pub discarded: Option<Discarded>,
 }
 
 impl From<v1::ProduceRequest> for Produce {
     fn from(request: v1::ProduceRequest) -> Self {
-        Self { request, adds_partition: true, waits_for: None }
+        Self { request, adds_partition: true, waits_for: None, discarded: None }
     }
 }
 
@@ -70,6 +75,12 @@ impl Operation for Produce {
         if !(topic == AUDIT_TOPIC && context.principal.is_node()) {
             check_not_internal(&topic)?;
         }
+        if let Some(discarded) = self.discarded {
+            if let Discarded::Oversized(bytes) = discarded {
+                context.quota.charge(Quota::ProducerBytes, bytes);
+            }
+            return Err(discarded.error(&broker.catalog(), &topic));
+        }
         let is_transactional = !transactional_id.is_empty();
         let batch = payload::batch(payload, producer, is_transactional, now_ms())?;
         let throttle = context.quota.charge(Quota::ProducerBytes, batch.len());
@@ -78,6 +89,7 @@ impl Operation for Produce {
         let options =
             ProduceOptions { acks, deadline, leader_epoch: None, trace_parent: span.traceparent() };
         let queued = async {
+            check_size(broker, &topic, &batch)?;
             let mut batch = recompress(broker, &topic, batch.waiting_for(self.waits_for)).await?;
             if is_transactional {
                 let transaction = TransactionRef {
@@ -136,6 +148,23 @@ fn span(broker: &Broker, trace_parent: &str, topic: &str, partition: u32, record
         span.set("messaging.batch.message_count", i64::from(records));
     }
     span
+}
+
+/// Checks the size of a batch as the client sent it. The partition checks it as it is stored.
+fn check_size(broker: &Broker, topic: &str, batch: &ValidBatch) -> Result<(), ApiError> {
+    let catalog = broker.catalog();
+    if catalog.is_oversized(topic, batch.len()) {
+        return Err(Discarded::Oversized(batch.len()).error(&catalog, topic));
+    }
+    if catalog.0.feature_level < FeatureLevel::LARGE_BATCHES {
+        let records = &batch.as_bytes()[HEADER_LEN..];
+        let inflated = batch.header().compression().and_then(|codec| inflated_len(codec, records));
+        if inflated.map_err(payload::format_error)? > STANDARD_INFLATED_BYTES {
+            let limit = STANDARD_INFLATED_BYTES;
+            return Err(payload::format_error(FormatError::Inflates { limit }));
+        }
+    }
+    Ok(())
 }
 
 /// Applies the topic's `compression.type`.

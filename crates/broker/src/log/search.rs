@@ -3,12 +3,13 @@
 
 use super::FetchParams;
 use crate::auth::Permission;
+use crate::connection::LARGE_MESSAGE_BYTES;
 use crate::operation::{Call, Operation};
 use crate::quotas::Quota;
 use crate::{Broker, RequestContext};
 use ottla_access::Operation::Read;
+use ottla_proto::ApiError;
 use ottla_proto::v1::{self, ConsumedRecord, ErrorReason, SearchRequest, SearchResponse};
-use ottla_proto::{ApiError, MAX_BATCH_BYTES};
 use prost::Message as _;
 use std::sync::Arc;
 use std::time::Duration;
@@ -18,7 +19,7 @@ use tokio::time::Instant;
 const READ_BYTES: usize = 1024 * 1024;
 
 /// Maximum bytes of records per message, unless a single record is larger.
-const MESSAGE_BYTES: usize = MAX_BATCH_BYTES / 8;
+const MESSAGE_BYTES: usize = 1024 * 1024;
 
 /// How often to report progress while nothing matches.
 const PROGRESS_INTERVAL: Duration = Duration::from_millis(200);
@@ -104,7 +105,12 @@ async fn search<E>(
         for (records, next_offset) in chunks(found, next) {
             let (header, log_start_offset) = (broker.header(), log_start);
             let response = SearchResponse { header, records, next_offset, log_start_offset };
+            let is_large = response.encoded_len() > LARGE_MESSAGE_BYTES;
             if responses.send(Ok(response)).await.is_err() {
+                return Ok(());
+            }
+            // Wait until the queue is empty, so that it holds at most one large record.
+            if is_large && responses.reserve_many(responses.max_capacity()).await.is_err() {
                 return Ok(());
             }
         }

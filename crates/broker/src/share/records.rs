@@ -10,9 +10,11 @@ use futures::future::BoxFuture;
 use ottla_access::Operation;
 use ottla_coordinator::share::{DeadLetter, DeadLetters, JobLog, Read, ReadFrom};
 use ottla_metadata::controller::check_topic_name;
+use ottla_metadata::records::FeatureLevel;
 use ottla_proto::v1::{self, ErrorReason as R};
-use ottla_proto::{ApiError, MAX_BATCH_BYTES, Offset, PartitionId};
+use ottla_proto::{ApiError, MAX_BATCH_BYTES, Offset, PartitionId, STANDARD_BATCH_BYTES};
 use parking_lot::Mutex;
+use prost::Message as _;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::{Instant, sleep, timeout};
@@ -24,6 +26,9 @@ const POLL_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Timeout for offset lookups, single-record reads and dead-letter writes.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// Timeout for the write of a dead letter above [`STANDARD_BATCH_BYTES`].
+const LARGE_LETTER_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Backoff after a failed read, which usually means a leader change.
 const RETRY_BACKOFF: Duration = Duration::from_millis(50);
@@ -42,6 +47,8 @@ pub(crate) struct JobRecords {
     partitions: Partitions,
     authorizer: Arc<Authorizer>,
     recent: Arc<Recent>,
+    /// Held while a large dead letter is in memory.
+    large_letter: Arc<tokio::sync::Mutex<()>>,
     last_warning: Arc<Mutex<Option<Instant>>>,
 }
 
@@ -82,7 +89,8 @@ impl JobLog for JobRecords {
 
 impl JobRecords {
     pub(crate) fn new(partitions: Partitions, authorizer: Arc<Authorizer>) -> Self {
-        Self { partitions, authorizer, recent: Arc::default(), last_warning: Arc::default() }
+        let (recent, large_letter, last_warning) = Default::default();
+        Self { partitions, authorizer, recent, large_letter, last_warning }
     }
 
     fn warn_rate_limited(&self, partition: PartitionId, error: &ApiError) {
@@ -193,18 +201,30 @@ impl JobRecords {
     async fn write(&self, letter: &DeadLetter) -> Result<(), ApiError> {
         let Ok(from) = self.topic(letter.partition) else { return Ok(()) };
         let Some(to) = letter.to.topic(&from) else { return Ok(()) };
-        let Some(record) = self.one(letter.partition, letter.lease.offset).await? else {
-            return Ok(());
+        let mut turn = None;
+        let record = loop {
+            let Some(record) = self.one(letter.partition, letter.lease.offset).await? else {
+                return Ok(());
+            };
+            if turn.is_some() || record.encoded_len() <= STANDARD_BATCH_BYTES {
+                break record;
+            }
+            // Dozens of letters may be in flight, so a large one waits without its record.
+            drop(record);
+            turn = Some(self.large_letter.lock().await);
         };
-        let deadline = Instant::now() + REQUEST_TIMEOUT;
+        let timeout = if turn.is_some() { LARGE_LETTER_TIMEOUT } else { REQUEST_TIMEOUT };
+        let deadline = Instant::now() + timeout;
         // Options stored by an earlier release may name an internal topic.
         check_topic_name(&to)?;
+        let metadata = &self.partitions.metadata;
         // A dead letter is larger than its job, and not compressed.
+        let allows_large = metadata.image().feature_level >= FeatureLevel::LARGE_BATCHES;
+        let limit = if allows_large { MAX_BATCH_BYTES } else { STANDARD_BATCH_BYTES };
         let template = || v1::CreateTopicRequest {
-            configs: [("max.message.bytes".to_owned(), MAX_BATCH_BYTES.to_string())].into(),
+            configs: [("max.message.bytes".to_owned(), limit.to_string())].into(),
             ..Default::default()
         };
-        let metadata = &self.partitions.metadata;
         let image = internal_topics::ensure_with(metadata, &to, template, deadline).await?;
         let partitions = image.topic_by_name(&to).map_or(1, |topic| topic.partitions);
         let index = letter.partition.index % partitions.max(1);

@@ -27,6 +27,9 @@ use tokio::time::{Instant, sleep};
 
 const MAX_TOPICS: usize = 1_000;
 
+/// A take ends at this many bytes of jobs, and returns its other leases.
+const MAX_TAKE_BYTES: usize = 64 * 1024 * 1024;
+
 /// How long one request for jobs waits before it is repeated.
 const POLL_TIMEOUT: Duration = Duration::from_secs(20);
 
@@ -163,7 +166,7 @@ impl Worker {
         }
     }
 
-    /// Reads the records of as many jobs as the quota allows, and returns the other leases.
+    /// Reads the records of as many jobs as the quota and memory allow, and returns the other leases.
     pub async fn read_jobs(
         &self,
         Leases(deliveries): Leases,
@@ -184,7 +187,7 @@ impl Worker {
             }))
         });
         let mut reads: FuturesOrdered<_> = reads.collect();
-        let limit = self.context.quota.limit_read(usize::MAX);
+        let limit = self.context.quota.limit_read(MAX_TAKE_BYTES);
         let (mut jobs, mut count, mut bytes) = (Vec::new(), 0, 0);
         while bytes < limit
             && let Some(job) = reads.try_next().await?

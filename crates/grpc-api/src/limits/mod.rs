@@ -1,10 +1,14 @@
-//! A layer that limits the open requests and buffered bytes of each connection.
+//! Layers that limit the open requests and buffered bytes of each connection.
 
 mod request;
 mod response;
+mod screen;
 mod streaming;
 #[cfg(test)]
 mod tests;
+
+pub use screen::Screened;
+pub(crate) use screen::Screening;
 
 use futures::future::BoxFuture;
 use ottla_broker::connection::{Connection, Reservation};

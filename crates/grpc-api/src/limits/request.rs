@@ -5,8 +5,7 @@ use bytes::{Buf as _, Bytes};
 use futures::FutureExt as _;
 use futures::future::BoxFuture;
 use http_body::{Frame, SizeHint};
-use ottla_broker::connection::{Budget, Connection, OpenRequest, Reservation};
-use ottla_proto::MAX_GRPC_MESSAGE_BYTES;
+use ottla_broker::connection::{Budget, Connection, LARGE_MESSAGE_BYTES, OpenRequest, Reservation};
 use parking_lot::Mutex;
 use std::pin::Pin;
 use std::sync::Arc;
@@ -16,7 +15,7 @@ use tonic::body::Body;
 
 /// Size of a message's prefix: the compression flag and the length (Length-Prefixed-Message in
 /// <https://github.com/grpc/grpc/blob/master/doc/PROTOCOL-HTTP2.md>).
-const HEADER_BYTES: usize = 5;
+pub(super) const HEADER_BYTES: usize = 5;
 
 /// Data that waits for a reservation.
 pub(super) type Waiting = (Bytes, BoxFuture<'static, Reservation>);
@@ -98,12 +97,14 @@ impl Incoming {
     }
 
     fn admit(&mut self, chunk: Bytes) -> Result<Bytes, Waiting> {
-        // The decoder rejects an oversized message at its header.
-        let longest = self.advance(&chunk).filter(|len| *len <= MAX_GRPC_MESSAGE_BYTES);
-        let Some(len) = longest else { return Ok(chunk) };
+        let Some(len) = self.advance(&chunk) else { return Ok(chunk) };
         let mut reservation = self.call.reservation.lock();
         // Release the previous message first, or this one might wait for it.
         *reservation = None;
+        // `Screened` has reserved a large message.
+        if len > LARGE_MESSAGE_BYTES {
+            return Ok(chunk);
+        }
         *reservation = self.call.connection.incoming.try_reserve(len);
         if reservation.is_some() {
             return Ok(chunk);

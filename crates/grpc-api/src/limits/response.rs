@@ -5,7 +5,7 @@ use super::request::{Call, Waiting, wait};
 use bytes::Bytes;
 use futures::FutureExt as _;
 use http_body::{Frame, SizeHint};
-use ottla_broker::connection::{Connection, Reservation};
+use ottla_broker::connection::{Connection, LARGE_MESSAGE_BYTES, Reservation};
 use ottla_host::joinable;
 use std::pin::Pin;
 use std::sync::Arc;
@@ -17,9 +17,10 @@ use tonic::body::Body;
 /// fraction of the stream's own overhead.
 const MIN_RESERVED_BYTES: usize = 4096;
 
-/// A response extension that keeps a reservation until the response is encoded.
+/// A response extension that keeps a reservation until the response is encoded or, if it is large,
+/// sent.
 #[derive(Clone)]
-pub(crate) struct Encoded(#[expect(dead_code, reason = "returned when dropped")] Arc<Reservation>);
+pub(crate) struct Encoded(Arc<Reservation>);
 
 impl Encoded {
     pub(crate) fn new(reservation: Reservation) -> Self {
@@ -76,9 +77,18 @@ impl http_body::Body for Outgoing {
                 other => return Poll::Ready(other),
             };
             // The data is encoded now, and must not wait for its own reservation.
-            this.unencoded = None;
+            let is_large = frame.data_ref().is_some_and(|chunk| chunk.len() > LARGE_MESSAGE_BYTES);
+            let kept = this.unencoded.take().filter(|_| is_large);
             match frame.into_data() {
                 Err(frame) => return Poll::Ready(Some(Ok(frame))),
+                // Its read has reserved it, or its stream queues nothing behind it.
+                Ok(chunk) if is_large => {
+                    let chunk = match kept.and_then(|kept| Arc::into_inner(kept.0)) {
+                        Some(reservation) => reservation.attach(chunk),
+                        None => chunk,
+                    };
+                    return Poll::Ready(Some(Ok(Frame::data(chunk))));
+                }
                 Ok(mut chunk) if chunk.len() < MIN_RESERVED_BYTES => {
                     let first = joinable(&mut chunk);
                     this.rest = chunk;

@@ -6,7 +6,9 @@ use bytes::Bytes;
 use futures::FutureExt as _;
 use http_body::{Body as _, Frame};
 use ottla_broker::auth::Session;
-use ottla_broker::connection::{Connection, ConnectionLimits, Connections};
+use ottla_broker::connection::{
+    Budget, Connection, ConnectionLimits, Connections, LARGE_MESSAGE_BYTES,
+};
 use std::collections::VecDeque;
 use std::pin::Pin;
 use std::sync::Arc;
@@ -29,12 +31,12 @@ impl http_body::Body for Chunks {
     }
 }
 
-fn chunks(chunks: impl IntoIterator<Item = Vec<u8>>) -> Body {
+pub(super) fn chunks(chunks: impl IntoIterator<Item = Vec<u8>>) -> Body {
     Body::new(Chunks(chunks.into_iter().map(Bytes::from).collect()))
 }
 
 /// A connection with a budget of 100 bytes in each direction.
-fn connection() -> Arc<Connection> {
+pub(super) fn connection() -> Arc<Connection> {
     let limits = ConnectionLimits { connections: 1, requests: 10, bytes: 100 };
     Connections::new(limits).add(Session::new(
         ottla_host::Peer::Open,
@@ -60,13 +62,17 @@ fn message(len: u8) -> Vec<u8> {
 }
 
 /// Returns the next chunk of an unfinished body, if it is ready.
-fn next(body: &mut (impl http_body::Body<Data = Bytes, Error = Status> + Unpin)) -> Option<Bytes> {
+pub(super) fn next(
+    body: &mut (impl http_body::Body<Data = Bytes, Error = Status> + Unpin),
+) -> Option<Bytes> {
     let frame = std::future::poll_fn(|context| Pin::new(&mut *body).poll_frame(context));
     let frame = frame.now_or_never()?.expect("more comes").expect("no error");
     Some(frame.into_data().expect("data"))
 }
 
-fn has_ended(body: &mut (impl http_body::Body<Data = Bytes, Error = Status> + Unpin)) -> bool {
+pub(super) fn has_ended(
+    body: &mut (impl http_body::Body<Data = Bytes, Error = Status> + Unpin),
+) -> bool {
     let frame = std::future::poll_fn(|context| Pin::new(&mut *body).poll_frame(context));
     frame.now_or_never().is_some_and(|frame| frame.is_none())
 }
@@ -106,8 +112,8 @@ fn a_stream_holds_one_message_at_a_time() {
     assert!(has_ended(&mut incoming) && free(&connection, true, 100));
 }
 
-/// A message waits at its header, then continues unchanged. An oversized one passes, because the
-/// decoder rejects it.
+/// A message waits at its header, then continues unchanged. A large one passes, because it has
+/// another budget.
 #[test]
 fn message_waits_for_its_reservation() {
     let connection = connection();
@@ -147,4 +153,17 @@ fn response_is_reserved_until_written() {
     let last = next(&mut outgoing).expect("there is room");
     assert!(last == vec![9; 5000] && !free(&connection, false, 5001));
     assert!(has_ended(&mut outgoing));
+}
+
+/// A large response neither waits for the ordinary budget nor takes it.
+#[test]
+fn large_response_keeps_the_reservation_of_its_read() {
+    let connection = connection();
+    let (large, _queued) = (Budget::new(1), connection.outgoing.try_reserve(1).expect("room"));
+    let unencoded = Encoded::new(large.try_reserve(1).expect("room"));
+    let body = chunks([vec![0; LARGE_MESSAGE_BYTES + 1]]);
+    let chunk = next(&mut Outgoing::new(body, call(&connection), Some(unencoded))).expect("ready");
+    assert!(large.try_reserve(1).is_none() && free(&connection, false, 99));
+    drop(chunk);
+    assert!(large.try_reserve(1).is_some());
 }

@@ -2,7 +2,8 @@
 
 use super::{isolation, read_from};
 use crate::service::{Api, ResponseSender};
-use ottla_broker::connection::Reservation;
+use bytes::Bytes;
+use ottla_broker::connection::{LARGE_MESSAGE_BYTES, Reservation};
 use ottla_broker::group::topic_id;
 use ottla_broker::log::{Consume, Consumer, FetchParams, Format};
 use ottla_broker::metrics::RequestKind;
@@ -95,7 +96,7 @@ async fn deliver(
         let mut next =
             pin!(consumer.next(max_bytes, u64::try_from(credit.records).unwrap_or(u64::MAX)));
         // New credit does not interrupt the read.
-        let read = loop {
+        let mut read = loop {
             tokio::select! {
                 read = &mut next => break read.map_err(&failed)?,
                 more = requests.message(), if is_open => match more? {
@@ -106,10 +107,29 @@ async fn deliver(
         };
         credit.records -= i128::from(read.records);
         credit.bytes -= read.bytes as i128;
+        // A large payload is sent without a copy, and keeps its reservation until then.
+        if read.bytes > LARGE_MESSAGE_BYTES
+            && let Some(payload) = read.response.payload.as_mut().and_then(longest_field)
+            && let Some(reservation) = read.reservation.take()
+        {
+            *payload = reservation.attach(std::mem::take(payload));
+        }
         if responses.send(Ok((response(read.response), read.reservation))).await.is_err() {
             return Ok(());
         }
     }
+}
+
+fn longest_field(payload: &mut fetch_response::Payload) -> Option<&mut Bytes> {
+    let set = match payload {
+        fetch_response::Payload::RecordBatches(batches) => return Some(batches),
+        fetch_response::Payload::Records(set) => set,
+    };
+    let fields = set.records.iter_mut().flat_map(|record| {
+        let headers = record.headers.iter_mut().filter_map(|header| header.value.as_mut());
+        record.key.iter_mut().chain(&mut record.value).chain(headers)
+    });
+    fields.max_by_key(|field| field.len())
 }
 
 fn start(first: v1::ConsumeRequest) -> Result<Consume, ApiError> {

@@ -4,7 +4,7 @@ mod consume;
 mod produce_stream;
 
 use crate::deadline;
-use crate::limits::with_reservation;
+use crate::limits::{Screening, with_reservation};
 use crate::service::{Api, Reply, ResponseStream};
 use ottla_broker::group::topic_id;
 use ottla_broker::log::{
@@ -28,7 +28,9 @@ impl v1::log_service_server::LogService for Api {
     async fn produce(&self, request: Request<v1::ProduceRequest>) -> Reply<v1::ProduceResponse> {
         let started = Instant::now();
         let deadline = deadline::of(request.metadata(), request.get_ref().timeout_ms);
-        let (context, produce) = (self.context(&request), Produce::from(request.into_inner()));
+        let (context, screening) = (self.context(&request), Screening::of(&request));
+        let discarded = screening.take_discarded();
+        let produce = Produce { discarded, ..Produce::from(request.into_inner()) };
         let result = match self.broker.call(&context, produce, deadline).await {
             Ok(append) => append.response().await,
             Err(error) => Err(error),
@@ -43,9 +45,10 @@ impl v1::log_service_server::LogService for Api {
         &self,
         request: Request<Streaming<v1::ProduceStreamRequest>>,
     ) -> Reply<Self::ProduceStreamStream> {
-        let context = self.context(&request);
+        let (context, screening) = (self.context(&request), Screening::of(&request));
         let requests = Messages::of_request(request, MAX_GRPC_MESSAGE_BYTES);
-        Ok(answer(produce_stream::serve(self, context, requests), MAX_GRPC_MESSAGE_BYTES))
+        let responses = produce_stream::serve(self, context, requests, screening);
+        Ok(answer(responses, MAX_GRPC_MESSAGE_BYTES))
     }
 
     async fn fetch(&self, request: Request<v1::FetchRequest>) -> Reply<v1::FetchResponse> {

@@ -1,8 +1,9 @@
 //! `ProduceStream`: requests are appended in arrival order, and get responses as they complete.
 
 use crate::deadline;
+use crate::limits::Screening;
 use crate::service::{Api, ResponseSender, ResponseStream};
-use ottla_broker::log::{PendingAppend, Produce};
+use ottla_broker::log::{Discarded, PendingAppend, Produce};
 use ottla_broker::metrics::RequestKind;
 use ottla_broker::{Broker, RequestContext};
 use ottla_grpc::Messages;
@@ -32,18 +33,19 @@ pub(super) fn serve(
     api: &Api,
     context: RequestContext,
     requests: Messages<v1::ProduceStreamRequest>,
+    screening: Screening,
 ) -> ResponseStream<v1::ProduceStreamResponse> {
     let broker = Arc::clone(&api.broker);
-    api.stream(
-        RESPONSE_QUEUE,
-        |sender| async move { read(broker, context, requests, &sender).await },
-    )
+    api.stream(RESPONSE_QUEUE, |sender| async move {
+        read(broker, context, requests, screening, &sender).await
+    })
 }
 
 async fn read(
     broker: Arc<Broker>,
     context: RequestContext,
     mut requests: Messages<v1::ProduceStreamRequest>,
+    screening: Screening,
     responses: &Sender,
 ) -> Result<(), Status> {
     let _open = broker.metrics().open_produce_stream();
@@ -51,12 +53,13 @@ async fn read(
     let in_flight = Arc::new(Semaphore::new(MAX_IN_FLIGHT));
     while let Some(request) = requests.message().await? {
         let (id, started) = (request.correlation_id, Instant::now());
+        let discarded = screening.take_discarded();
         let Ok(permit) = in_flight.clone().try_acquire_owned() else {
             reject(&broker, id, too_many(), responses).await?;
             continue;
         };
         // Awaiting the enqueue here preserves the order.
-        match enqueue(&broker, &context, request).await {
+        match enqueue(&broker, &context, request, discarded).await {
             Ok(request) => {
                 let (broker, responses) = (Arc::clone(&broker), responses.clone());
                 let context = Arc::clone(&context);
@@ -135,11 +138,12 @@ async fn enqueue(
     broker: &Arc<Broker>,
     context: &RequestContext,
     request: v1::ProduceStreamRequest,
+    discarded: Option<Discarded>,
 ) -> Result<PendingAppend, ApiError> {
     let request = request.request.ok_or_else(|| ApiError::invalid("`request` is missing"))?;
     // The stream's own deadline, if any, is for the whole stream, not for each write.
     let deadline = deadline::of(&MetadataMap::new(), request.timeout_ms);
-    broker.call(context, Produce::from(request), deadline).await
+    broker.call(context, Produce { discarded, ..Produce::from(request) }, deadline).await
 }
 
 fn response(id: u64, outcome: Result<v1::ProduceResponse, ApiError>) -> v1::ProduceStreamResponse {
