@@ -32,8 +32,8 @@ BOOTSTRAP = os.environ.get("OTTLA_BOOTSTRAP") or "localhost:7401"
 CLIENT_ID = "python"
 HEADERS = (("ottla-client-id", CLIENT_ID),)
 
-# A node sends at most one batch of 8 MiB, as friendly records about twice that.
-MAX_MESSAGE_BYTES = 17 * 1024 * 1024
+# Fits the largest batch that a topic can allow, also as plain records.
+MAX_MESSAGE_BYTES = 100 * 1024 * 1024
 
 # How long one attempt may take before another node is asked, in seconds. A node that hangs
 # must not use up the time of the whole call.

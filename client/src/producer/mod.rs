@@ -71,7 +71,8 @@ pub struct ProducerOptions {
     /// 512 KiB.
     pub batch_bytes: usize,
     /// Size of the buffer for unacknowledged records, in bytes. `send` waits while the buffer is
-    /// full. Defaults to 32 MiB and is capped at 4 GiB.
+    /// full. A larger record waits until the buffer is empty, and then takes all of it. Defaults to
+    /// 32 MiB and is capped at 4 GiB.
     pub buffer_bytes: usize,
     /// A custom partitioner for records without an explicit partition. By default, keys are hashed
     /// as in Kafka's clients ([`partition_for_key`]), and records without a key fill a batch for

@@ -230,18 +230,10 @@ impl TopicProducer {
             );
             return Err(ApiError::new(ErrorReason::RecordTooLarge, message).into());
         }
+        // A record that exceeds the buffer takes all of it.
         let capacity = self.producer.shared.context.options.buffer_bytes;
-        let cost = encoded + RECORD_OVERHEAD_BYTES;
-        u32::try_from(cost).ok().filter(|cost| *cost as usize <= capacity).map_or_else(
-            || {
-                let message = format!(
-                    "a record of {cost} bytes does not fit in the producer \
-                     buffer of {capacity} bytes"
-                );
-                Err(ClientError::InvalidArgument(message))
-            },
-            |cost| Ok((encoded, cost)),
-        )
+        let cost = (encoded + RECORD_OVERHEAD_BYTES).min(capacity);
+        Ok((encoded, u32::try_from(cost).unwrap_or(u32::MAX)))
     }
 
     fn enqueue(

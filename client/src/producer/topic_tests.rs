@@ -33,6 +33,20 @@ async fn what_the_topic_takes_is_followed() {
     assert_eq!((cluster.values(0).len(), producer.stats().retries), (101, 0));
 }
 
+#[tokio::test]
+async fn a_record_larger_than_the_buffer_takes_all_of_it() {
+    let cluster = Cluster::start(1, 1).await;
+    let (_producer, topic) =
+        topic(&cluster, ProducerOptions { buffer_bytes: 1000, ..options() }).await;
+    let mut deliveries = Vec::new();
+    for length in [1, 5000, 1] {
+        deliveries.push(topic.send(to_partition(0, &"x".repeat(length))).await.expect("queued"));
+    }
+    for (offset, delivery) in (0..).zip(deliveries) {
+        assert_eq!(delivery.await.expect("written").offset, Some(offset));
+    }
+}
+
 /// Without the others, a record that is waited for would wait for an hour.
 #[tokio::test]
 async fn a_record_that_is_waited_for_does_not_linger() {

@@ -68,18 +68,24 @@ export class CallError extends Error {
 async function* frames(response) {
   const reader = response.body.getReader();
   let rest = new Uint8Array();
+  let end = 0;
   for (;;) {
     const { done, value } = await reader.read();
     if (done) return;
-    const all = new Uint8Array(rest.length + value.length);
-    all.set(rest);
-    all.set(value, rest.length);
-    rest = all;
+    const length = rest.length + value.length;
+    // Allocate a long message once, not for each chunk.
+    if (rest.byteOffset + length > rest.buffer.byteLength) {
+      const all = new Uint8Array(Math.max(length, end));
+      all.set(rest);
+      rest = all;
+    }
+    rest = new Uint8Array(rest.buffer, rest.byteOffset, length);
+    rest.set(value, length - value.length);
     while (rest.length >= 5) {
-      const end = 5 + new DataView(rest.buffer, rest.byteOffset).getUint32(1);
+      end = 5 + new DataView(rest.buffer, rest.byteOffset).getUint32(1);
       if (rest.length < end) break;
       yield [rest[0], rest.subarray(5, end)];
-      rest = rest.subarray(end);
+      [rest, end] = [rest.subarray(end), 0];
     }
   }
 }

@@ -314,7 +314,7 @@ export class Records {
   part(name, bytes, id) {
     if (!bytes) return h("p", {}, `${name}: null`);
     const [json, error] = [this.json(bytes), this.schemas?.decoded.get(bytes)?.error];
-    const { kind, whole } = shown(json ?? bytes);
+    const { kind, whole } = shown(json ?? bytes, 1 << 20);
     const isCut = whole.length > LONG && !this.whole.has(id);
     const all = () => {
       this.whole.add(id);

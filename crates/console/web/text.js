@@ -99,10 +99,10 @@ export function laidOut(json) {
 }
 
 /** What a key or a value is, and how it is shown. */
-export function shown(bytes) {
+export function shown(bytes, most = Infinity) {
   if (!bytes) return { kind: "null", whole: "" };
   const found = text(bytes);
-  if (found === null) return { kind: "binary", whole: dump(bytes) };
+  if (found === null) return { kind: bytes.length > most ? "binary, shown in part" : "binary", whole: dump(bytes.subarray(0, most)) };
   if (/^\s*[{[]/.test(found)) {
     try {
       JSON.parse(found);

@@ -11,9 +11,11 @@ use crate::error::lost;
 use crate::metadata::FoundLeader;
 use ottla_grpc::Messages;
 use ottla_proto::{MAX_GRPC_MESSAGE_BYTES, v1};
+use std::collections::VecDeque;
 use tokio::sync::mpsc;
 use tokio::time::{Instant, timeout};
 use tokio_stream::wrappers::ReceiverStream;
+use tonic::Status;
 use v1::consume_response::Payload;
 
 /// Queue length for credit messages. One is sent per half of the window, so more than two are
@@ -29,6 +31,8 @@ pub(crate) struct ConsumeStream {
     granted: Granted,
     /// Unread rest of the last message.
     rest: Option<Answer>,
+    /// What [`Self::receive_ahead`] has received. The node's credit limits it.
+    ahead: VecDeque<Result<Option<v1::ConsumeResponse>, Status>>,
     opened: Instant,
     /// Whether any message has arrived.
     pub(crate) delivered: bool,
@@ -65,6 +69,7 @@ impl ConsumeStream {
                     answers: Messages::of_response(response, MAX_GRPC_MESSAGE_BYTES),
                     granted: Granted::of(credit),
                     rest: None,
+                    ahead: VecDeque::new(),
                     opened: Instant::now(),
                     delivered: false,
                     from_follower,
@@ -99,13 +104,26 @@ impl ConsumeStream {
         self.rest = Some(rest).filter(|rest| !rest.is_read());
     }
 
+    /// Receives messages without unpacking them, until the stream ends. A large message that stayed
+    /// unread would block those of other partitions on the connection. Cancel safe.
+    pub(crate) async fn receive_ahead(&mut self) {
+        while self.ahead.back().is_none_or(|last| matches!(last, Ok(Some(_)))) {
+            let message = self.answers.message().await;
+            self.ahead.push_back(message);
+        }
+    }
+
     /// The next message, or the rest of the last one. An error ends the stream.
     pub(crate) async fn next(&mut self) -> Result<Answer, ClientError> {
         if let Some(rest) = self.rest.take() {
             return Ok(rest);
         }
         let endpoint = self.connection.endpoint();
-        match self.answers.message().await {
+        let message = match self.ahead.pop_front() {
+            Some(message) => message,
+            None => self.answers.message().await,
+        };
+        match message {
             Ok(Some(answer)) => {
                 self.delivered = true;
                 read_message(answer)

@@ -165,6 +165,9 @@ impl PartitionReader {
             }
             if self.kept.unpacked >= MAX_UNPACKED_BYTES {
                 // The caller must return credit and call again before more is unpacked.
+                if let Some(stream) = &mut self.stream {
+                    stream.receive_ahead().await;
+                }
                 std::future::pending::<()>().await;
             }
             if self.stream.as_ref().is_some_and(|stream| self.should_be_nearer(stream)) {

@@ -20,11 +20,13 @@ use ottla_client::{
     Client, Compression, Delivery, Producer, ProducerOptions, ProducerRecord, TopicProducer,
 };
 use ottla_node::inspect::{BatchHeader, Record, decode_records};
+use ottla_proto::STANDARD_BATCH_BYTES;
 use parking_lot::Mutex;
 use std::collections::{HashMap, VecDeque};
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
+use tokio::runtime::Handle;
 use tokio::sync::mpsc::{Receiver, channel};
 use tokio::task::spawn_blocking;
 
@@ -126,9 +128,14 @@ fn read_ahead(dir: PathBuf, files: Vec<FileEntry>) -> Receiver<Result<ReadBatch,
             for file in &files {
                 let mut reader = BatchReader::open(&dir, file)?;
                 while let Some(batch) = reader.next()? {
+                    let is_large = batch.1.len() > STANDARD_BATCH_BYTES;
                     if !send(Ok(batch)) {
                         // The receiver has stopped.
                         return Ok(());
+                    }
+                    if is_large {
+                        // Wait until the queue is empty, so that it holds at most one large batch.
+                        drop(Handle::current().block_on(sender.reserve_many(READ_AHEAD)));
                     }
                 }
                 reader.check_end(file)?;

@@ -34,8 +34,8 @@
 //! begins again.
 //!
 //! Not kept: boundaries of batches, leader epochs, topic ids, state of idempotent producers,
-//! members of groups. A single record of over 8 MiB uncompressed cannot be restored, and is
-//! named.
+//! members of groups. Below feature level 5, a single record of over 8 MiB uncompressed cannot be
+//! restored, and is named.
 //!
 //! Not its job: a copy of a node's disk, which replicas are for.
 

@@ -10,6 +10,7 @@ use futures::stream::{self, StreamExt as _, TryStreamExt as _};
 use ottla_client::{
     Client, ConfigChange, NewTopic, StartPosition, TopicChange, TopicDescription, v1,
 };
+use ottla_proto::{MAX_BATCH_BYTES, STANDARD_BATCH_BYTES};
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 /// The feature level that brought idempotent producers.
@@ -21,14 +22,13 @@ const REQUESTS_AT_ONCE: usize = 16;
 /// Offsets in one commit. A node takes at most 2,000.
 const OFFSETS_OF_A_COMMIT: usize = 1_000;
 
-/// Options of a topic while it is filled, whatever it gets later: nothing is deleted, records
-/// keep their timestamps, and the largest batches fit.
-const WHILE_FILLED: [(&str, &str); 5] = [
+/// Options of a topic while it is filled, whatever it gets later: nothing is deleted, and records
+/// keep their timestamps.
+const WHILE_FILLED: [(&str, &str); 4] = [
     ("cleanup.policy", "delete"),
     ("retention.ms", "-1"),
     ("retention.bytes", "-1"),
     ("message.timestamp.type", "CreateTime"),
-    ("max.message.bytes", "8388608"),
 ];
 
 /// The same, in a cluster that limits timestamps.
@@ -40,10 +40,17 @@ const ANY_DATE: [(&str, &str); 2] = [
 /// The feature level that brought these limits.
 const DATES: u32 = 4;
 
-/// Options of all topics while they are filled, in a cluster of this feature level.
-fn filling(feature_level: u32) -> impl Iterator<Item = (&'static str, &'static str)> {
+/// The feature level that allows batches above [`STANDARD_BATCH_BYTES`].
+const LARGE_BATCHES: u32 = 5;
+
+/// Options of all topics while they are filled, in a cluster of this feature level. The largest
+/// batches fit.
+fn filling(feature_level: u32) -> impl Iterator<Item = (String, String)> {
     let any_date = ANY_DATE.into_iter().filter(move |_| feature_level >= DATES);
-    WHILE_FILLED.into_iter().chain(any_date)
+    let fixed = WHILE_FILLED.into_iter().chain(any_date);
+    let limit = if feature_level >= LARGE_BATCHES { MAX_BATCH_BYTES } else { STANDARD_BATCH_BYTES };
+    let limit = ("max.message.bytes".to_owned(), limit.to_string());
+    fixed.map(|(key, value)| (key.to_owned(), value.to_owned())).chain([limit])
 }
 
 /// How far the restore is, as the cluster shows it.
@@ -232,12 +239,11 @@ impl Target<'_> {
 }
 
 fn while_filled(topic: &TopicEntry, feature_level: u32) -> HashMap<String, String> {
-    let filling = filling(feature_level).map(|(key, value)| (key.to_owned(), value.to_owned()));
-    topic.options.clone().into_iter().chain(filling).collect()
+    topic.options.clone().into_iter().chain(filling(feature_level)).collect()
 }
 
 fn afterwards(topic: &TopicEntry, feature_level: u32) -> TopicChange {
-    let filling = filling(feature_level).map(|(key, _)| key.to_owned());
+    let filling = filling(feature_level).map(|(key, _)| key);
     TopicChange {
         set: topic.options.clone().into_iter().collect(),
         unset: filling.filter(|key| !topic.options.contains_key(key)).collect(),

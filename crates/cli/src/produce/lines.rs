@@ -186,9 +186,10 @@ mod tests {
     #[test]
     fn a_line_without_end_is_refused() {
         let input = io::Read::chain(&b"first\n"[..], io::repeat(b'x'));
-        let mut lines = Lines::new(input, MAX_LINE_BYTES);
+        let limit = 3 * CHUNK_BYTES;
+        let mut lines = Lines::new(input, limit);
         assert_eq!(lines.next_chunk().expect("good").expect("one").len(), 1);
         assert!(matches!(lines.next_chunk(), Err(LineError::TooLong { line: 2, .. })));
-        assert!(lines.rest.len() <= MAX_LINE_BYTES + CHUNK_BYTES);
+        assert!(lines.rest.len() <= limit + CHUNK_BYTES);
     }
 }
