@@ -5,7 +5,7 @@ use bytes::{Bytes, BytesMut};
 use ottla_commitlog::format::{BatchOptions, NewRecord, ValidBatch, decode_records, encode_batch};
 use ottla_commitlog::vfs::RealVfs;
 use ottla_commitlog::{Log, LogConfig, OpenMode, Shared};
-use ottla_proto::{LeaderEpoch, MAX_BATCH_BYTES, Offset};
+use ottla_proto::{LeaderEpoch, MAX_BATCH_BYTES, MAX_FETCH_BYTES, Offset};
 use std::hint::black_box;
 use std::sync::Arc;
 use tempfile::TempDir;
@@ -68,7 +68,7 @@ pub(super) fn copy(times: usize) -> anyhow::Result<()> {
         let valid = ValidBatch::new(batch.clone(), MAX_BATCH_BYTES)?;
         let appended = leader.append_as_leader(vec![valid], LeaderEpoch(1), 1)?;
         let (from, end): (Offset, Offset) = (appended.first_offset, appended.end_offset);
-        let sent = leader.read_hot(from, end, MAX_BATCH_BYTES)?;
+        let sent = leader.read_hot(from, end, MAX_FETCH_BYTES)?;
         follower.append_as_follower(sent.context("what was just appended is in memory")?)?;
     }
     Ok(())

@@ -191,7 +191,7 @@ fn bad_writes() -> Vec<(&'static str, v1::ProduceRequest, R)> {
             R::RecordTooLarge,
         ),
         (
-            "a record larger than any topic allows",
+            "a record that is discarded as it arrives",
             write("good", 0, Some(records(&"x".repeat(9 * 1024 * 1024)))),
             R::RecordTooLarge,
         ),

@@ -12,7 +12,7 @@ use ottla_client::{
 use ottla_host::HTTP2_FRAME_BYTES;
 use ottla_proto::v1::ErrorReason as R;
 use ottla_proto::v1::log_service_client::LogServiceClient;
-use ottla_proto::{ApiError, MAX_GRPC_MESSAGE_BYTES, v1};
+use ottla_proto::{ApiError, STANDARD_MESSAGE_BYTES, v1};
 use std::time::{Duration, Instant};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
@@ -85,7 +85,10 @@ async fn wrong_frames_end_their_connection_and_nothing_else() -> anyhow::Result<
     let (topic, payload) = ("good".to_owned(), Some(record(value)));
     let long = v1::ProduceRequest { topic, payload, ..Default::default() };
     let error = client.produce(long).await.expect_err("too long");
-    let limit = format!("{MAX_GRPC_MESSAGE_BYTES} bytes");
+    assert_eq!(ApiError::from_status(&error).reason, R::RecordTooLarge, "{error:?}");
+    let long = v1::FetchRequest { topic_id: vec![7; 20 * MIB].into(), ..Default::default() };
+    let error = client.fetch(long).await.expect_err("too long");
+    let limit = format!("{STANDARD_MESSAGE_BYTES} bytes");
     assert!(error.message().contains(&limit), "{error:?}");
     let mut headers = Request::new(v1::FetchRequest::default());
     headers.metadata_mut().insert("long", "x".repeat(20 * 1024).parse()?);
