@@ -16,8 +16,8 @@ use super::topics::{give_up_eligible, invalid_config};
 use super::{AlterConfig, Reply};
 use crate::image::{Image, Settings};
 use crate::records::{
-    ConfigChanged, ConfigError, ConfigResource, OPTION_NAMES, node_option, node_options,
-    topic_option,
+    ConfigChanged, ConfigError, ConfigResource, OPTION_NAMES, ignored_option, node_option,
+    node_options, topic_option,
 };
 use ottla_proto::v1::ErrorReason;
 use ottla_proto::{ApiError, NodeId, TopicId};
@@ -98,7 +98,8 @@ fn owner(resource: ConfigResource, name: &str) -> Result<Owner, ConfigError> {
     if node_option(name).is_some() {
         return Ok(Owner::Nodes);
     }
-    match (topic_option(name), resource) {
+    let of_topics = topic_option(name).or_else(|| ignored_option(name).map(|option| option.name));
+    match (of_topics, resource) {
         (Some(_), ConfigResource::Cluster) => Ok(Owner::Topics),
         (Some(name), ConfigResource::Node(_)) => Err(ConfigError::OfTopics { name }),
         (None, _) => Err(unknown_option(resource, name)),

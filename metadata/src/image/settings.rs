@@ -5,8 +5,8 @@
 
 use super::{Image, Topic};
 use crate::records::{
-    ConfigChanged, ConfigResource, Durability, NodeOptions, TopicConfig, TopicConfigChanged,
-    TopicOptions,
+    ConfigChanged, ConfigResource, Durability, NodeOptions, OptionEntry, TopicConfig,
+    TopicConfigChanged, TopicOptions,
 };
 use ottla_proto::{MetadataOffset, NodeId};
 use std::collections::BTreeMap;
@@ -62,6 +62,14 @@ impl Image {
     pub fn node_options(&self, node: NodeId) -> NodeOptions {
         let cluster = self.settings_of(ConfigResource::Cluster);
         self.settings_of(ConfigResource::Node(node)).nodes.or(&cluster.nodes)
+    }
+
+    /// The options of a topic. If its partitions differ in their number of replicas,
+    /// `min.insync.replicas` is the highest value in force.
+    #[must_use]
+    pub fn describe_options(&self, topic: &Topic) -> Vec<OptionEntry> {
+        let replicas = self.partitions_of(topic.id).map(|(_, one)| one.replication_factor());
+        topic.config.describe(replicas.max())
     }
 
     /// The cluster's defaults of topics.

@@ -31,6 +31,7 @@ fn partition_id() -> impl Strategy<Value = PartitionId> {
 fn options() -> impl Strategy<Value = TopicConfig> {
     let durability = prop_oneof![Just(Durability::Disk), Just(Durability::Memory)];
     let policy = prop_oneof![
+        Just(CleanupPolicy::Keep),
         Just(CleanupPolicy::Delete),
         Just(CleanupPolicy::Compact),
         Just(CleanupPolicy::CompactDelete)
@@ -45,6 +46,7 @@ fn options() -> impl Strategy<Value = TopicConfig> {
         option::of(stamps),
         option::of(any::<bool>()),
         option::of(compression),
+        option::of(any::<bool>().prop_map(|on| ("preallocate".to_owned(), on.to_string()))),
     );
     let sizes = (
         option::of(1..=u32::MAX),
@@ -76,6 +78,7 @@ fn options() -> impl Strategy<Value = TopicConfig> {
             unclean_leader_election_enable: words.3,
             retention_bytes: times.5,
             retention_ms: times.6,
+            ignored: words.5.into_iter().collect(),
         })
         .expect("drawn within the bounds")
     })

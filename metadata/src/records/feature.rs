@@ -46,6 +46,10 @@ impl FeatureLevel {
     /// From this level on a batch may exceed 8 MiB, which older releases take for corruption.
     pub const LARGE_BATCHES: Self = Self(5);
 
+    /// From this level on topic options without effect are stored, and `cleanup.policy` can be
+    /// empty.
+    pub const KAFKA_OPTIONS: Self = Self(5);
+
     /// From this level on nodes register their named listeners.
     pub const LISTENERS: Self = Self(5);
 

@@ -41,10 +41,11 @@ pub use broker::{
 };
 pub use config::{
     CleanupPolicy, ClientQuotas, CompressionType, ConfigError, DEFAULT_PARTITIONS, Durability,
-    LogFilter, MAX_MAX_MESSAGE_BYTES, MAX_NODE_MEMORY_BYTES, MAX_NODE_MS, MAX_PARTITIONS_PER_TOPIC,
-    MAX_SEGMENT_BYTES, MIN_MAX_MESSAGE_BYTES, MIN_SEGMENT_BYTES, NodeDefault, NodeOption,
-    NodeOptions, NodeValue, OPTION_NAMES, OptionInfo, Quota, Ratio, TimestampType, TopicConfig,
-    TopicOptions, TopicSource, UNLIMITED, node_option, node_options, topic_option, topic_options,
+    IgnoredOption, LogFilter, MAX_MAX_MESSAGE_BYTES, MAX_NODE_MEMORY_BYTES, MAX_NODE_MS,
+    MAX_PARTITIONS_PER_TOPIC, MAX_SEGMENT_BYTES, MIN_MAX_MESSAGE_BYTES, MIN_SEGMENT_BYTES,
+    NodeDefault, NodeOption, NodeOptions, NodeValue, OPTION_NAMES, OptionEntry, OptionInfo, Quota,
+    Ratio, TimestampType, TopicConfig, TopicOptions, TopicSource, UNLIMITED, ignored_option,
+    node_option, node_options, topic_option, topic_options,
 };
 pub use feature::{FeatureLevel, FeatureLevelFinalised, FeatureLevels};
 pub use mirror::{
@@ -119,6 +120,9 @@ const LISTENERS_VERSION: u8 = 13;
 
 /// First version with mirrors.
 const MIRRORS_VERSION: u8 = 13;
+
+/// First version with topic options without effect, and with an empty `cleanup.policy`.
+const KAFKA_OPTIONS_VERSION: u8 = 13;
 
 /// One record of the metadata log.
 ///
@@ -231,26 +235,21 @@ impl MetadataRecord {
         bytes
     }
 
-    fn version(&self) -> u8 {
+    fn topic_options(&self) -> Option<&TopicOptions> {
         match self {
-            Self::TopicCreated(record) if record.config.options().allows_large_batches() => {
-                LARGE_BATCHES_VERSION
-            }
-            Self::TopicConfigChanged(record) if record.config.options().allows_large_batches() => {
-                LARGE_BATCHES_VERSION
-            }
-            Self::ConfigChanged(record) if record.topics.options().allows_large_batches() => {
-                LARGE_BATCHES_VERSION
-            }
-            Self::TopicCreated(record) if record.config.options().came_with_dates() => {
-                DATES_VERSION
-            }
-            Self::TopicConfigChanged(record) if record.config.options().came_with_dates() => {
-                DATES_VERSION
-            }
-            Self::ConfigChanged(record) if record.topics.options().came_with_dates() => {
-                DATES_VERSION
-            }
+            Self::TopicCreated(record) => Some(record.config.options()),
+            Self::TopicConfigChanged(record) => Some(record.config.options()),
+            Self::ConfigChanged(record) => Some(record.topics.options()),
+            _ => None,
+        }
+    }
+
+    fn version(&self) -> u8 {
+        let options = self.topic_options();
+        match self {
+            _ if options.is_some_and(TopicOptions::allows_large_batches) => LARGE_BATCHES_VERSION,
+            _ if options.is_some_and(TopicOptions::needs_kafka_options) => KAFKA_OPTIONS_VERSION,
+            _ if options.is_some_and(TopicOptions::came_with_dates) => DATES_VERSION,
             // Nodes of older releases could not lead its partitions.
             Self::TopicCreated(record)
                 if [SHARES_TOPIC, TRANSACTIONS_TOPIC].contains(&&*record.name) =>

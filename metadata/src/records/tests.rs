@@ -184,6 +184,24 @@ fn later_options_of_topics_take_a_version_of_their_own() {
     }
 }
 
+#[test]
+fn ignored_options_and_an_empty_cleanup_policy_need_their_level() {
+    for option in [("preallocate", "false"), ("cleanup.policy", "")] {
+        let config = TopicConfig::parse([option, ("compression.type", "zstd")]).expect("options");
+        let (id, name) = (TopicId(Uuid::from_u128(7)), "orders".to_owned());
+        let (resource, nodes) = (ConfigResource::Cluster, NodeOptions::default());
+        let memory_until = ottla_proto::MetadataOffset(0);
+        for record in [
+            MetadataRecord::from(TopicConfigChanged { id, config: config.clone() }),
+            MetadataRecord::from(ConfigChanged { resource, topics: config.clone(), nodes }),
+            MetadataRecord::from(TopicCreated { id, name, partitions: 1, config, memory_until }),
+        ] {
+            assert_eq!(record.level(), FeatureLevel::KAFKA_OPTIONS, "{option:?}");
+            assert_eq!(MetadataRecord::decode(&record.encode()), Ok(record));
+        }
+    }
+}
+
 /// As the first release that had them wrote them. Users that cannot be read could not log in.
 #[test]
 fn users_and_acls_are_read_as_they_were_written() {

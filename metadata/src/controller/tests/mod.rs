@@ -58,6 +58,7 @@ stories!(
     drain_needs_its_level,
     settings,
     later_options_need_their_level,
+    ignored_options,
     producer_ids,
     producer_ids_need_their_level,
     access,

@@ -41,6 +41,16 @@ pub enum ConfigError {
         /// Description of the valid values.
         expected: String,
     },
+    /// The value asks for behaviour that Kafka has and Ottla lacks.
+    #[error("{name} can only be {only}: {reason}")]
+    Unsupported {
+        /// Name of the option.
+        name: &'static str,
+        /// The value that is accepted.
+        only: &'static str,
+        /// What is missing, or what replaces it.
+        reason: &'static str,
+    },
     /// The same change sets and unsets the option.
     #[error("{name} cannot be both set and unset")]
     SetAndUnset {
@@ -55,9 +65,8 @@ impl ConfigError {
     pub fn option(&self) -> &str {
         match self {
             Self::Unknown { name, .. } | Self::SetAndUnset { name } => name,
-            Self::NeedsRestart { name } | Self::OfTopics { name } | Self::BadValue { name, .. } => {
-                name
-            }
+            Self::NeedsRestart { name } | Self::OfTopics { name } => name,
+            Self::BadValue { name, .. } | Self::Unsupported { name, .. } => name,
         }
     }
 }

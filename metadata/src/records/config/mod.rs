@@ -10,8 +10,10 @@
 //! not upgraded yet. A record version for each new node option would be safe too, but easy to
 //! forget.
 
+mod describe;
 mod error;
 mod fixed;
+mod ignored;
 mod info;
 mod node;
 mod node_value;
@@ -19,9 +21,13 @@ mod quotas;
 mod values;
 
 #[cfg(test)]
+mod kafka_tests;
+#[cfg(test)]
 mod tests;
 
+pub use describe::OptionEntry;
 pub use error::ConfigError;
+pub use ignored::{IgnoredOption, ignored_option};
 pub use info::OptionInfo;
 pub use node::{NodeOptions, node_option, node_options};
 pub use node_value::{MAX_NODE_MEMORY_BYTES, MAX_NODE_MS, NodeDefault, NodeOption, NodeValue};
@@ -81,6 +87,9 @@ macro_rules! options {
                 #[serde(default, skip_serializing_if = "Option::is_none")]
                 pub $field: Option<$type>,
             )*
+            /// The values of options without effect ([`IgnoredOption`]), by name.
+            #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+            pub ignored: BTreeMap<String, String>,
         }
 
         /// A topic's options in force, and the source of each. Serialises only the options
@@ -94,14 +103,17 @@ macro_rules! options {
             inherited: Arc<TopicOptions>,
         }
 
-        /// The names of all topic options, in display order.
+        /// The names of the topic options that have an effect, in display order.
         pub const OPTION_NAMES: &[&str] = &[$($name),*];
 
         impl TopicOptions {
             fn set(&mut self, name: &str, value: &str) -> Result<(), ConfigError> {
                 match name {
                     $($name => self.$field = Some(parse($name, value)?),)*
-                    _ => return Err(unknown(name)),
+                    _ => {
+                        let option = ignored_option(name).ok_or_else(|| unknown(name))?;
+                        self.ignored.insert(name.to_owned(), option.normalize(value)?);
+                    }
                 }
                 Ok(())
             }
@@ -109,6 +121,7 @@ macro_rules! options {
             fn unset(&mut self, name: &str) -> Result<(), ConfigError> {
                 match name {
                     $($name => self.$field = None,)*
+                    _ if ignored_option(name).is_some() => _ = self.ignored.remove(name),
                     _ => return Err(unknown(name)),
                 }
                 Ok(())
@@ -129,7 +142,7 @@ macro_rules! options {
                 }
             }
 
-            /// Every option with its name, its value in force and its source.
+            /// Every option that has an effect, with its name, its value and its source.
             pub fn entries(&self) -> impl Iterator<Item = (&'static str, String, TopicSource)> {
                 let source = |topic: bool, cluster: bool| match (topic, cluster) {
                     (true, _) => TopicSource::Topic,
@@ -144,7 +157,7 @@ macro_rules! options {
             }
         }
 
-        /// All topic options. All of them can change while the topic is in use.
+        /// The topic options that have an effect. All of them can change while the topic is in use.
         #[must_use]
         pub fn topic_options() -> Vec<OptionInfo> {
             vec![$(listed::<$type>($name, concat!($($doc),*), $default, $least, $most)),*]
@@ -153,9 +166,10 @@ macro_rules! options {
 }
 
 options! {
-    /// Whether old records are deleted, compacted to the latest record of each key, or both.
+    /// Whether old records are deleted, compacted to the latest record of each key, or both. If it
+    /// is empty, all records are kept.
     cleanup_policy: CleanupPolicy = "cleanup.policy",
-        CleanupPolicy::Delete, CleanupPolicy::Delete, CleanupPolicy::CompactDelete;
+        CleanupPolicy::Delete, CleanupPolicy::Keep, CleanupPolicy::CompactDelete;
     /// The compression of stored batches. The leader recompresses batches that use another codec.
     compression_type: CompressionType = "compression.type",
         CompressionType::Producer, CompressionType::Producer, CompressionType::Zstd;
@@ -234,6 +248,12 @@ impl TopicOptions {
             || self.message_timestamp_after_max_ms.is_some()
             || self.message_timestamp_before_max_ms.is_some()
     }
+
+    /// Whether a value is set that needs
+    /// [`FeatureLevel::KAFKA_OPTIONS`](super::FeatureLevel::KAFKA_OPTIONS).
+    pub(in crate::records) fn needs_kafka_options(&self) -> bool {
+        !self.ignored.is_empty() || self.cleanup_policy == Some(CleanupPolicy::Keep)
+    }
 }
 
 impl Default for TopicConfig {
@@ -311,7 +331,8 @@ impl TopicConfig {
     #[must_use]
     pub fn set_options(&self) -> BTreeMap<String, String> {
         let set = self.entries().filter(|(_, _, source)| *source == TopicSource::Topic);
-        set.map(|(name, value, _)| (name.to_owned(), value)).collect()
+        let set = set.map(|(name, value, _)| (name.to_owned(), value));
+        set.chain(self.options.ignored.clone()).collect()
     }
 
     /// The options that are set on the topic, with their types.
@@ -345,7 +366,7 @@ impl From<TopicConfig> for TopicOptions {
     }
 }
 
-/// The full name of a topic option, if it exists.
+/// The full name of a topic option, if it exists and has an effect.
 #[must_use]
 pub fn topic_option(name: &str) -> Option<&'static str> {
     OPTION_NAMES.iter().copied().find(|known| *known == name)
@@ -362,8 +383,8 @@ fn listed<T: OptionValue>(
     least: T,
     most: T,
 ) -> OptionInfo {
-    // The error for an empty value describes the valid ones.
-    let words = T::parse("").err().filter(|expected| *expected != A_WHOLE_NUMBER);
+    // The error for an invalid value describes the valid ones.
+    let words = T::parse("?").err().filter(|expected| *expected != A_WHOLE_NUMBER);
     OptionInfo {
         name,
         what: doc.trim_start(),

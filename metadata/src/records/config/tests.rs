@@ -248,7 +248,7 @@ fn every_refusal_names_the_option_and_what_it_takes() {
         ("retention.ms", "a week", ottla_input::A_SPAN),
         ("delete.retention.ms", "9223372036854775808", "0 to 9223372036854775807"),
         ("index.interval.bytes", "2147483648", "0 to 2147483647"),
-        ("cleanup.policy", "compact,", "delete, compact, or both with a comma"),
+        ("cleanup.policy", "compact,", "delete, compact, both with a comma, or an empty value"),
         ("message.timestamp.type", "createtime", "CreateTime or LogAppendTime"),
         ("min.cleanable.dirty.ratio", "1.001", "0 to 1, with at most three decimals"),
         ("min.cleanable.dirty.ratio", "-0.5", "0 to 1, with at most three decimals"),

@@ -29,7 +29,7 @@ whole_numbers!(u32, u64, i64);
 
 impl OptionValue for bool {
     fn parse(text: &str) -> Result<Self, &'static str> {
-        text.parse().map_err(|_| "true or false")
+        text.to_ascii_lowercase().parse().map_err(|_| "true or false")
     }
 }
 
@@ -121,6 +121,9 @@ words!(
 /// What happens to old records.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Hash, Serialize, Deserialize)]
 pub enum CleanupPolicy {
+    /// They are all kept.
+    #[serde(rename = "keep")]
+    Keep,
     /// They are deleted by age and size.
     #[default]
     #[serde(rename = "delete")]
@@ -138,6 +141,7 @@ impl CleanupPolicy {
     #[must_use]
     pub fn as_str(self) -> &'static str {
         match self {
+            Self::Keep => "",
             Self::Delete => "delete",
             Self::Compact => "compact",
             Self::CompactDelete => "compact,delete",
@@ -167,10 +171,11 @@ impl OptionValue for CleanupPolicy {
     fn parse(text: &str) -> Result<Self, &'static str> {
         let parts: Vec<&str> = text.split(',').map(str::trim).collect();
         match parts[..] {
+            [""] => Ok(Self::Keep),
             ["delete"] => Ok(Self::Delete),
             ["compact"] => Ok(Self::Compact),
             ["compact", "delete"] | ["delete", "compact"] => Ok(Self::CompactDelete),
-            _ => Err("delete, compact, or both with a comma"),
+            _ => Err("delete, compact, both with a comma, or an empty value"),
         }
     }
 }
