@@ -189,11 +189,11 @@ function options(page, name, { options: first }, show) {
     });
   const value = (one) => {
     if (edited !== one.name) {
-      const means = meaning(one.name, one.value);
+      const means = one.no_effect ? "no effect" : meaning(one.name, one.value);
       return [h("code", {}, one.value), means && h("small", {}, ` ${means}`)];
     }
     const save = ({ value }) => alter({ set: { [one.name]: plain(one.name, value) } });
-    const typed = input("value", { value: one.value, "aria-label": one.name, required: true });
+    const typed = input("value", { value: one.value, "aria-label": one.name });
     const buttons = [h("button", { class: "main" }, "Save"), button("Cancel", edit(null))];
     return form(save, typed, h("small", {}, one.takes), h("div", { class: "bar" }, buttons));
   };

@@ -75,11 +75,12 @@ fn shown_text(options: &[v1::ConfigOption]) -> String {
     let rows = options.iter().map(|option| {
         let unset = if option.source() == v1::ConfigSource::Unspecified { "?" } else { "-" };
         let value = option.value.as_ref().map(|value| setting(&option.name, value));
+        let note = if option.no_effect { " (no effect)" } else { "" };
         vec![
             option.name.clone(),
             source(option).to_owned(),
             if option.dynamic { "dynamic" } else { "restart" }.to_owned(),
-            value.unwrap_or_else(|| unset.to_owned()),
+            value.unwrap_or_else(|| unset.to_owned()) + note,
         ]
     });
     table(&["OPTION", "SOURCE", "CHANGES", "VALUE"], rows)
@@ -87,13 +88,16 @@ fn shown_text(options: &[v1::ConfigOption]) -> String {
 
 pub(super) fn shown_json(node: Option<u64>, options: &[v1::ConfigOption]) -> Value {
     let option = |option: &v1::ConfigOption| {
-        let shown = json!({
+        let mut shown = json!({
             "value": option.value,
             "source": source(option),
             "dynamic": option.dynamic,
             "unit": option.unit,
             "takes": option.takes,
         });
+        if option.no_effect {
+            shown["no_effect"] = true.into();
+        }
         (option.name.clone(), shown)
     };
     let options: serde_json::Map<String, Value> = options.iter().map(option).collect();
@@ -122,7 +126,8 @@ mod tests {
         let option = |name: &str, value: Option<&str>, source: v1::ConfigSource, dynamic| {
             let (name, value) = (name.to_owned(), value.map(str::to_owned));
             let (unit, takes) = ("ms".to_owned(), "1 to 9".to_owned());
-            v1::ConfigOption { name, value, source: source.into(), dynamic, unit, takes }
+            let source = source.into();
+            v1::ConfigOption { name, value, source, dynamic, unit, takes, no_effect: false }
         };
         let options = [
             option("a", Some("5"), v1::ConfigSource::Node, true),

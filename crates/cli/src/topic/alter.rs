@@ -1,7 +1,7 @@
 //! `ottla topic alter`: sets and unsets options and adds partitions, while the topic is in
 //! use.
 
-use super::to_json;
+use super::{to_json, warn_no_effect};
 use crate::connection::Connection;
 use crate::moves::{self, Plan};
 use anyhow::Context as _;
@@ -72,11 +72,12 @@ pub(super) async fn run(admin: &Admin, args: Alter, format: Format) -> anyhow::R
         return replicate(admin, &args, replicas, format).await;
     }
     let change = TopicChange {
-        set: each_once(args.configs)?,
+        set: each_once(args.configs.clone())?,
         unset: args.delete_configs,
         validate_only: args.dry_run,
     };
     let topic = admin.alter_topic(&args.name, change).await?;
+    warn_no_effect(&topic, &args.configs, format);
     format.print(|| altered(&topic, args.dry_run), || to_json(&topic))?;
     Ok(())
 }

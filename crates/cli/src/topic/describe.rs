@@ -68,11 +68,15 @@ fn source(option: &v1::TopicOption) -> &'static str {
 }
 
 /// A topic with the value and source of every option. The source is `topic`, `cluster` or
-/// `default`.
+/// `default`. An option without effect also has `no_effect`.
 pub(crate) fn json(described: &TopicDescription) -> Value {
     let mut json = to_json(&described.topic);
     let option = |option: &v1::TopicOption| {
-        (option.name.clone(), json!({ "value": option.value, "source": source(option) }))
+        let mut shown = json!({ "value": option.value, "source": source(option) });
+        if option.no_effect {
+            shown["no_effect"] = true.into();
+        }
+        (option.name.clone(), shown)
     };
     json["options"] = Value::Object(described.options.iter().map(option).collect());
     json
@@ -104,7 +108,8 @@ fn text(described: &TopicDescription, held: &[Option<Partition>]) -> String {
     }
     let options = described.options.iter().map(|option| {
         let value = setting(&option.name, &option.value);
-        vec![option.name.clone(), value, source(option).to_owned()]
+        let note = if option.no_effect { " (no effect)" } else { "" };
+        vec![option.name.clone(), value + note, source(option).to_owned()]
     });
     let sizes = table(&["PARTITION", "START", "END", "RECORDS", "SIZE", "PER SECOND"], sizes);
     let places = table(&["PARTITION", "LEADER", "EPOCH", "REPLICAS", "ISR", "ELR"], places);

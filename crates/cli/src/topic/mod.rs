@@ -15,6 +15,7 @@ use crate::connection::Connection;
 use crate::unconfirmed::{Shown, or_known};
 use clap::Subcommand;
 use held::Held;
+use ottla_cli::failure::warn;
 use ottla_cli::flags::{each_once, key_value};
 use ottla_cli::output::{self, Format, table};
 use ottla_client::v1::ErrorReason as R;
@@ -120,6 +121,7 @@ pub(crate) async fn run(command: Command) -> anyhow::Result<ExitCode> {
                     Err(error) if args.if_not_exists && error.is(R::TopicAlreadyExists) => continue,
                     result => result?,
                 };
+                warn_no_effect(&topic, &args.configs, format);
                 if format == Format::Text {
                     output::line(&created(&topic, args.dry_run))?;
                 }
@@ -151,6 +153,14 @@ fn new_topics(args: &Create) -> anyhow::Result<Vec<NewTopic>> {
         validate_only: args.dry_run,
     };
     Ok(args.names.iter().map(topic).collect())
+}
+
+/// Warns about the options in `set` that have no effect.
+fn warn_no_effect(topic: &v1::TopicMetadata, set: &[(String, String)], format: Format) {
+    for (option, _) in set.iter().filter(|(option, _)| topic.no_effect_configs.contains(option)) {
+        let name = &topic.name;
+        warn(&format!("topic {name}: {option} is accepted as in Kafka, but has no effect"), format);
+    }
 }
 
 /// The only topic as it is, or an object with all of them.

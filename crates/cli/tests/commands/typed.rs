@@ -27,6 +27,20 @@ fn refused(output: &Output, what: &str) {
 }
 
 #[test]
+fn options_without_effect_are_reported() {
+    let dev = Dev::start(TempDir::new().expect("a directory"));
+    let create = ["topic", "create", "tuned", "--config", "preallocate=True"];
+    told(&dev.run(&create, b""), "preallocate is accepted as in Kafka, but has no effect");
+    let alter = ["topic", "alter", "tuned", "--config", "segment.jitter.ms=1s"];
+    told(&dev.run(&alter, b""), "segment.jitter.ms is accepted as in Kafka, but has no effect");
+    let described = text(dev.ok(&["topic", "describe", "tuned"], b""));
+    assert!(described.contains("true (no effect)"), "{described}");
+    assert!(!described.contains("segment.index.bytes"), "{described}");
+    let tiered = ["topic", "alter", "tuned", "--config", "remote.storage.enable=true"];
+    refused(&dev.run(&tiered, b""), "there is no tiered storage");
+}
+
+#[test]
 fn input_is_read_however_it_was_saved() {
     let dev = Dev::start(TempDir::new().expect("a directory"));
     dev.ok(&["topic", "create", "people", "--config", "cleanup.policy=compact, delete"], b"");
