@@ -184,6 +184,68 @@ async fn quotas_and_options_are_set() -> anyhow::Result<()> {
     Ok(())
 }
 
+/// As Terraform and MirrorMaker do: they set or delete every option, and read the result back.
+#[tokio::test]
+async fn every_described_option_can_be_set_and_deleted() -> anyhow::Result<()> {
+    let (_cluster, mut nodes) = cluster().await?;
+    create(&mut nodes, &[&[1]]).await?;
+    let node = &mut nodes[0];
+    let defaults = topic_options(node).await?;
+    let find = |name: &str| defaults.iter().find(|one| one.name == name).expect("described");
+    assert_eq!(defaults.len(), 38, "Kafka's options and `durability`");
+    assert_eq!(find("min.insync.replicas").value.as_deref(), Some("1"));
+    let documentation = find("preallocate").documentation.as_deref();
+    assert!(documentation.is_some_and(|text| text.starts_with("Has no effect")));
+
+    // SET makes the topic the source, and DELETE the default.
+    for (config_operation, config_source) in [(0, 1), (1, 5)] {
+        let change = |one: &Config| IncrementalConfig {
+            name: one.name.clone(),
+            config_operation,
+            value: one.value.clone(),
+        };
+        let configs = defaults.iter().map(change).collect();
+        let resource_name = TOPIC.to_owned();
+        let resources = vec![IncrementalResource { resource_type: 2, resource_name, configs }];
+        let alter = IncrementalAlterConfigsRequest { resources, validate_only: false };
+        let altered = node.ask(1, &alter).await?;
+        assert_eq!(altered.responses[0].error_code, ErrorCode::None, "{altered:?}");
+        let expected: Vec<_> =
+            defaults.iter().map(|one| Config { config_source, ..one.clone() }).collect();
+        assert_eq!(topic_options(node).await?, expected);
+    }
+    Ok(())
+}
+
+async fn topic_options(node: &mut Connection) -> anyhow::Result<Vec<Config>> {
+    let resource_name = TOPIC.to_owned();
+    let resource = DescribedResource { resource_type: 2, resource_name, configuration_keys: None };
+    let describe = DescribeConfigsRequest {
+        resources: vec![resource],
+        include_synonyms: false,
+        include_documentation: true,
+    };
+    Ok(node.ask(4, &describe).await?.results.remove(0).configs)
+}
+
+/// Clients send this request to any one node, whichever coordinates the group.
+#[tokio::test]
+async fn every_node_lists_all_config_resources() -> anyhow::Result<()> {
+    let (_cluster, mut nodes) = cluster().await?;
+    create(&mut nodes, &[&[1, 2], &[1, 2]]).await?;
+    commit(&mut nodes).await?;
+    for node in &mut nodes {
+        let list = ListConfigResourcesRequest { resource_types: vec![2, 4, 16, 32] };
+        let listed = node.ask(1, &list).await?.config_resources;
+        let mut found: Vec<_> =
+            listed.iter().map(|one| (one.resource_type, one.resource_name.as_str())).collect();
+        found.retain(|(_, name)| !name.starts_with("__"));
+        assert_eq!(found, [(2, TOPIC), (4, "1"), (4, "2"), (4, "3"), (32, "g")]);
+        assert_eq!(node.ask(0, &list).await?, ListConfigResourcesResponse::default());
+    }
+    Ok(())
+}
+
 /// As a consumer with `group.protocol=consumer` does when it is closed.
 #[tokio::test]
 async fn a_member_leaves_without_a_subscription() -> anyhow::Result<()> {

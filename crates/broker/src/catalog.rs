@@ -2,7 +2,7 @@
 
 use ottla_metadata::image::Image;
 pub use ottla_metadata::image::{Broker as NodeInfo, Partition, Topic};
-use ottla_metadata::records::FeatureLevel;
+use ottla_metadata::records::{FeatureLevel, OptionEntry};
 use ottla_proto::{NodeId, PartitionId, STANDARD_BATCH_BYTES, TopicId};
 use std::sync::Arc;
 use tokio::sync::watch;
@@ -30,6 +30,10 @@ impl Catalog {
     pub fn is_oversized(&self, topic: &str, bytes: usize) -> bool {
         bytes > STANDARD_BATCH_BYTES
             && self.max_message_bytes(topic).is_none_or(|limit| bytes > limit)
+    }
+
+    pub fn describe_options(&self, topic: &Topic) -> Vec<OptionEntry> {
+        self.0.describe_options(topic)
     }
 
     /// The id of a partition that exists.

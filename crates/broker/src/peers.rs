@@ -28,6 +28,8 @@ peers! {
     list_offsets(v1::ListOffsetsRequest) -> v1::ListOffsetsResponse;
     fetch_offsets(v1::FetchOffsetsRequest) -> v1::FetchOffsetsResponse;
     mirror(internal::MirrorRequest) -> internal::MirrorResponse;
+    list_groups(v1::ListGroupsRequest) -> v1::ListGroupsResponse;
+    list_share_groups(v1::ListShareGroupsRequest) -> v1::ListShareGroupsResponse;
     coordinate(internal::CoordinateRequest) -> internal::CoordinateResponse;
     write_marker(internal::WriteMarkerRequest) -> internal::WriteMarkerResponse;
     share(internal::ShareRequest) -> internal::ShareResponse;

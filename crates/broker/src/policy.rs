@@ -67,6 +67,7 @@ policies! { op =>
     // Configuration
     DescribeTopicConfig: P::topic(DescribeConfigs, &op.name), not_audited;
     DescribeNodeConfig: P::cluster(DescribeConfigs), not_audited;
+    ListConfigResources: P::cluster(DescribeConfigs), not_audited;
     DescribeQuotas: P::cluster(DescribeConfigs), not_audited;
     v1::AlterTopicConfigRequest: change_topic(Operation::AlterConfigs, &op.name), audited;
     v1::AlterConfigRequest: P::cluster(Operation::AlterConfigs), audited;

@@ -9,6 +9,7 @@ use ottla_proto::internal::v1::share_coordinator_service_client::ShareCoordinato
 use ottla_proto::internal::v1::transaction_service_client::TransactionServiceClient;
 use ottla_proto::v1::group_service_client::GroupServiceClient;
 use ottla_proto::v1::log_service_client::LogServiceClient;
+use ottla_proto::v1::share_group_service_client::ShareGroupServiceClient;
 use ottla_proto::{ApiError, Leader, NodeId, service_client, v1};
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
@@ -77,6 +78,8 @@ calls! {
     LogServiceClient::list_offsets(v1::ListOffsetsRequest) -> v1::ListOffsetsResponse;
     GroupServiceClient::fetch_offsets(v1::FetchOffsetsRequest) -> v1::FetchOffsetsResponse;
     MirrorNodeServiceClient::mirror(internal::MirrorRequest) -> internal::MirrorResponse;
+    GroupServiceClient::list_groups(v1::ListGroupsRequest) -> v1::ListGroupsResponse;
+    ShareGroupServiceClient::list_share_groups(v1::ListShareGroupsRequest) -> v1::ListShareGroupsResponse;
     TransactionServiceClient::coordinate(internal::CoordinateRequest) -> internal::CoordinateResponse;
     TransactionServiceClient::write_marker(internal::WriteMarkerRequest) -> internal::WriteMarkerResponse;
     ShareCoordinatorServiceClient::share(internal::ShareRequest) -> internal::ShareResponse;

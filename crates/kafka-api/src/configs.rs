@@ -1,23 +1,17 @@
 //! The config admin APIs for topics and nodes.
 
 use super::errors::code_and_message;
-use super::options::{
-    FIXED_OPTIONS, broker_name, from_broker_name, is_fixed, is_ignored, kind, type_of,
-};
+use super::options::{UNMAPPED_THROTTLES, broker_name, from_broker_name, kind, type_of};
+use super::resources::{BROKER, BROKER_LOGGER, CLIENT_METRICS, TOPIC};
 use super::{Handler, repeated, split_duplicates, unique};
-use ottla_broker::Topic;
 use ottla_broker::admin::{
     AlterConfigs, ConfigEdit, ConfigTarget, DEFAULT_REPLICATION_FACTOR, DescribeNodeConfig,
-    DescribeTopicConfig, TopicSource,
+    DescribeTopicConfig, OptionEntry, TopicSource,
 };
 use ottla_kafka::messages::*;
 use ottla_proto::v1;
 use ottla_proto::{ApiError, NodeId};
 use std::collections::BTreeMap;
-
-/// Kafka's resource type codes.
-const TOPIC: i8 = 2;
-const BROKER: i8 = 4;
 
 /// Kafka's config source codes.
 mod source {
@@ -56,6 +50,9 @@ impl Handler {
             if let Some(keys) = keys.filter(|keys| !keys.is_empty()) {
                 configs.retain(|config| keys.contains(&config.name));
             }
+            if !request.include_documentation {
+                configs.iter_mut().for_each(|config| config.documentation = None);
+            }
             let (error_code, error_message) = code_and_message(error);
             results.push(ResourceConfigs {
                 error_code,
@@ -74,11 +71,15 @@ impl Handler {
         name: &str,
         with_synonyms: bool,
     ) -> Result<Vec<Config>, ApiError> {
+        if matches!(kind, BROKER_LOGGER | CLIENT_METRICS) {
+            // They have no options, but need the same permission as those of a broker.
+            return self.broker_configs(None).await.map(|_| Vec::new());
+        }
         let (mut configs, defaults) = match target(kind, name)? {
             ConfigTarget::Topic(name) => {
-                let (topic, defaults) =
+                let (options, defaults) =
                     self.call(DescribeTopicConfig { name, with_defaults: with_synonyms }).await?;
-                (topic_configs(&topic), defaults)
+                (topic_configs(options), defaults)
             }
             ConfigTarget::Node(node) => (self.broker_configs(node).await?, Vec::new()),
         };
@@ -168,11 +169,12 @@ impl Handler {
     }
 }
 
-pub(super) fn topic_configs(topic: &Topic) -> Vec<Config> {
-    let config = |(name, value, source): (&str, String, TopicSource)| Config {
-        config_type: type_of(name, Some(&value)),
-        name: name.to_owned(),
+pub(super) fn topic_configs(options: Vec<OptionEntry>) -> Vec<Config> {
+    let config = |OptionEntry { info, value, source, .. }: OptionEntry| Config {
+        config_type: type_of(info.name, Some(&value)),
+        name: info.name.to_owned(),
         value: Some(value),
+        documentation: Some(info.what.to_owned()),
         config_source: match source {
             TopicSource::Topic => source::TOPIC,
             TopicSource::Cluster => source::CLUSTER,
@@ -180,14 +182,17 @@ pub(super) fn topic_configs(topic: &Topic) -> Vec<Config> {
         },
         ..Config::default()
     };
-    let fixed = FIXED_OPTIONS.map(|(name, value)| (name, value.to_owned(), TopicSource::Default));
-    topic.config.entries().chain(fixed).map(config).collect()
+    options.into_iter().map(config).collect()
 }
 
 fn target(kind: i8, name: &str) -> Result<ConfigTarget, ApiError> {
     match kind {
         TOPIC => Ok(ConfigTarget::Topic(name.to_owned())),
         BROKER => node(name).map(ConfigTarget::Node),
+        BROKER_LOGGER => {
+            Err(ApiError::invalid("loggers cannot be changed: set the broker option log_level"))
+        }
+        CLIENT_METRICS => Err(ApiError::invalid("client metrics (KIP-714) are not supported")),
         _ => Err(ApiError::invalid("only topics and brokers have options")),
     }
 }
@@ -210,6 +215,7 @@ fn broker_config(option: v1::ConfigOption) -> Config {
         },
         config_type: type_of(&option.name, option.value.as_deref()),
         read_only: !option.dynamic,
+        documentation: option.no_effect.then(|| "Has no effect.".to_owned()),
         name: broker_name(&option.name).to_owned(),
         value: option.value,
         ..Config::default()
@@ -228,7 +234,7 @@ fn set_synonyms(config: &mut Config, defaults: &[v1::ConfigOption]) {
     config.synonyms = [effective].into_iter().chain(default).map(synonym).collect();
 }
 
-/// Translates changes to Ottla's option names, and drops those that have no effect.
+/// Translates changes to Ottla's option names, and drops throttles without a counterpart.
 fn edits(
     target: &ConfigTarget,
     configs: Vec<IncrementalConfig>,
@@ -239,7 +245,7 @@ fn edits(
     }
     let mut edits = BTreeMap::new();
     for IncrementalConfig { name, config_operation, value } in
-        configs.into_iter().filter(|config| !is_ignored(&config.name))
+        configs.into_iter().filter(|config| !UNMAPPED_THROTTLES.contains(&config.name.as_str()))
     {
         let edit = match (config_operation, value) {
             (SET, Some(value)) => ConfigEdit::Set(value),
@@ -251,14 +257,11 @@ fn edits(
                 return Err(ApiError::invalid(message));
             }
         };
-        match (target, &edit) {
-            (ConfigTarget::Node(_), _) => {
-                _ = edits.insert(from_broker_name(&name).to_owned(), edit)
-            }
-            (_, ConfigEdit::Set(value)) if is_fixed(&name, value)? => {}
-            (_, ConfigEdit::Delete) if FIXED_OPTIONS.iter().any(|(fixed, _)| *fixed == name) => {}
-            _ => _ = edits.insert(name, edit),
-        }
+        let name = match target {
+            ConfigTarget::Node(_) => from_broker_name(&name).to_owned(),
+            _ => name,
+        };
+        edits.insert(name, edit);
     }
     Ok(edits)
 }

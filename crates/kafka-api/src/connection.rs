@@ -344,6 +344,7 @@ impl Client {
             OffsetForLeaderEpochRequest => end_of_epochs, METADATA;
             OffsetDeleteRequest => delete_offsets, GROUP;
             DescribeConfigsRequest => describe_configs, ADMIN;
+            ListConfigResourcesRequest => list_config_resources, ADMIN;
             CreatePartitionsRequest => create_partitions, ADMIN;
             DeleteGroupsRequest => delete_groups, GROUP;
             AlterConfigsRequest => replace_configs, ADMIN;

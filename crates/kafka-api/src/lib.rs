@@ -22,6 +22,7 @@ mod options;
 mod produce;
 mod quotas;
 mod replicas;
+mod resources;
 mod responses;
 mod sasl;
 mod sequences;

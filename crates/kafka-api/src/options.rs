@@ -4,9 +4,6 @@
 //! different names in Kafka's brokers, which tools rely on. Options that Kafka lacks keep their
 //! name.
 
-use ottla_proto::ApiError;
-use ottla_proto::v1::ErrorReason as R;
-
 /// Kafka's config type codes.
 pub(super) mod kind {
     pub(in super::super) const BOOLEAN: i8 = 1;
@@ -21,53 +18,61 @@ pub(super) mod kind {
 const OPTIONS: &[(&str, &str, i8)] = &[
     ("auto_create_topics", "auto.create.topics.enable", kind::BOOLEAN),
     ("cleanup.policy", "log.cleanup.policy", kind::LIST),
+    ("compression.gzip.level", "compression.gzip.level", kind::INT),
+    ("compression.lz4.level", "compression.lz4.level", kind::INT),
+    ("compression.zstd.level", "compression.zstd.level", kind::INT),
     ("data_dir", "log.dirs", kind::STRING),
     ("delete.retention.ms", "log.cleaner.delete.retention.ms", kind::LONG),
+    ("file.delete.delay.ms", "log.segment.delete.delay.ms", kind::LONG),
     ("flush.messages", "log.flush.interval.messages", kind::LONG),
     ("flush.ms", "log.flush.interval.ms", kind::LONG),
+    (
+        "follower.replication.throttled.replicas",
+        "follower.replication.throttled.replicas",
+        kind::LIST,
+    ),
     ("index.interval.bytes", "log.index.interval.bytes", kind::INT),
+    ("leader.replication.throttled.replicas", "leader.replication.throttled.replicas", kind::LIST),
+    ("local.retention.bytes", "log.local.retention.bytes", kind::LONG),
+    ("local.retention.ms", "log.local.retention.ms", kind::LONG),
     ("log_cleaner_backoff_ms", "log.cleaner.backoff.ms", kind::LONG),
     ("log_cleaner_bytes_per_second", "log.cleaner.io.max.bytes.per.second", kind::DOUBLE),
     ("log_cleaner_key_map_bytes", "log.cleaner.dedupe.buffer.size", kind::LONG),
     ("log_flush_check_ms", "log.flush.scheduler.interval.ms", kind::LONG),
     ("log_retention_check_ms", "log.retention.check.interval.ms", kind::LONG),
     ("max.compaction.lag.ms", "log.cleaner.max.compaction.lag.ms", kind::LONG),
+    ("max.decompressed.message.bytes", "max.decompressed.message.bytes", kind::INT),
     ("max.message.bytes", "message.max.bytes", kind::INT),
+    ("message.downconversion.enable", "log.message.downconversion.enable", kind::BOOLEAN),
+    ("message.format.version", "log.message.format.version", kind::STRING),
     ("message.timestamp.after.max.ms", "log.message.timestamp.after.max.ms", kind::LONG),
     ("message.timestamp.before.max.ms", "log.message.timestamp.before.max.ms", kind::LONG),
+    ("message.timestamp.difference.max.ms", "log.message.timestamp.difference.max.ms", kind::LONG),
     ("message.timestamp.type", "log.message.timestamp.type", kind::STRING),
     ("min.cleanable.dirty.ratio", "log.cleaner.min.cleanable.ratio", kind::DOUBLE),
     ("min.compaction.lag.ms", "log.cleaner.min.compaction.lag.ms", kind::LONG),
     ("min.insync.replicas", "min.insync.replicas", kind::INT),
     ("node_id", "node.id", kind::INT),
     ("num_partitions", "num.partitions", kind::INT),
+    ("preallocate", "log.preallocate", kind::BOOLEAN),
     ("rack", "broker.rack", kind::STRING),
     ("reassignment_bytes_per_second", "leader.replication.throttled.rate", kind::LONG),
+    ("remote.copy.lag.bytes", "log.remote.copy.lag.bytes", kind::LONG),
+    ("remote.copy.lag.ms", "log.remote.copy.lag.ms", kind::LONG),
     ("replica_lag_max_ms", "replica.lag.time.max.ms", kind::LONG),
     ("retention.bytes", "log.retention.bytes", kind::LONG),
     ("retention.ms", "log.retention.ms", kind::LONG),
     ("segment.bytes", "log.segment.bytes", kind::INT),
+    ("segment.index.bytes", "log.index.size.max.bytes", kind::INT),
+    ("segment.jitter.ms", "log.roll.jitter.ms", kind::LONG),
     ("segment.ms", "log.roll.ms", kind::LONG),
     ("unclean.leader.election.enable", "unclean.leader.election.enable", kind::BOOLEAN),
 ];
 
-/// Kafka topic options with a fixed value. Clients may set them to that value.
-pub(super) const FIXED_OPTIONS: [(&str, &str); 3] =
-    [("preallocate", "false"), ("remote.storage.enable", "false"), ("segment.jitter.ms", "0")];
-
-/// Other throttles that Kafka's tools set and delete around a reassignment. Ottla throttles only on
-/// the leader, for every replica that a reassignment adds.
-const THROTTLES: [&str; 4] = [
-    "follower.replication.throttled.rate",
-    "follower.replication.throttled.replicas",
-    "leader.replication.throttled.replicas",
-    "replica.alter.log.dirs.io.max.bytes.per.second",
-];
-
-/// Whether an option is accepted but has no effect.
-pub(super) fn is_ignored(name: &str) -> bool {
-    THROTTLES.contains(&name)
-}
+/// Broker throttles that Kafka's tools set and delete around a reassignment. They have no
+/// counterpart: Ottla throttles only on the leader.
+pub(super) const UNMAPPED_THROTTLES: [&str; 2] =
+    ["follower.replication.throttled.rate", "replica.alter.log.dirs.io.max.bytes.per.second"];
 
 /// Maps Ottla's name to Kafka's broker name.
 pub(super) fn broker_name(name: &str) -> &str {
@@ -90,28 +95,17 @@ pub(super) fn type_of(name: &str, value: Option<&str>) -> i8 {
     }
 }
 
-/// Whether an option has a fixed value. Fails if `value` differs from it.
-pub(super) fn is_fixed(name: &str, value: &str) -> Result<bool, ApiError> {
-    let Some((_, only)) = FIXED_OPTIONS.iter().find(|(fixed, _)| *fixed == name) else {
-        return Ok(false);
-    };
-    if *only == value {
-        return Ok(true);
-    }
-    let message = format!("{name} is {only} for all topics, and cannot be `{value}`");
-    Err(ApiError::new(R::InvalidConfig, message))
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
-    use ottla_broker::admin::{node_option, topic_options};
+    use ottla_broker::admin::{ignored_option, node_option, topic_options};
 
     #[test]
     fn names_round_trip() {
         let topics: Vec<_> = topic_options().iter().map(|info| info.name).collect();
         for (ours, theirs, _) in OPTIONS {
-            assert!(topics.contains(ours) || node_option(ours).is_some(), "there is no {ours}");
+            let is_of_topics = topics.contains(ours) || ignored_option(ours).is_some();
+            assert!(is_of_topics || node_option(ours).is_some(), "there is no {ours}");
             assert_eq!((broker_name(ours), from_broker_name(theirs)), (*theirs, *ours));
         }
         assert_eq!(from_broker_name("hot_tail_bytes"), "hot_tail_bytes");

@@ -2,7 +2,6 @@
 
 use super::configs::topic_configs;
 use super::errors::{code_and_message, failed};
-use super::options::is_fixed;
 use super::{Handler, deadline, partition_index, repeated, split_duplicates};
 use ottla_access::{Operation, Resource};
 use ottla_broker::admin::DeleteTopicById;
@@ -52,9 +51,7 @@ impl Handler {
             let value = value.ok_or_else(|| {
                 ApiError::new(R::InvalidConfig, format!("{name} is null, expected a value"))
             })?;
-            if !is_fixed(&name, &value)? {
-                configs.insert(name, value);
-            }
+            configs.insert(name, value);
         }
         let create = v1::CreateTopicRequest {
             partitions: number(topic.num_partitions, R::InvalidPartitions, "partitions")?,
@@ -77,12 +74,9 @@ impl Handler {
             return Ok(CreatedTopic { topic_id, configs, name: topic.name, ..Default::default() });
         }
         // With `validate_only` the topic does not exist, and has no configs.
-        let configs = self
-            .broker
-            .catalog()
-            .topic(&topic.name)
-            .map(|topic| topic_configs(topic))
-            .unwrap_or_default();
+        let catalog = self.broker.catalog();
+        let options = catalog.topic(&topic.name).map(|topic| catalog.describe_options(topic));
+        let configs = topic_configs(options.unwrap_or_default());
         let replicas = topic.partitions.first().map_or(0, |partition| partition.replicas.len());
         Ok(CreatedTopic {
             topic_id,

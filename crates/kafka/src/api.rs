@@ -148,6 +148,7 @@ offered! {
         ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse;
     69 "ConsumerGroupDescribe" 0..=1, 0 =>
         ConsumerGroupDescribeRequest, ConsumerGroupDescribeResponse;
+    74 "ListConfigResources" 0..=1, 0 => ListConfigResourcesRequest, ListConfigResourcesResponse;
     76 "ShareGroupHeartbeat" 1..=1, 0 => ShareGroupHeartbeatRequest, ShareGroupHeartbeatResponse;
     77 "ShareGroupDescribe" 1..=1, 0 => ShareGroupDescribeRequest, ShareGroupDescribeResponse;
     78 "ShareFetch" 1..=2, 0 => ShareFetchRequest, ShareFetchResponse;

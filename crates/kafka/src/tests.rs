@@ -217,6 +217,7 @@ same_as_theirs! {
     ListTransactionsRequest, ListTransactionsResponse;
     ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse;
     ConsumerGroupDescribeRequest, ConsumerGroupDescribeResponse;
+    ListConfigResourcesRequest, ListConfigResourcesResponse;
     ShareGroupHeartbeatRequest, ShareGroupHeartbeatResponse;
     ShareGroupDescribeRequest, ShareGroupDescribeResponse;
     ShareFetchRequest, ShareFetchResponse;

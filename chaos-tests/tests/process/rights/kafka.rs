@@ -131,6 +131,7 @@ async fn every_kafka_request_needs_its_right() -> anyhow::Result<()> {
     let resource = IncrementalResource { resource_type: 2, resource_name: name(), configs: vec![] };
     let alter = IncrementalAlterConfigsRequest { resources: vec![resource], validate_only: true };
     callers.ask(alter, topic(O::AlterConfigs)).await?;
+    callers.ask(ListConfigResourcesRequest::default(), cluster(O::DescribeConfigs)).await?;
 
     let coordinator_keys = vec![name()];
     let find = FindCoordinatorRequest { coordinator_keys, ..Default::default() };

@@ -7,7 +7,9 @@ use crate::quotas::{ClientQuotas, Quota};
 use crate::{Broker, Topic};
 use ottla_metadata::controller::Precondition;
 use ottla_metadata::image::Image;
-use ottla_metadata::records::{ConfigResource, TopicSource};
+use ottla_metadata::records::{
+    ConfigResource, FeatureLevel, OptionEntry, TopicSource, ignored_option,
+};
 use ottla_proto::v1::{self, ConfigSource, ErrorReason};
 use ottla_proto::{ApiError, NodeId};
 use std::collections::{BTreeMap, HashMap};
@@ -49,13 +51,52 @@ pub struct DescribeTopicConfig {
 }
 
 impl Operation for DescribeTopicConfig {
-    type Response = (Arc<Topic>, Vec<v1::ConfigOption>);
+    type Response = (Vec<OptionEntry>, Vec<v1::ConfigOption>);
 
     async fn execute(self, Call { broker, .. }: Call<'_>) -> Result<Self::Response, ApiError> {
         let image = broker.metadata.image();
         let defaults = if self.with_defaults { settings::of_cluster(&image) } else { Vec::new() };
-        Ok((Arc::clone(find_topic(&image, &self.name)?), defaults))
+        Ok((image.describe_options(find_topic(&image, &self.name)?), defaults))
     }
+}
+
+impl Operation for v1::AlterTopicConfigRequest {
+    type Response = v1::AlterTopicConfigResponse;
+
+    async fn execute(mut self, call: Call<'_>) -> Result<Self::Response, ApiError> {
+        discard_unstorable(call, &mut self.set, &mut self.unset).await?;
+        call.broker.metadata.administer(self, call.deadline).await
+    }
+}
+
+impl Operation for v1::AlterConfigRequest {
+    type Response = v1::AlterConfigResponse;
+
+    async fn execute(mut self, call: Call<'_>) -> Result<Self::Response, ApiError> {
+        discard_unstorable(call, &mut self.set, &mut self.unset).await?;
+        call.broker.metadata.administer(self, call.deadline).await
+    }
+}
+
+/// Removes the discardable changes to options without effect, if the feature level does not allow
+/// storing them. The controller cannot do this: it may run a release that rejects these options.
+pub(super) async fn discard_unstorable(
+    call: Call<'_>,
+    set: &mut HashMap<String, String>,
+    unset: &mut Vec<String>,
+) -> Result<(), ApiError> {
+    let metadata = &call.broker.metadata;
+    if metadata.image().feature_level >= FeatureLevel::KAFKA_OPTIONS
+        || set.keys().chain(unset.iter()).all(|name| ignored_option(name).is_none())
+    {
+        return Ok(());
+    }
+    // This node may not have seen the upgrade yet.
+    if metadata.current_image(call.deadline).await?.feature_level < FeatureLevel::KAFKA_OPTIONS {
+        set.retain(|name, value| !ignored_option(name).is_some_and(|it| it.is_discardable(value)));
+        unset.retain(|name| ignored_option(name).is_none());
+    }
+    Ok(())
 }
 
 pub enum ConfigTarget {
@@ -144,12 +185,10 @@ fn current_values(
     let image = broker.metadata.image();
     Ok(match target {
         ConfigTarget::Topic(name) => {
-            let entries = find_topic(&image, name)?.config.entries();
-            entries
-                .map(|(name, value, source)| {
-                    (name.to_owned(), (value, source == TopicSource::Topic))
-                })
-                .collect()
+            let entry = |one: OptionEntry| {
+                (one.info.name.to_owned(), (one.value, one.source == TopicSource::Topic))
+            };
+            image.describe_options(find_topic(&image, name)?).into_iter().map(entry).collect()
         }
         ConfigTarget::Node(node) => {
             let own = if node.is_some() { ConfigSource::Node } else { ConfigSource::Cluster };

@@ -6,6 +6,7 @@ mod cluster;
 mod configs;
 mod metadata;
 mod reassignments;
+mod resources;
 mod settings;
 mod topics;
 
@@ -19,8 +20,11 @@ pub use configs::{
 pub use metadata::MetadataWatch;
 pub use ottla_metadata::access_wire::acl_to_wire;
 pub use ottla_metadata::controller::{DEFAULT_REPLICATION_FACTOR, check_topic_name};
-pub use ottla_metadata::records::{TopicSource, node_option, topic_options};
+pub use ottla_metadata::records::{
+    OptionEntry, TopicSource, ignored_option, node_option, topic_options,
+};
 pub use reassignments::ListAssignments;
+pub use resources::{ConfigResources, ListConfigResources};
 pub use settings::NodeSettings;
 pub use topics::{DeleteTopicById, FindTopic, ListVisibleTopics, TopicRef};
 
@@ -43,8 +47,8 @@ macro_rules! controller_operations {
 }
 
 controller_operations! {
-    DeleteTopicRequest AlterTopicConfigRequest CreatePartitionsRequest ElectLeaderRequest
+    DeleteTopicRequest CreatePartitionsRequest ElectLeaderRequest
     ReassignPartitionsRequest CancelReassignmentsRequest DescribeQuorumRequest AddVoterRequest
-    RemoveNodeRequest ReplaceDiskRequest DrainNodeRequest UpgradeFeaturesRequest AlterConfigRequest
+    RemoveNodeRequest ReplaceDiskRequest DrainNodeRequest UpgradeFeaturesRequest
     AlterUserRequest DeleteUserRequest AlterAclsRequest
 }

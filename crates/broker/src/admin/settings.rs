@@ -3,7 +3,7 @@
 use ottla_metadata::controller::unknown_node;
 use ottla_metadata::image::Image;
 use ottla_metadata::records::{
-    ConfigResource, NodeOption, OptionInfo, TopicSource, node_options, topic_options,
+    ConfigResource, NodeOption, OptionEntry, OptionInfo, TopicSource, node_options,
 };
 use ottla_proto::v1::ConfigSource as S;
 use ottla_proto::{ApiError, NodeId, v1};
@@ -64,10 +64,11 @@ pub(super) fn of_cluster(image: &Image) -> Vec<v1::ConfigOption> {
         let effective = set.unwrap_or_else(|| (info.default.clone(), S::Default));
         options.push(to_option(info, effective));
     }
-    for (info, (_, value, source)) in topic_options().into_iter().zip(settings.topics.entries()) {
+    for entry in settings.topics.describe(None).into_iter().filter(OptionEntry::is_relevant) {
+        let OptionEntry { info, value, source, no_effect } = entry;
         // These entries report cluster-wide values as `Topic`.
         let source = if source == TopicSource::Default { S::Default } else { S::Cluster };
-        options.push(to_option(info, (Some(value), source)));
+        options.push(v1::ConfigOption { no_effect, ..to_option(info, (Some(value), source)) });
     }
     sorted(options)
 }
@@ -80,6 +81,7 @@ fn to_option(info: OptionInfo, (value, source): (Option<String>, S)) -> v1::Conf
         dynamic: info.dynamic,
         unit: info.unit.to_owned(),
         takes: info.takes,
+        no_effect: false,
     }
 }
 

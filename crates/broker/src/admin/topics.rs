@@ -1,5 +1,6 @@
 //! Creates, finds, describes and deletes topics.
 
+use super::configs::discard_unstorable;
 use super::metadata::describe;
 use super::unknown_topic;
 use crate::auth::Permission;
@@ -8,7 +9,7 @@ use crate::{Catalog, Topic};
 use ottla_access::{Operation::Describe, Resource};
 use ottla_metadata::controller::Precondition;
 use ottla_metadata::image::Image;
-use ottla_metadata::records::{OptionInfo, TopicSource, topic_options};
+use ottla_metadata::records::{OptionEntry, TopicSource};
 use ottla_proto::v1::{self, ErrorReason as R, topic_option::Source};
 use ottla_proto::{ApiError, TopicId, is_internal_topic};
 use std::sync::Arc;
@@ -21,10 +22,9 @@ const LEADERS_TIMEOUT: Duration = Duration::from_secs(5);
 impl Operation for v1::CreateTopicRequest {
     type Response = v1::CreateTopicResponse;
 
-    async fn execute(
-        mut self,
-        Call { broker, deadline, .. }: Call<'_>,
-    ) -> Result<Self::Response, ApiError> {
+    async fn execute(mut self, call: Call<'_>) -> Result<Self::Response, ApiError> {
+        let Call { broker, deadline, .. } = call;
+        discard_unstorable(call, &mut self.configs, &mut Vec::new()).await?;
         if self.partitions == 0 && self.assignments.is_empty() {
             self.partitions = (broker.settings.num_partitions)(&broker.metadata.image());
         }
@@ -80,24 +80,26 @@ impl Operation for v1::DescribeTopicRequest {
     async fn execute(self, call: Call<'_>) -> Result<Self::Response, ApiError> {
         let image = call.broker.image(self.local, call.deadline).await?;
         let topic = image.topic_by_name(&self.name).ok_or_else(|| unknown_topic(&self.name))?;
-        let option = |(info, (name, value, source)): (OptionInfo, (&str, String, TopicSource))| {
+        let option = |OptionEntry { info, value, source, no_effect }: OptionEntry| {
             let source = match source {
                 TopicSource::Topic => Source::Topic,
                 TopicSource::Cluster => Source::Cluster,
                 TopicSource::Default => Source::Default,
             };
             v1::TopicOption {
-                name: name.to_owned(),
+                name: info.name.to_owned(),
                 value,
                 source: source.into(),
                 about: info.what.to_owned(),
                 takes: info.takes,
+                no_effect,
             }
         };
+        let options = image.describe_options(topic).into_iter().filter(OptionEntry::is_relevant);
         Ok(v1::DescribeTopicResponse {
             header: call.broker.header(),
             topic: Some(describe(&image, topic)),
-            options: topic_options().into_iter().zip(topic.config.entries()).map(option).collect(),
+            options: options.map(option).collect(),
         })
     }
 }

@@ -66,6 +66,20 @@ structures! {
         resource_name: String,
     }
 
+    ListConfigResourcesRequest {
+        /// Empty: all. Version 0 lists only client metrics subscriptions.
+        resource_types: Vec<i8> [1..],
+    }
+    ListConfigResourcesResponse {
+        throttle_time_ms: i32,
+        error_code: ErrorCode,
+        config_resources: Vec<ListedConfigResource>,
+    }
+    ListedConfigResource {
+        resource_name: String,
+        resource_type: i8 [1..] = 16,
+    }
+
     IncrementalAlterConfigsRequest {
         resources: Vec<IncrementalResource>,
         validate_only: bool,

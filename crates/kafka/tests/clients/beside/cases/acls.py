@@ -278,6 +278,8 @@ TABLE = [
         lambda t: describe_configs(t, BROKER)),
     Row("DescribeConfigs of a group", "DescribeConfigs group", F.offsets,
         lambda t: describe_configs(t, GROUP), lowest=4),
+    Row("ListConfigResources", "DescribeConfigs cluster", None,
+        lambda t: {"ResourceTypes": [BROKER]}, lowest=1),
     Row("AlterConfigs", "AlterConfigs topic", F.topics,
         lambda t: alter_configs(t, TOPIC, "retention.ms", "-1")),
     Row("AlterConfigs of a broker", "AlterConfigs cluster", None, alter_broker),

@@ -5,6 +5,7 @@ from typing import Any
 from ..peer import HIGHEST, Peer, case
 
 TOPIC, BROKER = 2, 4
+BROKER_LOGGER, CLIENT_METRICS = 8, 16
 
 SET, DELETE, APPEND, SUBTRACT = range(4)
 
@@ -108,6 +109,82 @@ def change_options(peer: Peer, version: int) -> None:
     request = {"Resources": [single, single], "ValidateOnly": False}
     peer.ask("a topic twice", "IncrementalAlterConfigs", version, **request)
     look(peer, topic, "in the end")
+
+
+@case("IncrementalAlterConfigs", lowest=1)
+def set_and_delete_kafka_defaults(peer: Peer, version: int) -> None:
+    """The requests with which MirrorMaker synchronizes a topic's options."""
+    topic = peer.topic()
+    resource = {"ResourceType": TOPIC, "ResourceName": topic}
+    describe = {"Resources": [resource | {"ConfigurationKeys": None}]}
+    described = peer.quietly("DescribeConfigs", HIGHEST, **describe)["Results"][0]["Configs"]
+    defaults = {one["Name"]: one["Value"] for one in described if one["Name"] != "durability"}
+    defaults["max.message.bytes"] = "1048588"
+
+    def change(step: str, operation: int) -> None:
+        configs = [
+            {"Name": name, "ConfigOperation": operation, "Value": value}
+            for name, value in defaults.items()
+        ]
+        peer.ask(
+            step, "IncrementalAlterConfigs", version, Resources=[resource | {"Configs": configs}]
+        )
+        peer.settle()
+        found = peer.quietly("DescribeConfigs", HIGHEST, **describe)["Results"][0]["Configs"]
+        overrides = [one for one in found if one["ConfigSource"] == 1]
+        peer.note(f"overrides after {step}", {"Configs": overrides})
+
+    change("set", SET)
+    change("delete", DELETE)
+
+
+@case("DescribeConfigs", lowest=4)
+def tuned_topic(peer: Peer, version: int) -> None:
+    options = {
+        "cleanup.policy": "",
+        "compression.zstd.level": "9",
+        "file.delete.delay.ms": "1000",
+        "leader.replication.throttled.replicas": "0:1, 1:1",
+        "preallocate": "True",
+        "segment.index.bytes": "1048576",
+        "segment.jitter.ms": "1000",
+        "unclean.leader.election.enable": "FALSE",
+    }
+    topic = peer.topic("t", 1, **options)
+    wanted = {"ResourceType": TOPIC, "ResourceName": topic, "ConfigurationKeys": list(options)}
+    peer.ask("described", "DescribeConfigs", version, Resources=[wanted])
+    for name, value in [
+        ("preallocate", "yes"),
+        ("segment.index.bytes", "3"),
+        ("leader.replication.throttled.replicas", "all"),
+        ("remote.storage.enable", "true"),
+    ]:
+        configs = [{"Name": name, "ConfigOperation": SET, "Value": value}]
+        changed = {"ResourceType": TOPIC, "ResourceName": topic, "Configs": configs}
+        peer.ask(f"{name}={value}", "IncrementalAlterConfigs", HIGHEST, Resources=[changed])
+
+
+@case("ListConfigResources")
+def list_config_resources(peer: Peer, version: int) -> None:
+    if version == 0:
+        peer.ask("client metrics", "ListConfigResources", version)
+        return
+    topic = peer.topic()
+    for step, kind in [
+        ("brokers", BROKER),
+        ("loggers", BROKER_LOGGER),
+        ("client metrics", CLIENT_METRICS),
+        ("unknown type", 77),
+    ]:
+        peer.ask(step, "ListConfigResources", version, ResourceTypes=[kind])
+    for step, kinds in [("topics", [TOPIC]), ("all types", [])]:
+        listed = peer.quietly("ListConfigResources", version, ResourceTypes=kinds)
+        # Other cases create topics and groups concurrently.
+        own = [one for one in listed["ConfigResources"] if one["ResourceName"] == topic]
+        peer.note(step, listed | {"ConfigResources": own})
+    wanted = {"ResourceType": CLIENT_METRICS, "ResourceName": "none", "ConfigurationKeys": None}
+    described = peer.quietly("DescribeConfigs", HIGHEST, Resources=[wanted])
+    peer.note("describe client metrics", {"ErrorCode": described["Results"][0]["ErrorCode"]})
 
 
 @case("IncrementalAlterConfigs", lowest=1)
