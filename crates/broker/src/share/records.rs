@@ -33,6 +33,9 @@ const LARGE_LETTER_TIMEOUT: Duration = Duration::from_secs(30);
 /// Backoff after a failed read, which usually means a leader change.
 const RETRY_BACKOFF: Duration = Duration::from_millis(50);
 
+/// Backoff while a log has not reached the start of its queue. Such a read cannot long-poll.
+const BEYOND_END_BACKOFF: Duration = Duration::from_millis(500);
+
 /// Minimum interval between warnings about failed reads.
 const WARNING_INTERVAL: Duration = Duration::from_secs(10);
 
@@ -135,9 +138,13 @@ impl JobRecords {
                 next: found.next,
                 log_start: found.log_start,
             }),
-            // Retention has deleted the offset.
+            // Retention has deleted the offset, or the queue was reset to one beyond the end.
             Err(error) if error.reason == R::OffsetOutOfRange => {
-                Ok(empty_at(self.position(id, offset).await?.next))
+                let next = self.position(id, offset).await?.next;
+                if next < offset {
+                    sleep(BEYOND_END_BACKOFF).await;
+                }
+                Ok(empty_at(next))
             }
             Err(error) => Err(error),
         }

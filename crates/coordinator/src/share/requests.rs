@@ -64,6 +64,23 @@ pub struct Subscribe {
     pub partitions: Vec<(PartitionId, Range<Offset>)>,
 }
 
+/// Makes each partition's queue start at an offset, and drops the state of its jobs. Creates the
+/// group and its queues if necessary. Writes nothing for a queue that is already in that state.
+///
+/// Fails with `GROUP_NOT_EMPTY` while the group has workers, and with `UNKNOWN_PARTITION` if the
+/// coordinator does not know a partition. Nothing is changed then.
+#[derive(Clone, Debug)]
+pub struct SetStart {
+    /// An offset may be beyond the end of its log. The queue then waits for the log to reach it.
+    pub partitions: Vec<(PartitionId, Offset)>,
+}
+
+/// Removes topics, with their queues, from a group that has no workers. Returns those that it had.
+#[derive(Clone, Debug)]
+pub struct Unsubscribe {
+    pub topics: Vec<String>,
+}
+
 /// Cancels jobs, and returns how many.
 #[derive(Clone, Copy, Debug)]
 pub struct Cancel {

@@ -10,6 +10,7 @@ mod fetch;
 mod follow_up;
 mod handlers;
 mod linger;
+mod offsets;
 mod topics;
 
 use super::clock::Clock;
@@ -63,7 +64,8 @@ pub(super) struct ShareShard {
     unwritten: BTreeSet<QueueId>,
     held_bytes: usize,
     reads: JoinSet<(QueueId, Result<Read, ApiError>)>,
-    reading: BTreeMap<QueueId, ReadFrom>,
+    /// The reads in flight. `None`: the queue was reset or removed, so the result is discarded.
+    reading: BTreeMap<QueueId, Option<ReadFrom>>,
     letters: JoinSet<DeadLetterAttempt>,
     writing: HashSet<(QueueId, Offset)>,
     linger: Linger,
@@ -248,7 +250,7 @@ impl ShareShard {
         queue_id: &QueueId,
         read: Result<Read, ApiError>,
     ) {
-        let requested = self.reading.remove(queue_id);
+        let requested = self.reading.remove(queue_id).flatten();
         let (id, partition) = queue_id;
         let Some(entry) = self.groups.get_mut(id) else { return };
         self.active.insert(id.clone());

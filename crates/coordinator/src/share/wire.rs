@@ -5,7 +5,7 @@ use super::core::records::{self, partition};
 use super::core::{AcquiredRecord, Leased, Member, Verdict};
 use super::requests::{
     Acknowledge, Acknowledgement, Acquired, Alter, Cancel, Delete, Delivery, Describe, Join, Leave,
-    Subscribe, Take,
+    SetStart, Subscribe, Take, Unsubscribe,
 };
 use super::shard::ShareShard as Shard;
 use crate::group::consumer::GroupId;
@@ -80,6 +80,15 @@ impl Coordinator for ShareCoordinator {
                 };
                 let partitions = partitions.into_iter().map(read).collect::<Result<_>>()?;
                 Subscribe { partitions }.execute(self, id, deadline).await.map(|()| None)?
+            }
+            Kind::SetStart(wire::ShareSetStart { partitions }) => {
+                let read = |one: wire::ShareStart| Ok((read_partition(one.partition)?, one.offset));
+                let partitions = partitions.into_iter().map(read).collect::<Result<_>>()?;
+                SetStart { partitions }.execute(self, id, deadline).await.map(|()| None)?
+            }
+            Kind::Unsubscribe(wire::ShareTopics { names }) => {
+                let names = Unsubscribe { topics: names }.execute(self, id, deadline).await?;
+                Some(Answer::Unsubscribed(wire::ShareTopics { names }))
             }
             Kind::Cancel(wire::ShareCancel { partition, offset, all_before }) => {
                 let partition = read_partition(partition)?;
@@ -195,6 +204,28 @@ impl Request for Subscribe {
     }
 
     answered_by!(None => Ok(()));
+}
+
+impl Request for SetStart {
+    executed_by!(ShareCoordinator::execute(Shard::set_start) -> ());
+
+    fn encode(self, id: &str, _: Instant) -> wire::ShareRequest {
+        let start = |(id, offset)| wire::ShareStart { partition: partition(id), offset };
+        let partitions = self.partitions.into_iter().map(start).collect();
+        request(id, Kind::SetStart(wire::ShareSetStart { partitions }))
+    }
+
+    answered_by!(None => Ok(()));
+}
+
+impl Request for Unsubscribe {
+    executed_by!(ShareCoordinator::execute(Shard::unsubscribe) -> Vec<String>);
+
+    fn encode(self, id: &str, _: Instant) -> wire::ShareRequest {
+        request(id, Kind::Unsubscribe(wire::ShareTopics { names: self.topics }))
+    }
+
+    answered_by!(Some(Answer::Unsubscribed(topics)) => Ok(topics.names));
 }
 
 impl Request for Cancel {

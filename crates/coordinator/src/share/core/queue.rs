@@ -230,6 +230,18 @@ impl Queue {
         numbers.into_iter().map(none).collect()
     }
 
+    /// Drops the state of all jobs, and continues at `start`. Returns the changes, which the caller
+    /// writes atomically. There are none if the stored queue is already in that state.
+    pub fn reset(&mut self, start: Offset) -> Vec<Change> {
+        let Self { options, dead_letters, .. } = *self;
+        let head = Head { end: start, dead_letters };
+        let empty =
+            Self { options, end: start, dead_letters, written: Some(head), ..Self::default() };
+        let old = std::mem::replace(self, empty);
+        let moved = (old.written != Some(head)).then_some(Change::Head(head));
+        old.forget().into_iter().chain(moved).collect()
+    }
+
     /// How many blocks are unwritten.
     #[must_use]
     pub fn changed_blocks(&self) -> usize {

@@ -47,6 +47,26 @@ fn offsets(leased: &[Leased]) -> Vec<Offset> {
 }
 
 #[test]
+fn a_reset_drops_all_job_state_and_survives_a_failover() {
+    for start in [0, 70, 90, 500] {
+        let (mut queue, mut remembered) = (queue(90), Remembered::default());
+        let lease = queue.take(1, 2, 7, 0)[0];
+        assert!(queue.cancel(600));
+        next_of(&mut queue, &mut remembered, 0);
+        // Not written yet.
+        assert!(queue.cancel(80));
+        queue.reset(start).into_iter().for_each(|change| remembered.apply(change));
+        assert_eq!(remembered, Remembered::from(start));
+        for mut queue in [next_of(&mut queue, &mut remembered, 0), queue] {
+            assert_eq!((queue.start(), queue.next(), queue.counts()), (start, start, [0; 4]));
+            assert_eq!(queue.settle(1, lease, Verdict::Accept, 0), Err(NotLeased(lease)));
+            assert_eq!(queue.reset(start), [], "a repetition writes nothing");
+        }
+    }
+    assert_eq!(empty().reset(0), [Change::Head(Head::default())], "a new queue is written");
+}
+
+#[test]
 fn each_job_goes_to_one_worker_and_its_end_is_told_once() {
     let mut queue = queue(4);
     assert_eq!(offsets(&queue.take(1, 2, 0, 0)), [0, 1]);

@@ -59,7 +59,7 @@ impl ShareShard {
                 if let Some(from) = from.filter(|_| entry.group.is_wanted(partition))
                     && !self.reading.contains_key(&queue_id)
                 {
-                    self.reading.insert(queue_id.clone(), from);
+                    self.reading.insert(queue_id.clone(), Some(from));
                     let (read, queue_id) = (self.jobs.read(partition, from), queue_id.clone());
                     self.reads.spawn(async move { (queue_id, read.await) });
                 }

@@ -84,10 +84,8 @@ impl ShareShard {
         delete: Delete,
     ) -> Result<()> {
         self.check_fence(id, None, delete.fencing_token)?;
-        let entry = self.groups.get(id).ok_or_else(|| unknown_group(id))?;
-        if entry.group.members().next().is_some() {
-            return Err(ApiError::new(R::GroupNotEmpty, format!("share group `{id}` has workers")));
-        }
+        self.groups.get(id).ok_or_else(|| unknown_group(id))?;
+        self.check_no_workers(id)?;
         self.remove_group(batch, id);
         append(batch, id, [ShareRecord::Options(None)]);
         Ok(())
@@ -108,6 +106,13 @@ impl ShareShard {
         let image = Arc::clone(&self.images.borrow());
         let groups = self.groups.iter().map(|(id, entry)| entry.describe(id, &image));
         (self.partition.index, groups.collect())
+    }
+
+    pub(super) fn check_no_workers(&self, id: &GroupId) -> Result<()> {
+        if self.groups.get(id).is_some_and(|entry| entry.group.members().next().is_some()) {
+            return Err(ApiError::new(R::GroupNotEmpty, format!("share group `{id}` has workers")));
+        }
+        Ok(())
     }
 
     fn check_fence(

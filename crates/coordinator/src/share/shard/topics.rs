@@ -43,7 +43,7 @@ impl ShareShard {
         }
     }
 
-    fn remove_queues(
+    pub(super) fn remove_queues(
         &mut self,
         batch: &mut WriteBatch,
         id: &GroupId,
