@@ -6,7 +6,7 @@
 
 use crate::{ClientError, HostPort};
 use bytes::Bytes;
-use ottla_proto::{Leader, MAX_BATCH_BYTES, TopicId, v1};
+use ottla_proto::{Leader, MAX_BATCH_BYTES, TopicId, nearby_follower, v1};
 use parking_lot::Mutex;
 use std::collections::{BTreeMap, HashMap};
 use tokio::sync::watch;
@@ -132,16 +132,11 @@ impl MetadataCache {
     ) -> Option<FoundLeader> {
         let state = self.state.lock();
         let found = state.topics.get(topic)?.partitions.get(partition as usize)?;
-        let leader = found.leader?;
-        let here = |node: &u64| {
-            let node = state.nodes.get(node)?;
-            (node.rack.as_deref() == Some(rack)).then(|| node.endpoint.clone())
+        let is_in_rack = |node: u64| {
+            state.nodes.get(&node).is_some_and(|node| node.rack.as_deref() == Some(rack))
         };
-        if here(&leader).is_some() {
-            return None;
-        }
-        let near: Vec<HostPort> = found.isr.iter().filter_map(here).collect();
-        let endpoint = near.get(partition as usize % near.len().max(1))?.clone();
+        let follower = nearby_follower(found.leader?, &found.isr, partition, is_in_rack)?;
+        let endpoint = state.nodes.get(&follower)?.endpoint.clone();
         Some(FoundLeader { endpoint, epoch: found.epoch })
     }
 

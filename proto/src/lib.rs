@@ -1,13 +1,14 @@
 //! Ottla's protocol: the generated messages and services of `ottla.v1` (for clients) and
 //! `ottla.internal.v1` (between nodes), the id types that all crates share, and the wire form
 //! of errors. It also has the pure functions on which clients and nodes must agree: key
-//! partitioning, redrives and restart checks.
+//! partitioning, follower selection, redrives and restart checks.
 //!
 //! Not its job: any other decision. What a message means is documented where it is handled.
 
 pub mod headers;
 pub mod ids;
 mod partitioning;
+mod racks;
 mod topics;
 
 #[cfg(feature = "grpc")]
@@ -21,6 +22,7 @@ pub mod restart;
 pub use error::{ApiError, ERROR_DOMAIN, Leader, reason_name};
 pub use ids::*;
 pub use partitioning::partition_for_key;
+pub use racks::nearby_follower;
 pub use topics::{AUDIT_TOPIC, GROUPS_TOPIC, SHARES_TOPIC, TRANSACTIONS_TOPIC, is_internal_topic};
 
 /// The public protocol, for clients.
