@@ -92,5 +92,5 @@ pub use local::opening::OpeningProgress;
 pub use local::partition::LocalPartition;
 pub use local::serve::ReplicationRpc;
 pub use options::{Limits, ReplicasError, ReplicasOptions};
-pub use replicas::{ProduceTicket, Replicas};
+pub use replicas::{Follower, ProduceTicket, Replicas};
 pub use room::{Levels, Room};

@@ -8,6 +8,7 @@ mod isolation;
 mod list_offset;
 mod nearby;
 mod premise;
+mod producers;
 mod ticket;
 mod traffic;
 
@@ -49,6 +50,7 @@ use tokio::time::{Instant, timeout_at};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
+pub use nearby::Follower;
 pub use ticket::ProduceTicket;
 
 /// Least size that a produce request is counted with: its cost beside the records. It bounds

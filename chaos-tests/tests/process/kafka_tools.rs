@@ -64,12 +64,21 @@ async fn replicas_are_placed_moved_and_lead() -> anyhow::Result<()> {
     let reassign = |index, replicas| {
         let partitions = vec![ReassignablePartition { index, replicas }];
         let topics = vec![ReassignableTopic { name: TOPIC.to_owned(), partitions }];
-        AlterPartitionReassignmentsRequest { topics, timeout_ms: 10_000 }
+        AlterPartitionReassignmentsRequest { topics, timeout_ms: 10_000, ..Default::default() }
     };
     let codes = async |node: &mut Connection, index, replicas| {
         let told = node.ask(0, &reassign(index, replicas)).await?;
         anyhow::Ok(told.responses[0].partitions[0].error_code)
     };
+    for (replicas, code) in
+        [(vec![2], ErrorCode::InvalidReplicationFactor), (vec![2, 3], ErrorCode::None)]
+    {
+        let request = AlterPartitionReassignmentsRequest {
+            allow_replication_factor_change: false,
+            ..reassign(1, Some(replicas))
+        };
+        assert_eq!(node.ask(1, &request).await?.responses[0].partitions[0].error_code, code);
+    }
     assert_eq!(codes(node, 0, Some(vec![3, 2])).await?, ErrorCode::None);
     assert_eq!(codes(node, 0, Some(vec![9])).await?, ErrorCode::InvalidReplicaAssignment);
     assert_eq!(codes(node, 7, Some(vec![1])).await?, ErrorCode::UnknownTopicOrPartition);

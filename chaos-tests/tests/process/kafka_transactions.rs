@@ -285,3 +285,60 @@ async fn a_timed_out_transaction_fails_with_the_codes_of_each_version() -> anyho
     assert_eq!(producer.end(5, false).await?, ErrorCode::None);
     Ok(())
 }
+
+/// The marker names one partition, but the coordinator aborts the whole transaction.
+#[tokio::test]
+async fn an_operator_finds_and_aborts_a_live_transaction() -> anyhow::Result<()> {
+    let mut producer = Producer::start(3).await?;
+    producer.send("first").await?;
+    assert_eq!(producer.end(3, true).await?, ErrorCode::None);
+    producer.send("debit").await?;
+    let topics = vec![TxnTopic { name: TOPIC.to_owned(), partitions: vec![0] }];
+    let describe = DescribeProducersRequest { topics: topics.clone() };
+    let code = |found: &DescribeProducersResponse| found.topics[0].partitions[0].error_code;
+    let (found, _) = call(producer.live(), 0, &describe, code).await?;
+    let active = &found.topics[0].partitions[0].active_producers[0];
+    let state = (active.producer_id, active.last_sequence, active.current_txn_start_offset);
+    assert_eq!(state, (producer.id, 1, 2));
+
+    let coordinator = [producer.coordinator().await?];
+    for (pattern, code, count) in [
+        ("a.n", ErrorCode::None, 1),
+        ("a", ErrorCode::None, 0),
+        ("(", ErrorCode::InvalidRegularExpression, 0),
+    ] {
+        let transactional_id_pattern = Some(pattern.to_owned());
+        let list = ListTransactionsRequest { transactional_id_pattern, ..Default::default() };
+        let (listed, _) =
+            call((&producer.cluster, &coordinator), 2, &list, |r| r.error_code).await?;
+        assert_eq!((listed.error_code, listed.transaction_states.len()), (code, count));
+    }
+
+    for (producer_epoch, committed, expected) in [
+        (producer.epoch, true, ErrorCode::InvalidRequest),
+        (producer.epoch + 1, false, ErrorCode::InvalidProducerEpoch),
+        (producer.epoch, false, ErrorCode::None),
+    ] {
+        let marker = TxnMarker {
+            producer_id: producer.id,
+            producer_epoch,
+            committed,
+            topics: topics.clone(),
+            coordinator_epoch: i32::MAX,
+        };
+        let write = WriteTxnMarkersRequest { markers: vec![marker] };
+        let code = |r: &WriteTxnMarkersResponse| r.markers[0].topics[0].partitions[0].error_code;
+        assert_eq!(code(&call(producer.live(), 1, &write, code).await?.0), expected);
+    }
+    assert_eq!(producer.end(3, true).await?, ErrorCode::ProducerFenced);
+    producer.init(600_000).await?;
+    producer.send("next").await?;
+    assert_eq!(producer.end(3, true).await?, ErrorCode::None);
+    wait_until("the commit is visible", async || {
+        let committed = producer.committed().await?;
+        ensure!(committed == ["first", "next"], "{committed:?}");
+        Ok(())
+    })
+    .await?;
+    Ok(())
+}

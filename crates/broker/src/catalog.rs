@@ -3,7 +3,7 @@
 use ottla_metadata::image::Image;
 pub use ottla_metadata::image::{Broker as NodeInfo, Partition, Topic};
 use ottla_metadata::records::{FeatureLevel, OptionEntry};
-use ottla_proto::{NodeId, PartitionId, STANDARD_BATCH_BYTES, TopicId};
+use ottla_proto::{DirectoryId, NodeId, PartitionId, STANDARD_BATCH_BYTES, TopicId};
 use std::sync::Arc;
 use tokio::sync::watch;
 
@@ -63,6 +63,11 @@ impl Catalog {
 
     pub fn nodes(&self) -> impl Iterator<Item = &Arc<NodeInfo>> {
         self.0.brokers.values()
+    }
+
+    /// The data directory in which a member of the quorum keeps the metadata log.
+    pub fn quorum_directory(&self, id: NodeId) -> Option<DirectoryId> {
+        self.0.voter_directories.get(&id).copied()
     }
 
     /// The offset of the last metadata record in this snapshot.

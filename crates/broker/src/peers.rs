@@ -30,6 +30,7 @@ peers! {
     mirror(internal::MirrorRequest) -> internal::MirrorResponse;
     list_groups(v1::ListGroupsRequest) -> v1::ListGroupsResponse;
     list_share_groups(v1::ListShareGroupsRequest) -> v1::ListShareGroupsResponse;
+    list_transactions(v1::ListTransactionsRequest) -> v1::ListTransactionsResponse;
     coordinate(internal::CoordinateRequest) -> internal::CoordinateResponse;
     write_marker(internal::WriteMarkerRequest) -> internal::WriteMarkerResponse;
     share(internal::ShareRequest) -> internal::ShareResponse;

@@ -49,6 +49,7 @@ policies! { op =>
     ListOffset: P::topic(Describe, &op.topic), not_audited;
     v1::DescribeLogsRequest: named_topics(&op.topics), not_audited;
     EndOfEpoch: P::topic(Describe, &op.topic), not_audited;
+    DescribeProducers<'_>: P::topic(Read, op.topic), not_audited;
     v1::DeleteRecordsRequest: change_topic(Delete, &op.topic), audited;
 
     // Topics
@@ -84,6 +85,7 @@ policies! { op =>
     DescribeLogDirs: P::cluster(Describe), not_audited;
     v1::ElectLeaderRequest: P::cluster(Alter), audited;
     v1::ReassignPartitionsRequest: P::cluster(Alter), audited;
+    MoveReplicas: P::cluster(Alter), audited;
     v1::CancelReassignmentsRequest: P::cluster(Alter), audited;
     v1::AddVoterRequest: P::cluster(Alter), audited;
     v1::RemoveNodeRequest: P::cluster(Alter), audited;
@@ -140,8 +142,10 @@ policies! { op =>
     AddOffsets: P::transactional_id(Write, &op.id).and(P::group(Read, &op.group)), not_audited;
     EndTransaction: P::transactional_id(Write, &op.id), not_audited;
     v1::ListTransactionsRequest: P::PerResource, not_audited;
+    ListTransactions: P::PerResource, not_audited;
     DescribeTransaction: P::transactional_id(Describe, &op.id), not_audited;
     v1::AbortTransactionRequest: P::cluster(Alter), audited;
+    WriteTxnMarker<'_>: P::cluster(Alter), audited;
     v1::PauseCommitsRequest: P::cluster(Alter), not_audited;
 
     // Share groups. Each job also needs Read on its topic.
@@ -161,6 +165,9 @@ policies! { op =>
     // It also needs Read on its progress group and dead-letter topic, and Write on each destination.
     v1::RedriveDeadLettersRequest: P::group(Describe, &op.group), audited;
     v1::DeleteShareGroupRequest: P::group(Delete, &op.group), audited;
+    // Both also need Read on each topic.
+    AlterShareOffsets: P::group(Read, &op.group), audited;
+    DeleteShareOffsets: P::group(Delete, &op.group), audited;
 
     // Mirrors. Checking a source needs Alter too, because the node connects to the given address.
     v1::CreateMirrorRequest: P::cluster(Alter), audited(

@@ -41,7 +41,9 @@ pub use log::{
     detach,
 };
 #[cfg(feature = "storage")]
-pub use producers::{AbortedTxn, MAX_PRODUCERS, PRODUCER_EXPIRATION_MS, ProducerRefusal};
+pub use producers::{
+    AbortedTxn, ActiveProducer, MAX_PRODUCERS, PRODUCER_EXPIRATION_MS, ProducerRefusal,
+};
 #[cfg(feature = "storage")]
 pub use shared::{
     DEFAULT_HOT_TAIL_BYTES, Figures, Histogram, HistogramSnapshot, HotTailUse, Shared,

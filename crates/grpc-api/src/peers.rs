@@ -10,6 +10,7 @@ use ottla_proto::internal::v1::transaction_service_client::TransactionServiceCli
 use ottla_proto::v1::group_service_client::GroupServiceClient;
 use ottla_proto::v1::log_service_client::LogServiceClient;
 use ottla_proto::v1::share_group_service_client::ShareGroupServiceClient;
+use ottla_proto::v1::transaction_service_client::TransactionServiceClient as PublicTransactionClient;
 use ottla_proto::{ApiError, Leader, NodeId, service_client, v1};
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
@@ -80,6 +81,7 @@ calls! {
     MirrorNodeServiceClient::mirror(internal::MirrorRequest) -> internal::MirrorResponse;
     GroupServiceClient::list_groups(v1::ListGroupsRequest) -> v1::ListGroupsResponse;
     ShareGroupServiceClient::list_share_groups(v1::ListShareGroupsRequest) -> v1::ListShareGroupsResponse;
+    PublicTransactionClient::list_transactions(v1::ListTransactionsRequest) -> v1::ListTransactionsResponse;
     TransactionServiceClient::coordinate(internal::CoordinateRequest) -> internal::CoordinateResponse;
     TransactionServiceClient::write_marker(internal::WriteMarkerRequest) -> internal::WriteMarkerResponse;
     ShareCoordinatorServiceClient::share(internal::ShareRequest) -> internal::ShareResponse;

@@ -101,7 +101,7 @@ impl Handler {
     }
 
     /// The nodes that have the client's listener.
-    fn reachable(&self, catalog: &Catalog) -> Vec<NodeId> {
+    pub(super) fn reachable(&self, catalog: &Catalog) -> Vec<NodeId> {
         catalog.nodes().filter(|it| self.endpoint(it).is_some()).map(|it| it.node_id).collect()
     }
 
@@ -141,9 +141,11 @@ impl Handler {
             return DescribeClusterResponse { error_code, ..DescribeClusterResponse::default() };
         }
         let catalog = self.broker.catalog();
-        let brokers = catalog.nodes().filter_map(|broker| {
+        let brokers = catalog.nodes().filter(|it| !it.fenced || request.include_fenced_brokers);
+        let brokers = brokers.filter_map(|broker| {
             let (broker_id, host, port) = self.endpoint(broker)?;
-            Some(ClusterBroker { broker_id, host, port, rack: broker.rack.clone() })
+            let (rack, is_fenced) = (broker.rack.clone(), broker.fenced);
+            Some(ClusterBroker { broker_id, host, port, rack, is_fenced })
         });
         DescribeClusterResponse {
             cluster_id: self.broker.cluster_id().to_owned(),
@@ -160,7 +162,7 @@ impl Handler {
 }
 
 /// The error for a missing topic. Clients retry if the name is valid.
-fn unknown(topic: &str) -> ErrorCode {
+pub(super) fn unknown(topic: &str) -> ErrorCode {
     match check_topic_name(topic) {
         Err(_) if !is_internal_topic(topic) => ErrorCode::InvalidTopic,
         _ => ErrorCode::UnknownTopicOrPartition,
@@ -180,7 +182,7 @@ fn described(catalog: &Catalog, reachable: &[NodeId], topic: &Topic) -> Metadata
     }
 }
 
-fn described_partition(
+pub(super) fn described_partition(
     catalog: &Catalog,
     reachable: &[NodeId],
     index: u32,

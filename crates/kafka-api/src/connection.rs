@@ -6,7 +6,7 @@ use super::Handler;
 use super::abandoned::OnClose;
 use super::cluster::{api_versions, api_versions_for};
 use super::errors::{code, for_response};
-use super::fetch::CachedSession;
+use super::fetch::FetchState;
 use super::produce::ProduceState;
 use super::responses::ResponseQueue;
 use super::sasl::{Sasl, mechanisms};
@@ -77,7 +77,7 @@ pub async fn serve(broker: Arc<Broker>, mut incoming: LimitedListener, stop: Can
             connection,
             shares: SharedSessions::default(),
             produce: ProduceState::default(),
-            fetch_session: None,
+            fetch: FetchState::default(),
             sasl: Sasl::default(),
             login_failed: false,
         };
@@ -99,7 +99,7 @@ struct Client {
     connection: Arc<Connection>,
     shares: SharedSessions,
     produce: ProduceState,
-    fetch_session: Option<CachedSession>,
+    fetch: FetchState,
     sasl: Sasl,
     principal: Arc<Principal>,
     /// Whether authentication failed. The connection closes after that response.
@@ -291,7 +291,7 @@ impl Client {
                 match request {
                     AnyRequest::ProduceRequest(request) => return self.produce(header, request, &handler).await.await,
                     AnyRequest::FetchRequest(request) => {
-                        let response = handler.fetch(request, &mut self.fetch_session).boxed().await;
+                        let response = handler.fetch(request, &mut self.fetch).boxed().await;
                         encode::<FetchRequest>(id, version, response)
                     }
                     AnyRequest::SaslHandshakeRequest(request) => {
@@ -341,6 +341,8 @@ impl Client {
             TxnOffsetCommitRequest => commit_in_transaction, GROUP;
             DescribeTransactionsRequest => describe_transactions, GROUP;
             ListTransactionsRequest => list_transactions, GROUP;
+            DescribeProducersRequest => describe_producers, ADMIN;
+            WriteTxnMarkersRequest => write_markers, ADMIN;
             OffsetForLeaderEpochRequest => end_of_epochs, METADATA;
             OffsetDeleteRequest => delete_offsets, GROUP;
             DescribeConfigsRequest => describe_configs, ADMIN;
@@ -350,6 +352,8 @@ impl Client {
             AlterConfigsRequest => replace_configs, ADMIN;
             IncrementalAlterConfigsRequest => alter_configs, ADMIN;
             DescribeClusterRequest => describe_cluster, METADATA;
+            DescribeQuorumRequest => describe_quorum, ADMIN;
+            DescribeTopicPartitionsRequest => describe_topic_partitions, METADATA;
             DescribeLogDirsRequest => describe_log_dirs, ADMIN;
             ElectLeadersRequest => elect_leaders, ADMIN;
             AlterPartitionReassignmentsRequest => reassign_partitions, ADMIN;
@@ -366,6 +370,8 @@ impl Client {
             ShareFetchRequest => share_fetch, None;
             ShareAcknowledgeRequest => share_acknowledge, GROUP;
             DescribeShareGroupOffsetsRequest => describe_share_offsets, GROUP;
+            AlterShareGroupOffsetsRequest => alter_share_offsets, GROUP;
+            DeleteShareGroupOffsetsRequest => delete_share_offsets, GROUP;
         };
         encoded.ok_or(CloseReason::ResponseTooLarge)
     }

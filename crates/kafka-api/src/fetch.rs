@@ -1,12 +1,14 @@
-//! Fetch, with incremental fetch sessions (KIP-227).
+//! Fetch, with incremental fetch sessions (KIP-227) and reads from followers (KIP-392).
 //!
 //! A session belongs to its connection, which has at most one. Clients start a new session when
 //! they reconnect or get an error, and keep sending full requests if they are given none.
 
 use super::errors::code;
-use super::{Handler, expected_epoch, fetch_deadline, int32, isolation, offset_number};
+use super::{
+    Handler, expected_epoch, fetch_deadline, int32, isolation, node_number, offset_number,
+};
 use ottla_broker::log::{
-    self, FetchMany, FetchParams, FetchSession, Isolation, PartitionResult, ReadFrom,
+    self, FetchMany, FetchParams, FetchSession, Isolation, PartitionResult, ReadFrom, Redirects,
 };
 use ottla_kafka::ErrorCode;
 use ottla_kafka::messages::*;
@@ -21,8 +23,15 @@ const INITIAL_EPOCH: i32 = 0;
 /// The epoch of a full request that closes its session, or has none.
 const FINAL_EPOCH: i32 = -1;
 
+/// What a connection keeps between its fetches.
+#[derive(Default)]
+pub(super) struct FetchState {
+    cached: Option<CachedSession>,
+    redirects: Redirects,
+}
+
 /// The session of a connection.
-pub(super) struct CachedSession {
+struct CachedSession {
     id: i32,
     /// Expected in the next request.
     epoch: i32,
@@ -33,7 +42,7 @@ impl Handler {
     pub(super) async fn fetch(
         &self,
         request: FetchRequest,
-        cached: &mut Option<CachedSession>,
+        FetchState { cached, redirects }: &mut FetchState,
     ) -> FetchResponse {
         let failed = |error_code| FetchResponse { error_code, ..Default::default() };
         let epoch = request.session_epoch;
@@ -60,7 +69,8 @@ impl Handler {
         }
         let is_cached = epoch != FINAL_EPOCH && session.cache(&self.broker);
         let (min_bytes, max_bytes) = (size(request.min_bytes), size(request.max_bytes));
-        let fetch = FetchMany { session: &mut session, min_bytes, max_bytes };
+        let rack = Some(request.rack_id.as_str()).filter(|rack| !rack.is_empty());
+        let fetch = FetchMany { session: &mut session, min_bytes, max_bytes, rack, redirects };
         let response = match self.call_until(fetch, fetch_deadline(request.max_wait_ms)).await {
             Ok(response) => response,
             Err(error) => return failed(code(&error)),
@@ -130,7 +140,12 @@ fn fetched(
         Ok(found) => FetchedPartition {
             log_start_offset: offset_number(found.log_start),
             high_watermark: offset_number(found.high_watermark),
-            last_stable_offset: offset_number(found.last_stable_offset),
+            // A redirect does not determine it.
+            last_stable_offset: match found.preferred_replica {
+                Some(_) => -1,
+                None => offset_number(found.last_stable_offset),
+            },
+            preferred_read_replica: found.preferred_replica.map_or(-1, node_number),
             records: found.batches,
             ..empty
         },

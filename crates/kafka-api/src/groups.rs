@@ -128,7 +128,18 @@ impl Handler {
                 .map_err(|error| of_group(&error))
             {
                 Ok(found) => as_classic(found),
-                // In Kafka a group that does not exist is dead, which is not an error.
+                Err(error_code @ ErrorCode::GroupIdNotFound) if self.version >= 6 => {
+                    let error_message = Some(format!("group `{group_id}` does not exist"));
+                    let group_state = "Dead".to_owned();
+                    DescribedGroup {
+                        error_code,
+                        error_message,
+                        group_id,
+                        group_state,
+                        ..Default::default()
+                    }
+                }
+                // Before version 6 (KIP-1043), a group that does not exist is not an error.
                 Err(ErrorCode::GroupIdNotFound) => DescribedGroup {
                     group_id,
                     group_state: "Dead".to_owned(),
@@ -138,7 +149,7 @@ impl Handler {
             };
             let authorized_operations = self.authorized_operations(
                 Operations::Group,
-                request.include_authorized_operations,
+                request.include_authorized_operations && described.error_code == ErrorCode::None,
                 Resource::group(&described.group_id),
             );
             groups.push(DescribedGroup { authorized_operations, ..described });

@@ -16,6 +16,9 @@ use tokio::time::Instant;
 const LATEST: i64 = -1;
 const EARLIEST: i64 = -2;
 const MAX_TIMESTAMP: i64 = -3;
+const EARLIEST_LOCAL: i64 = -4;
+const LATEST_TIERED: i64 = -5;
+const EARLIEST_PENDING_UPLOAD: i64 = -6;
 
 /// In DeleteRecords, the end of the log.
 const ALL_RECORDS: i64 = -1;
@@ -25,7 +28,10 @@ const DELETE_TIMEOUT_MS: i32 = 30_000;
 
 impl Handler {
     pub(super) async fn list_offsets(&self, request: ListOffsetsRequest) -> ListOffsetsResponse {
-        let deadline = Instant::now() + DEFAULT_TIMEOUT;
+        // Clients send their whole timeout, and need time to retry at another leader.
+        let latest = Instant::now() + DEFAULT_TIMEOUT;
+        let deadline =
+            if request.timeout_ms > 0 { deadline(request.timeout_ms).min(latest) } else { latest };
         let mut topics = Vec::new();
         for topic in request.topics {
             let mut partitions = Vec::new();
@@ -54,6 +60,10 @@ impl Handler {
             LATEST => OffsetPosition::Latest,
             EARLIEST => OffsetPosition::Earliest,
             MAX_TIMESTAMP => OffsetPosition::MaxTimestamp,
+            // All records are local, so the last two find no offset and only check the leader.
+            EARLIEST_LOCAL if self.version >= 8 => OffsetPosition::Earliest,
+            LATEST_TIERED if self.version >= 9 => OffsetPosition::Earliest,
+            EARLIEST_PENDING_UPLOAD if self.version >= 11 => OffsetPosition::Earliest,
             0.. => OffsetPosition::Timestamp(requested.timestamp),
             other => {
                 let message = format!("offset lookup by timestamp {other} is not supported");
@@ -69,6 +79,7 @@ impl Handler {
         let listed = ListedOffset { index: requested.index, ..ListedOffset::default() };
         let leader_epoch = epoch_number(leader_epoch.0);
         Ok(match (position, timestamp_ms) {
+            _ if matches!(requested.timestamp, LATEST_TIERED | EARLIEST_PENDING_UPLOAD) => listed,
             (OffsetPosition::Latest | OffsetPosition::Earliest, _) => {
                 ListedOffset { offset: offset_number(offset), leader_epoch, ..listed }
             }

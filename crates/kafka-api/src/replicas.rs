@@ -7,7 +7,7 @@ use super::{
     Handler, deadline, group_by_topic, int32, node_number, offset_number, partition_index,
 };
 use ottla_access::{Operation, Resource};
-use ottla_broker::admin::{DescribeLogDirs, ListAssignments};
+use ottla_broker::admin::{DescribeLogDirs, ListAssignments, MoveReplicas};
 use ottla_broker::{Catalog, Partition, Topic};
 use ottla_kafka::ErrorCode;
 use ottla_kafka::messages::*;
@@ -126,19 +126,36 @@ impl Handler {
         request: AlterPartitionReassignmentsRequest,
     ) -> AlterPartitionReassignmentsResponse {
         let deadline = deadline(request.timeout_ms);
+        let allow_replication_factor_change = request.allow_replication_factor_change;
         let mut responses = Vec::new();
         for topic in request.topics {
             let mut partitions = Vec::new();
             for ReassignablePartition { index, replicas } in topic.partitions {
                 partitions.push(match replicas {
-                    Some(replicas) => self.reassign(&topic.name, index, replicas, deadline).await,
+                    Some(replicas) => {
+                        let request = v1::ReassignPartitionsRequest {
+                            topic: topic.name.clone(),
+                            partitions: vec![partition_replicas(index, replicas)],
+                            ..Default::default()
+                        };
+                        let result = match allow_replication_factor_change {
+                            true => self.call_until(request, deadline).await,
+                            false => self.call_until(MoveReplicas(request), deadline).await,
+                        };
+                        outcome(index, result.map(drop))
+                    }
                     None => self.cancel_reassignment(&topic.name, index, deadline).await,
                 });
             }
             responses.push(TopicOutcomes { name: topic.name, partitions });
         }
         let error_code = self.alter_cluster_code();
-        AlterPartitionReassignmentsResponse { error_code, responses, ..Default::default() }
+        AlterPartitionReassignmentsResponse {
+            allow_replication_factor_change,
+            error_code,
+            responses,
+            ..Default::default()
+        }
     }
 
     /// Kafka reports a missing permission for the whole request, as well as for each partition.
@@ -147,21 +164,6 @@ impl Handler {
             true => ErrorCode::None,
             false => ErrorCode::ClusterAuthorizationFailed,
         }
-    }
-
-    async fn reassign(
-        &self,
-        topic: &str,
-        index: i32,
-        replicas: Vec<i32>,
-        deadline: Instant,
-    ) -> PartitionOutcome {
-        let reassign = v1::ReassignPartitionsRequest {
-            topic: topic.to_owned(),
-            partitions: vec![partition_replicas(index, replicas)],
-            ..Default::default()
-        };
-        outcome(index, self.call_until(reassign, deadline).await.map(drop))
     }
 
     async fn cancel_reassignment(

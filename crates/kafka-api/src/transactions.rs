@@ -9,8 +9,8 @@ use super::{Handler, group_by_topic, int32, partition_index, unique};
 use ottla_broker::group::classic::Member;
 use ottla_broker::group::{AddOffsets, CommittedBy, Committer};
 use ottla_broker::transaction::{
-    AddPartitions, DescribeTransaction, End, EndTransaction, Init, InitTransactions, Producer,
-    TransactionRef,
+    AddPartitions, DescribeTransaction, End, EndTransaction, Init, InitTransactions,
+    ListTransactions, Producer, TransactionRef,
 };
 use ottla_broker::{Routing, now_ms};
 use ottla_kafka::ErrorCode;
@@ -192,9 +192,11 @@ impl Handler {
             state_filters: states,
             producer_id_filters: producers,
             duration_filter,
+            transactional_id_pattern,
         } = request;
-        let all = match self.call(v1::ListTransactionsRequest {}).await {
-            Ok(response) => response.transactions,
+        let pattern = transactional_id_pattern.filter(|pattern| !pattern.is_empty());
+        let all = match self.call(ListTransactions { pattern }).await {
+            Ok(all) => all,
             Err(error) => {
                 return ListTransactionsResponse {
                     error_code: of_coordinator(&error),

@@ -93,7 +93,7 @@ const NEVER: i16 = i16::MAX;
 offered! {
     0 "Produce" 0..=12, 9 => ProduceRequest, ProduceResponse;
     1 "Fetch" 4..=12, 12 => FetchRequest, FetchResponse;
-    2 "ListOffsets" 1..=7, 6 => ListOffsetsRequest, ListOffsetsResponse;
+    2 "ListOffsets" 1..=11, 6 => ListOffsetsRequest, ListOffsetsResponse;
     3 "Metadata" 0..=12, 9 => MetadataRequest, MetadataResponse;
     8 "OffsetCommit" 2..=9, 8 => OffsetCommitRequest, OffsetCommitResponse;
     9 "OffsetFetch" 1..=9, 6 => OffsetFetchRequest, OffsetFetchResponse;
@@ -102,7 +102,7 @@ offered! {
     12 "Heartbeat" 0..=4, 4 => HeartbeatRequest, HeartbeatResponse;
     13 "LeaveGroup" 0..=5, 4 => LeaveGroupRequest, LeaveGroupResponse;
     14 "SyncGroup" 0..=5, 4 => SyncGroupRequest, SyncGroupResponse;
-    15 "DescribeGroups" 0..=5, 5 => DescribeGroupsRequest, DescribeGroupsResponse;
+    15 "DescribeGroups" 0..=6, 5 => DescribeGroupsRequest, DescribeGroupsResponse;
     16 "ListGroups" 0..=5, 3 => ListGroupsRequest, ListGroupsResponse;
     17 "SaslHandshake" 0..=1, NEVER => SaslHandshakeRequest, SaslHandshakeResponse;
     18 "ApiVersions" 0..=4, 3 => ApiVersionsRequest, ApiVersionsResponse;
@@ -115,6 +115,7 @@ offered! {
     24 "AddPartitionsToTxn" 0..=3, 3 => AddPartitionsToTxnRequest, AddPartitionsToTxnResponse;
     25 "AddOffsetsToTxn" 0..=4, 3 => AddOffsetsToTxnRequest, AddOffsetsToTxnResponse;
     26 "EndTxn" 0..=5, 3 => EndTxnRequest, EndTxnResponse;
+    27 "WriteTxnMarkers" 1..=1, 1 => WriteTxnMarkersRequest, WriteTxnMarkersResponse;
     28 "TxnOffsetCommit" 0..=5, 3 => TxnOffsetCommitRequest, TxnOffsetCommitResponse;
     29 "DescribeAcls" 1..=3, 2 => DescribeAclsRequest, DescribeAclsResponse;
     30 "CreateAcls" 1..=3, 2 => CreateAclsRequest, CreateAclsResponse;
@@ -128,7 +129,7 @@ offered! {
     43 "ElectLeaders" 0..=2, 2 => ElectLeadersRequest, ElectLeadersResponse;
     44 "IncrementalAlterConfigs" 0..=1, 1 =>
         IncrementalAlterConfigsRequest, IncrementalAlterConfigsResponse;
-    45 "AlterPartitionReassignments" 0..=0, 0 =>
+    45 "AlterPartitionReassignments" 0..=1, 0 =>
         AlterPartitionReassignmentsRequest, AlterPartitionReassignmentsResponse;
     46 "ListPartitionReassignments" 0..=0, 0 =>
         ListPartitionReassignmentsRequest, ListPartitionReassignmentsResponse;
@@ -140,19 +141,27 @@ offered! {
         DescribeUserScramCredentialsRequest, DescribeUserScramCredentialsResponse;
     51 "AlterUserScramCredentials" 0..=0, 0 =>
         AlterUserScramCredentialsRequest, AlterUserScramCredentialsResponse;
-    60 "DescribeCluster" 0..=1, 0 => DescribeClusterRequest, DescribeClusterResponse;
+    55 "DescribeQuorum" 0..=2, 0 => DescribeQuorumRequest, DescribeQuorumResponse;
+    60 "DescribeCluster" 0..=2, 0 => DescribeClusterRequest, DescribeClusterResponse;
+    61 "DescribeProducers" 0..=0, 0 => DescribeProducersRequest, DescribeProducersResponse;
     65 "DescribeTransactions" 0..=0, 0 =>
         DescribeTransactionsRequest, DescribeTransactionsResponse;
-    66 "ListTransactions" 0..=1, 0 => ListTransactionsRequest, ListTransactionsResponse;
+    66 "ListTransactions" 0..=2, 0 => ListTransactionsRequest, ListTransactionsResponse;
     68 "ConsumerGroupHeartbeat" 0..=1, 0 =>
         ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse;
     69 "ConsumerGroupDescribe" 0..=1, 0 =>
         ConsumerGroupDescribeRequest, ConsumerGroupDescribeResponse;
     74 "ListConfigResources" 0..=1, 0 => ListConfigResourcesRequest, ListConfigResourcesResponse;
+    75 "DescribeTopicPartitions" 0..=0, 0 =>
+        DescribeTopicPartitionsRequest, DescribeTopicPartitionsResponse;
     76 "ShareGroupHeartbeat" 1..=1, 0 => ShareGroupHeartbeatRequest, ShareGroupHeartbeatResponse;
     77 "ShareGroupDescribe" 1..=1, 0 => ShareGroupDescribeRequest, ShareGroupDescribeResponse;
     78 "ShareFetch" 1..=2, 0 => ShareFetchRequest, ShareFetchResponse;
     79 "ShareAcknowledge" 1..=2, 0 => ShareAcknowledgeRequest, ShareAcknowledgeResponse;
     90 "DescribeShareGroupOffsets" 0..=1, 0 =>
         DescribeShareGroupOffsetsRequest, DescribeShareGroupOffsetsResponse;
+    91 "AlterShareGroupOffsets" 0..=0, 0 =>
+        AlterShareGroupOffsetsRequest, AlterShareGroupOffsetsResponse;
+    92 "DeleteShareGroupOffsets" 0..=0, 0 =>
+        DeleteShareGroupOffsetsRequest, DeleteShareGroupOffsetsResponse;
 }

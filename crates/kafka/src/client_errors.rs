@@ -32,7 +32,7 @@ pub fn handling(api_key: i16, version: i16, code: ErrorCode) -> Handling {
             match api_key {
                 0..=3 | 23 | 78 | 79 => partition_api(api.name, code),
                 8..=14 | 68 | 76 => group_api(api.name, code),
-                22 | 24..=28 => transaction_api(api.name, code),
+                22 | 24..=26 | 28 => transaction_api(api.name, code),
                 17 | 18 | 36 => connection_api(api.name, code),
                 _ => admin_api(api.name, code),
             }
@@ -261,6 +261,8 @@ fn admin_api(api: &str, code: ErrorCode) -> Handling {
         | "ConsumerGroupDescribe"
         | "ShareGroupDescribe"
         | "DescribeShareGroupOffsets"
+        | "AlterShareGroupOffsets"
+        | "DeleteShareGroupOffsets"
         | "DeleteGroups"
         | "OffsetDelete"
         | "DescribeTransactions" => {
@@ -268,6 +270,8 @@ fn admin_api(api: &str, code: ErrorCode) -> Handling {
         }
         "ListGroups" => &[CoordinatorNotAvailable, CoordinatorLoadInProgress],
         "ListTransactions" => &[CoordinatorLoadInProgress],
+        "DescribeProducers" => &[NotLeaderOrFollower],
+        "WriteTxnMarkers" => &[NotLeaderOrFollower, UnknownTopicOrPartition],
         "DeleteRecords" => {
             &[NotLeaderOrFollower, LeaderNotAvailable, StorageError, RequestTimedOut]
         }

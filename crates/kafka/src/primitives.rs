@@ -19,7 +19,7 @@ macro_rules! numbers {
     )* };
 }
 
-numbers!(i8, i16, i32, i64);
+numbers!(i8, i16, u16, i32, i64);
 
 impl Wire for bool {
     const LEAST: usize = 1;

@@ -47,6 +47,7 @@ macro_rules! drawn {
 drawn! {
     i8: from => from.next() as i8;
     i16: from => from.next() as i16;
+    u16: from => from.next() as u16;
     i32: from => from.next() as i32;
     i64: from => from.next() as i64;
     bool: from => from.next().is_multiple_of(2);
@@ -193,6 +194,7 @@ same_as_theirs! {
     AddPartitionsToTxnRequest, AddPartitionsToTxnResponse;
     AddOffsetsToTxnRequest, AddOffsetsToTxnResponse;
     EndTxnRequest, EndTxnResponse;
+    WriteTxnMarkersRequest, WriteTxnMarkersResponse;
     TxnOffsetCommitRequest, TxnOffsetCommitResponse;
     DescribeAclsRequest, DescribeAclsResponse;
     CreateAclsRequest, CreateAclsResponse;
@@ -212,17 +214,22 @@ same_as_theirs! {
     AlterClientQuotasRequest, AlterClientQuotasResponse;
     DescribeUserScramCredentialsRequest, DescribeUserScramCredentialsResponse;
     AlterUserScramCredentialsRequest, AlterUserScramCredentialsResponse;
+    DescribeQuorumRequest, DescribeQuorumResponse;
     DescribeClusterRequest, DescribeClusterResponse;
+    DescribeProducersRequest, DescribeProducersResponse;
     DescribeTransactionsRequest, DescribeTransactionsResponse;
     ListTransactionsRequest, ListTransactionsResponse;
     ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse;
     ConsumerGroupDescribeRequest, ConsumerGroupDescribeResponse;
     ListConfigResourcesRequest, ListConfigResourcesResponse;
+    DescribeTopicPartitionsRequest, DescribeTopicPartitionsResponse;
     ShareGroupHeartbeatRequest, ShareGroupHeartbeatResponse;
     ShareGroupDescribeRequest, ShareGroupDescribeResponse;
     ShareFetchRequest, ShareFetchResponse;
     ShareAcknowledgeRequest, ShareAcknowledgeResponse;
     DescribeShareGroupOffsetsRequest, DescribeShareGroupOffsetsResponse;
+    AlterShareGroupOffsetsRequest, AlterShareGroupOffsetsResponse;
+    DeleteShareGroupOffsetsRequest, DeleteShareGroupOffsetsResponse;
 }
 
 /// Such a count made another implementation reserve gigabytes, and the process end.

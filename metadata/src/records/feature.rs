@@ -36,6 +36,9 @@ impl FeatureLevel {
     /// From this level on the membership of classic groups is stored.
     pub const CLASSIC_GROUPS: Self = Self(5);
 
+    /// From this level on no node omits transactions from a listing.
+    pub const COMPLETE_TRANSACTION_LISTS: Self = Self(5);
+
     /// From this level on a queue stores its topics, not only their partitions.
     pub const QUEUE_TOPICS: Self = Self(5);
 

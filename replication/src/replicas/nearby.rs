@@ -11,7 +11,7 @@ use super::{Replicas, fetched};
 use crate::api::{FetchOptions, Fetched, Isolation};
 use crate::core::{ReplicaStatus, RoleKind};
 use crate::local::partition::{LocalPartition, Partition};
-use ottla_commitlog::Log;
+use ottla_commitlog::{ActiveProducer, Log};
 use ottla_host::blocking;
 use ottla_proto::{ApiError, NodeId, Offset, PartitionId};
 use std::sync::Arc;
@@ -25,7 +25,8 @@ use tokio::time::{Instant, timeout_at};
 const AHEAD_PATIENCE: Duration = Duration::from_secs(1);
 
 /// A local follower that may serve reads.
-pub(super) struct Follower {
+pub struct Follower {
+    node_id: NodeId,
     partition: Arc<Partition>,
     leader: NodeId,
     status: ReplicaStatus,
@@ -50,6 +51,14 @@ impl Replicas {
         let ahead = offset > follower.status.high_watermark;
         let deadline = now + if ahead { wait.min(AHEAD_PATIENCE) } else { wait };
         let mut end = isolation.end(&log, follower.status.high_watermark);
+        // The reader waits elsewhere. An in-sync follower has every committed record, even before
+        // its high watermark shows that, so a valid offset is within its log.
+        if offset >= end && wait.is_zero() {
+            return match offset <= follower.status.log_end {
+                true => Ok(fetched(Found::default(), end, &follower.status)),
+                false => Err(self.context.not_leader(id)),
+            };
+        }
         if offset >= end {
             let waited = timeout_at(deadline, follower.readable_beyond(offset, isolation, &log));
             match waited.await {
@@ -72,7 +81,8 @@ impl Replicas {
     }
 
     /// This node's replica, if it is a follower that may serve reads.
-    pub(super) fn follower(&self, topic: &str, index: u32) -> Option<Follower> {
+    #[must_use]
+    pub fn follower(&self, topic: &str, index: u32) -> Option<Follower> {
         let image = self.context.image();
         let topic = image.topic_by_name(topic)?.id;
         let metadata = image.partition(topic, index)?;
@@ -84,11 +94,39 @@ impl Replicas {
         let partition = self.context.partition(id)?;
         let status = follows(&partition.state().borrow(), leader)?;
         let connected = self.context.links.connected(leader).filter(|now| *now.borrow())?;
-        Some(Follower { partition, leader, status, connected })
+        Some(Follower { node_id: self.context.node_id, partition, leader, status, connected })
     }
 }
 
 impl Follower {
+    /// Returns its status at the time when it was found.
+    #[must_use]
+    pub fn status(&self) -> ReplicaStatus {
+        self.status
+    }
+
+    /// Returns the producers in its log.
+    #[must_use]
+    pub fn producers(&self) -> Option<Vec<ActiveProducer>> {
+        self.partition.log().map(|log| log.active_producers())
+    }
+
+    /// Waits until its status meets a condition, or it may no longer serve reads.
+    pub async fn wait_for(self, condition: impl Fn(&ReplicaStatus) -> bool) {
+        let Self { node_id, partition, leader, mut connected, .. } = self;
+        let mut state = partition.state();
+        // The wait can be long, and must not keep the log of a removed replica open.
+        drop(partition);
+        let is_met = |now: &LocalPartition| {
+            !matches!(now, LocalPartition::Running { isr, .. } if isr.contains(&node_id))
+                || follows(now, leader).is_none_or(|status| condition(&status))
+        };
+        tokio::select! {
+            _ = state.wait_for(is_met) => {}
+            _ = connected.wait_for(|connected| !connected) => {}
+        }
+    }
+
     /// Waits until a reader may read beyond `offset`. `None`: this replica no longer follows that
     /// leader, or is disconnected from it.
     async fn readable_beyond(

@@ -58,6 +58,9 @@ async fn a_follower_answers_with_what_is_committed() {
     three.node(near).until(id, "a copy", |status| status.log_end == 3).await;
     let fetched = nearby(three.node(near), 1, PATIENCE).await.expect("committed");
     assert_eq!((values_of(&fetched.batches), fetched.high_watermark), (vec!["two".to_owned()], 2));
+    // The leader's high watermark could be there already, so a reader that polls keeps polling.
+    let ahead = nearby(three.node(near), 3, Duration::ZERO).await.expect("within the log");
+    assert!(ahead.batches.is_empty());
     three.end().await;
 }
 

@@ -97,6 +97,14 @@ async fn every_kafka_request_needs_its_right() -> anyhow::Result<()> {
     let topics = Some(vec![MetadataTopicName { name: Some(name()), ..Default::default() }]);
     let metadata = MetadataRequest { topics, ..Default::default() };
     callers.ask(metadata, topic(O::Describe)).await?;
+    let topics = vec![RequestedTopic { name: name() }];
+    let describe = DescribeTopicPartitionsRequest { topics, ..Default::default() };
+    callers.ask(describe, topic(O::Describe)).await?;
+    let topics = vec![TxnTopic { name: name(), partitions: vec![0] }];
+    callers.ask(DescribeProducersRequest { topics: topics.clone() }, topic(O::Read)).await?;
+    let markers = vec![TxnMarker { topics, ..Default::default() }];
+    callers.ask(WriteTxnMarkersRequest { markers }, cluster(O::Alter)).await?;
+    callers.ask(DescribeQuorumRequest::default(), cluster(O::Describe)).await?;
     let topics = vec![EpochTopic { name: name(), partitions: vec![EpochPartition::default()] }];
     let epochs = OffsetForLeaderEpochRequest { topics, ..Default::default() };
     callers.ask(epochs, topic(O::Describe)).await?;
@@ -192,6 +200,10 @@ async fn every_kafka_request_needs_its_right() -> anyhow::Result<()> {
     callers.ask(acknowledge, group(O::Read)).await?;
     let groups = vec![ShareGroupOffsetsWanted { group_id: name(), topics: None }];
     callers.ask(DescribeShareGroupOffsetsRequest { groups }, group(O::Describe)).await?;
+    let alter = AlterShareGroupOffsetsRequest { group_id: name(), topics: Vec::new() };
+    callers.ask(alter, group(O::Read)).await?;
+    let delete = DeleteShareGroupOffsetsRequest { group_id: name(), topics: Vec::new() };
+    callers.ask(delete, group(O::Delete)).await?;
 
     let transactional_id = |operation| Right(operation, K::TransactionalId);
     callers.guarded.allow("alice", O::Write, K::Topic, "read-by-alice").await?;

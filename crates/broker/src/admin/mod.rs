@@ -23,7 +23,7 @@ pub use ottla_metadata::controller::{DEFAULT_REPLICATION_FACTOR, check_topic_nam
 pub use ottla_metadata::records::{
     OptionEntry, TopicSource, ignored_option, node_option, topic_options,
 };
-pub use reassignments::ListAssignments;
+pub use reassignments::{ListAssignments, MoveReplicas};
 pub use resources::{ConfigResources, ListConfigResources};
 pub use settings::NodeSettings;
 pub use topics::{DeleteTopicById, FindTopic, ListVisibleTopics, TopicRef};

@@ -1,8 +1,10 @@
-//! Lists reassignments in progress, with the replication progress of those that this node leads.
+//! Starts reassignments, and lists those in progress, with the replication progress of those that
+//! this node leads.
 
 use super::unknown_topic;
 use crate::operation::{Call, Operation};
 use crate::{Broker, Catalog, Partition, Topic};
+use ottla_proto::v1::ErrorReason as R;
 use ottla_proto::{ApiError, NodeId, PartitionId, v1};
 use std::sync::Arc;
 
@@ -16,6 +18,29 @@ impl Operation for ListAssignments {
         let catalog = broker.catalog();
         let topics = catalog.0.topics.values().cloned().collect();
         Ok((catalog, topics))
+    }
+}
+
+/// A reassignment that must not change the replication factor of any partition.
+#[derive(Debug)]
+pub struct MoveReplicas(pub v1::ReassignPartitionsRequest);
+
+impl Operation for MoveReplicas {
+    type Response = v1::ReassignPartitionsResponse;
+
+    async fn execute(self, call: Call<'_>) -> Result<Self::Response, ApiError> {
+        let catalog = Catalog(call.broker.metadata.current_image(call.deadline).await?);
+        for v1::PartitionReplicas { partition, replicas } in &self.0.partitions {
+            // The controller reports an unknown partition.
+            let id = catalog.partition_id(&self.0.topic, *partition);
+            let Some(current) = id.and_then(|id| catalog.partition(id)) else { continue };
+            let (from, to) = (current.target().len(), replicas.len());
+            if from != to {
+                let message = format!("the replication factor would change from {from} to {to}");
+                return Err(ApiError::new(R::InvalidReplicationFactor, message));
+            }
+        }
+        call.broker.metadata.administer(self.0, call.deadline).await
     }
 }
 

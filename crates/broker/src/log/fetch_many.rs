@@ -2,11 +2,13 @@
 //!
 //! It reads the session's pending partitions. If they have less than `min_bytes`, it waits, and
 //! reads those that change.
+//!
+//! A client in a rack is [redirected](Redirects) to an in-sync follower there, which serves it.
 
 use super::fetch::{ClientRead, aborted_transactions, read};
-use super::fetch_session::{FetchPartition, FetchSession, LeaderState, Slot};
+use super::fetch_session::{FetchPartition, FetchSession, ReplicaState, Slot};
 use super::placeholders::without_placeholders;
-use super::{FetchParams, check_epoch};
+use super::{FetchParams, ReadFrom, Redirects, check_epoch};
 use crate::Broker;
 use crate::auth::Permission;
 use crate::connection::Reservation;
@@ -16,8 +18,8 @@ use crate::quotas::Quota;
 use bytes::Bytes;
 use ottla_access::Operation::Read;
 use ottla_proto::v1::{self, ErrorReason};
-use ottla_proto::{ApiError, LeaderEpoch, MAX_FETCH_BYTES, Offset};
-use ottla_replication::{Isolation, LocalPartition};
+use ottla_proto::{ApiError, LeaderEpoch, MAX_FETCH_BYTES, NodeId, Offset};
+use ottla_replication::{Isolation, ReplicaStatus};
 use std::collections::BTreeMap;
 use std::time::Duration;
 use tokio::time::{Instant, timeout_at};
@@ -33,6 +35,9 @@ pub struct FetchMany<'a> {
     pub session: &'a mut FetchSession,
     pub min_bytes: usize,
     pub max_bytes: usize,
+    /// The client's rack.
+    pub rack: Option<&'a str>,
+    pub redirects: &'a mut Redirects,
 }
 
 pub struct FetchManyResponse {
@@ -56,22 +61,37 @@ pub struct FetchedPartition {
     pub log_start: Offset,
     pub high_watermark: Offset,
     pub last_stable_offset: Offset,
+    /// The follower that the client should read from instead. Nothing was read then.
+    pub preferred_replica: Option<NodeId>,
     /// Where the client will continue.
     next: Offset,
     leader_epoch: LeaderEpoch,
-    /// Whether the byte limit left no room to read it.
+    /// Whether it was not read, because of a redirect or the byte limit.
     is_skipped: bool,
     _reservation: Option<Reservation>,
 }
 
 impl FetchedPartition {
-    fn is_at_end(&self) -> bool {
-        self.next >= self.last_stable_offset
+    fn skipped(status: ReplicaStatus, offset: Offset) -> Self {
+        Self {
+            log_start: status.log_start,
+            high_watermark: status.high_watermark,
+            last_stable_offset: status.high_watermark,
+            next: offset,
+            leader_epoch: status.leader_epoch,
+            is_skipped: true,
+            ..Self::default()
+        }
     }
 
-    fn state(&self) -> LeaderState {
+    /// Whether the client has to wait for further records from this node.
+    fn is_at_end(&self) -> bool {
+        self.next >= self.last_stable_offset && self.preferred_replica.is_none()
+    }
+
+    fn state(&self) -> ReplicaState {
         let Self { leader_epoch: epoch, log_start, high_watermark, .. } = *self;
-        LeaderState { epoch, log_start, high_watermark }
+        ReplicaState { epoch, log_start, high_watermark }
     }
 }
 
@@ -88,7 +108,7 @@ impl Operation for FetchMany<'_> {
             return Ok(FetchManyResponse { partitions: None, throttle_ms: throttle_ms().max(1) });
         }
         quota.charge(Quota::Requests, 1);
-        let Self { session, min_bytes, max_bytes } = self;
+        let Self { session, min_bytes, max_bytes, rack, redirects } = self;
         // One batch is always returned, whatever its size.
         let limit = quota.limit_read(max_bytes.min(MAX_FETCH_BYTES)).max(1);
         let (mut results, mut bytes) = (Results::new(), 0);
@@ -99,7 +119,8 @@ impl Operation for FetchMany<'_> {
                     bytes -= earlier.batches.len();
                 }
                 let partition = &session.entry(slot).partition;
-                let result = read_partition(call, partition, limit.saturating_sub(bytes)).await;
+                let left = limit.saturating_sub(bytes);
+                let result = read_partition(call, partition, left, rack, redirects).await;
                 match &result {
                     Ok(fetched) => bytes += fetched.batches.len(),
                     Err(error) => call.broker.metrics.failed(RequestKind::Fetch, error),
@@ -138,7 +159,8 @@ fn report(broker: &Broker, session: &mut FetchSession, results: Results) -> Vec<
         let state = read.map(FetchedPartition::state);
         let idle = state.filter(|_| !has_records && read.is_some_and(FetchedPartition::is_at_end));
         let has_changed = state.is_some() && state != entry.reported;
-        if has_records || has_changed || result.is_err() || entry.reported.is_none() {
+        let is_served = result.as_ref().is_ok_and(|fetched| fetched.preferred_replica.is_none());
+        if has_records || has_changed || !is_served || entry.reported.is_none() {
             entry.reported = state;
             let FetchParams { topic, partition, .. } = &entry.partition.params;
             partitions.push(PartitionResult {
@@ -157,31 +179,31 @@ fn report(broker: &Broker, session: &mut FetchSession, results: Results) -> Vec<
 }
 
 async fn read_partition(
-    Call { broker, context, .. }: Call<'_>,
+    call: Call<'_>,
     partition: &FetchPartition,
     left: usize,
+    rack: Option<&str>,
+    redirects: &mut Redirects,
 ) -> Result<FetchedPartition, ApiError> {
-    let requested = &partition.params;
+    let (Call { broker, context, .. }, requested) = (call, &partition.params);
     context.authorize(&Permission::topic(Read, &requested.topic))?;
+    if let Some((follower, status)) = rack.and_then(|rack| redirects.select(call, rack, partition))
+    {
+        let skipped = FetchedPartition::skipped(status, requested.offset);
+        return Ok(FetchedPartition { preferred_replica: Some(follower), ..skipped });
+    }
+    let is_nearby = rack.is_some_and(|rack| {
+        broker.catalog().node(broker.node_id).is_some_and(|node| node.rack.as_deref() == Some(rack))
+    });
+    let from = if is_nearby { ReadFrom::Replica } else { requested.from };
     if left == 0 {
-        // Committed offsets stay committed, so the leadership needs no confirmation.
-        let id = broker.catalog().partition_id(&requested.topic, requested.partition);
-        let replica = id.and_then(|id| broker.replicas.status(id));
-        let Some(status) = replica.as_ref().and_then(LocalPartition::leading) else {
-            return Err(ApiError::new(ErrorReason::NotLeader, "another node leads this partition"));
-        };
-        return Ok(FetchedPartition {
-            log_start: status.log_start,
-            high_watermark: status.high_watermark,
-            last_stable_offset: status.high_watermark,
-            next: requested.offset,
-            leader_epoch: status.leader_epoch,
-            is_skipped: true,
-            ..FetchedPartition::default()
-        });
+        let not_leader =
+            || ApiError::new(ErrorReason::NotLeader, "another node leads this partition");
+        let status = local_status(broker, requested, from).ok_or_else(not_leader)?;
+        return Ok(FetchedPartition::skipped(status, requested.offset));
     }
     let mut params =
-        FetchParams { max_bytes: requested.max_bytes.clamp(1, left), ..requested.clone() };
+        FetchParams { max_bytes: requested.max_bytes.clamp(1, left), from, ..requested.clone() };
     loop {
         let ClientRead { fetched, next, reservation } =
             read(broker, context, &params, Instant::now() + BUDGET_TIMEOUT).await?;
@@ -208,8 +230,22 @@ async fn read_partition(
             high_watermark: fetched.high_watermark,
             last_stable_offset,
             leader_epoch: fetched.leader_epoch,
+            preferred_replica: None,
             is_skipped: false,
             _reservation: reservation,
         });
     }
+}
+
+/// Returns the status of this node's replica, if it may serve the read. Committed offsets stay
+/// committed, so the leadership needs no confirmation.
+fn local_status(broker: &Broker, params: &FetchParams, from: ReadFrom) -> Option<ReplicaStatus> {
+    let (topic, partition) = (&params.topic, params.partition);
+    if from != ReadFrom::Leader
+        && let Some(follower) = broker.replicas.follower(topic, partition)
+    {
+        return Some(follower.status());
+    }
+    let id = broker.catalog().partition_id(topic, partition)?;
+    broker.replicas.status(id)?.leading().copied()
 }

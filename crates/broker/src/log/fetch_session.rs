@@ -10,6 +10,7 @@ use futures::future::{AbortHandle, Abortable, BoxFuture};
 use futures::stream::FuturesUnordered;
 use futures::{FutureExt as _, StreamExt as _};
 use ottla_proto::{LeaderEpoch, Offset};
+use ottla_replication::ReplicaStatus;
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 /// Memory for all sessions that a node keeps between fetches: about 100,000 partitions.
@@ -28,7 +29,7 @@ pub struct FetchPartition {
 
 /// What a reader sees of a partition's state.
 #[derive(Clone, Copy, Default, PartialEq, Eq)]
-pub(super) struct LeaderState {
+pub(super) struct ReplicaState {
     pub(super) epoch: LeaderEpoch,
     pub(super) log_start: Offset,
     pub(super) high_watermark: Offset,
@@ -37,7 +38,7 @@ pub(super) struct LeaderState {
 pub(super) struct Entry {
     pub(super) partition: FetchPartition,
     /// The state in the last response.
-    pub(super) reported: Option<LeaderState>,
+    pub(super) reported: Option<ReplicaState>,
     watch: Option<Watch>,
 }
 
@@ -130,24 +131,25 @@ impl FetchSession {
     }
 
     /// Makes a partition pending once its state differs from `seen`.
-    pub(super) fn watch(&mut self, broker: &Broker, slot: Slot, seen: LeaderState) {
+    pub(super) fn watch(&mut self, broker: &Broker, slot: Slot, seen: ReplicaState) {
         let entry = self.entry(slot);
         if entry.watch.is_some() {
             return;
         }
         let FetchParams { topic, partition, .. } = &entry.partition.params;
+        let follower = broker.replicas.follower(topic, *partition);
         let id = broker.catalog().partition_id(topic, *partition);
         let replica = id.and_then(|id| broker.replicas.watch(id));
+        let differs = move |now: &ReplicaStatus| {
+            (now.leader_epoch, now.log_start, now.high_watermark)
+                != (seen.epoch, seen.log_start, seen.high_watermark)
+        };
         let changed = async move {
-            if let Some(mut replica) = replica {
-                let differs = replica.wait_for(|now| {
-                    now.leading().is_none_or(|now| {
-                        (now.leader_epoch, now.log_start, now.high_watermark)
-                            != (seen.epoch, seen.log_start, seen.high_watermark)
-                    })
-                });
+            if let Some(follower) = follower {
+                follower.wait_for(differs).await;
+            } else if let Some(mut replica) = replica {
                 // An error means that the replica is gone, which the next read reports.
-                let _ = differs.await;
+                let _ = replica.wait_for(|now| now.leading().is_none_or(differs)).await;
             }
             slot
         };

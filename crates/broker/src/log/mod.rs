@@ -12,6 +12,8 @@ mod payload;
 mod placeholders;
 mod positions;
 mod produce;
+mod producers;
+mod redirects;
 mod search;
 
 pub use discarded::Discarded;
@@ -19,10 +21,13 @@ pub use fetch::{Consume, Consumer, Fetch, FetchResult};
 pub use fetch_many::{FetchMany, FetchManyResponse, FetchedPartition, PartitionResult};
 pub use fetch_session::{FetchPartition, FetchSession};
 pub use offsets::{EndOfEpoch, ListOffset};
+pub use ottla_commitlog::ActiveProducer;
 pub use ottla_replication::{INVALID_RECORDS, Isolation, ListedOffset, OffsetPosition};
 pub use partitions::{FetchParams, ReadFrom};
 pub use payload::{DAMAGED, Format};
 pub use produce::{PendingAppend, Produce};
+pub use producers::DescribeProducers;
+pub use redirects::Redirects;
 pub use search::Search;
 
 pub(crate) use fetch::read;

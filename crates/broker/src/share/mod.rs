@@ -5,6 +5,7 @@ mod batches;
 mod dead_letter;
 mod leases;
 mod members;
+mod offsets;
 mod recent;
 mod records;
 mod redrive;
@@ -16,6 +17,7 @@ pub use batches::{AcquireBatches, AcquiredBatches, Acquisition};
 pub use members::{
     AcknowledgeJobs, CheckShareGroup, JoinShareGroup, LeaveShareGroup, MemberKey, ReleaseJobs,
 };
+pub use offsets::{AlterShareOffsets, DeleteShareOffsets};
 pub use ottla_coordinator::share::{Acknowledgement, AcquiredRecord, Leased, Verdict};
 pub use worker::{Leases, Settled, Worker};
 

@@ -1,31 +1,102 @@
 //! Lists, describes, aborts and pauses transactions.
 
-use crate::Routing;
 use crate::operation::{Call, Operation};
+use crate::{Broker, Routing};
 use ottla_access::Resource;
 use ottla_coordinator::Coordinator as _;
 use ottla_coordinator::transaction::{
     Abort, Describe, State, Transaction, TransactionCoordinator, TransactionalId,
 };
+use ottla_metadata::image::Image;
 use ottla_proto::v1::{self, ErrorReason as R};
-use ottla_proto::{ApiError, TRANSACTIONS_TOPIC};
+use ottla_proto::{ApiError, Leader, PartitionId, TRANSACTIONS_TOPIC};
+use ottla_replication::leader_in;
+use regex::{Regex, RegexBuilder};
 use std::collections::BTreeSet;
 use std::time::Duration;
-use tokio::time::{Instant, timeout_at};
+use tokio::time::{Instant, sleep, timeout_at};
 
 /// Well below the request timeouts of clients, so that a pause only delays their commits.
 const MAX_PAUSE_MS: u32 = 5_000;
+
+/// How long a listing is retried while a coordinator changes. Longer than a failover.
+const LIST_RETRY_TIMEOUT: Duration = Duration::from_secs(2);
+
+const LIST_RETRY_BACKOFF: Duration = Duration::from_millis(50);
+
+/// Largest compiled pattern. Usual ones are hundreds of times smaller.
+const MAX_PATTERN_BYTES: usize = 256 * 1024;
 
 impl Operation for v1::ListTransactionsRequest {
     type Response = v1::ListTransactionsResponse;
 
     async fn execute(self, call: Call<'_>) -> Result<Self::Response, ApiError> {
-        let all = call.broker.transactions.router.coordinator.list().await;
-        let visible =
-            all.iter().filter(|(id, _)| call.context.can_describe(Resource::transactional_id(id)));
-        let transactions = visible.map(|(id, transaction)| listed(id, transaction)).collect();
+        let transactions = ListTransactions { pattern: None }.execute(call).await?;
         Ok(v1::ListTransactionsResponse { header: call.broker.header(), transactions })
     }
+}
+
+/// Lists the transactional ids that this node coordinates and the caller may describe.
+pub struct ListTransactions {
+    /// A regular expression that the whole id must match.
+    pub pattern: Option<String>,
+}
+
+impl Operation for ListTransactions {
+    type Response = Vec<v1::ListedTransaction>;
+
+    async fn execute(self, call: Call<'_>) -> Result<Self::Response, ApiError> {
+        let pattern = self.pattern.as_deref().map(compile).transpose()?;
+        let mut all = list_local(call.broker, call.deadline).await?;
+        all.retain(|one| {
+            let id = &one.transactional_id;
+            call.context.can_describe(Resource::transactional_id(id))
+                && pattern.as_ref().is_none_or(|pattern| pattern.is_match(id))
+        });
+        Ok(all)
+    }
+}
+
+fn compile(pattern: &str) -> Result<Regex, ApiError> {
+    RegexBuilder::new(&format!("^(?:{pattern})$"))
+        .size_limit(MAX_PATTERN_BYTES)
+        .build()
+        .map_err(|error| ApiError::new(R::InvalidSubscription, format!("invalid pattern: {error}")))
+}
+
+/// Lists all transactional ids that this node coordinates. Callers merge the lists of all nodes and
+/// act on what is missing, so it fails if a partition of this node fails, or any has no leader.
+pub(super) async fn list_local(
+    broker: &Broker,
+    deadline: Instant,
+) -> Result<Vec<v1::ListedTransaction>, ApiError> {
+    let retry_until = deadline.min(Instant::now() + LIST_RETRY_TIMEOUT);
+    loop {
+        let image = broker.metadata.current_image(deadline).await?;
+        let mut partitions = Vec::new();
+        for (id, leader) in coordinators(&image) {
+            if leader.is_none_or(|leader| leader.node_id == broker.node_id) {
+                partitions.push(id);
+            }
+        }
+        let list = broker.transactions.router.coordinator.list(&partitions);
+        let cause = match timeout_at(deadline, list).await {
+            Ok(Ok(all)) => return Ok(all.iter().map(|(id, one)| listed(id, one)).collect()),
+            Ok(Err(error)) => error.message,
+            Err(_) => "a coordinator did not respond in time".to_owned(),
+        };
+        if Instant::now() + LIST_RETRY_BACKOFF >= retry_until {
+            let message = format!("cannot list all transactions: {cause}");
+            return Err(ApiError::new(R::CoordinatorNotAvailable, message));
+        }
+        sleep(LIST_RETRY_BACKOFF).await;
+    }
+}
+
+/// Returns the partitions of the transaction coordinators, with their leaders.
+pub(super) fn coordinators(image: &Image) -> Vec<(PartitionId, Option<Leader>)> {
+    let Some(topic) = image.topic_by_name(TRANSACTIONS_TOPIC) else { return Vec::new() };
+    image.partitions_of(topic.id).map(|(id, _)| (id, leader_in(image, id))).collect()
 }
 
 pub struct DescribeTransaction {

@@ -124,7 +124,7 @@ impl Markers {
         join_all(written).await.into_iter().flatten().collect()
     }
 
-    async fn write_to(&self, marker: Marker, id: PartitionId) -> Result<(), ApiError> {
+    pub(super) async fn write_to(&self, marker: Marker, id: PartitionId) -> Result<(), ApiError> {
         let image = self.metadata.image();
         let unknown =
             || ApiError::new(R::UnknownPartition, "the partition is unknown to this node");

@@ -2,12 +2,14 @@
 
 mod admin;
 mod admission;
+mod manual_abort;
 mod markers;
 mod producer;
 mod producer_ids;
 
-pub use admin::DescribeTransaction;
+pub use admin::{DescribeTransaction, ListTransactions};
 pub use admission::TransactionRef;
+pub use manual_abort::WriteTxnMarker;
 pub use ottla_coordinator::transaction::{End, Init, Producer};
 pub use producer::{AddPartitions, EndTransaction, InitTransactions};
 

@@ -7,7 +7,7 @@ use super::snapshots;
 use super::{Log, State};
 use crate::LogError;
 use crate::format::{FormatError, Premise, ValidBatch};
-use crate::producers::{Judge, ProducerRefusal, Producers, Step, Verdict};
+use crate::producers::{ActiveProducer, Judge, ProducerRefusal, Producers, Step, Verdict};
 use bytes::Bytes;
 use ottla_proto::Offset;
 use std::io;
@@ -111,6 +111,12 @@ impl Log {
             true => Premise::Open,
             false => Premise::Allowed(state.producers.last_marker(producer_id)),
         }
+    }
+
+    /// Returns the producers that this log remembers, as of its end.
+    #[must_use]
+    pub fn active_producers(&self) -> Vec<ActiveProducer> {
+        self.state.read().producers.active()
     }
 
     /// Forgets producers without an open transaction that have been silent for

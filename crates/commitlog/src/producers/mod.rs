@@ -7,6 +7,7 @@
 //! Not its job: files (`log/snapshots.rs`, `log/txn_index.rs`), and leadership.
 
 mod aborted;
+mod active;
 mod judge;
 mod producer;
 mod snapshot;
@@ -18,6 +19,7 @@ mod tests;
 
 pub(crate) use aborted::ABORTED_TXN_LEN;
 pub use aborted::AbortedTxn;
+pub use active::ActiveProducer;
 pub use judge::ProducerRefusal;
 pub(crate) use judge::{Judge, Verdict};
 

@@ -7,9 +7,9 @@ use super::markers::MarkerWriter;
 use super::open::Open;
 use super::shard::{Attempt, Context, Handler, TransactionShard};
 use crate::runtime::Runtime;
-use futures::future::BoxFuture;
-use ottla_proto::ApiError;
+use futures::future::{BoxFuture, try_join_all};
 use ottla_proto::v1::{CommitProgress, ErrorReason as R};
+use ottla_proto::{ApiError, PartitionId};
 use ottla_replication::Replicas;
 use std::sync::Arc;
 use tokio::time::{Instant, timeout_at};
@@ -59,12 +59,22 @@ impl TransactionCoordinator {
         self.runtime.call_all(move |shard, batch, reply| shard.pause(batch, until, reply)).await
     }
 
-    /// Returns all transactional ids that this node coordinates, sorted.
-    pub async fn list(&self) -> Vec<(TransactionalId, Transaction)> {
-        let all = self.runtime.call_all(TransactionShard::list).await;
+    /// Returns all transactional ids of these partitions, sorted. Waits while one is loading.
+    ///
+    /// # Errors
+    /// This node does not coordinate one of them, or cannot confirm that it does.
+    pub async fn list(
+        &self,
+        partitions: &[PartitionId],
+    ) -> Result<Vec<(TransactionalId, Transaction)>, ApiError> {
+        let mut calls = Vec::new();
+        for id in partitions {
+            calls.push(self.runtime.call(*id, TransactionShard::list));
+        }
+        let all = try_join_all(calls).await?;
         let mut all: Vec<_> = all.into_iter().flatten().collect();
         all.sort_unstable_by(|(one, _), (other, _)| one.cmp(other));
-        all
+        Ok(all)
     }
 
     /// Executes a request, and repeats it with a new producer id if it needs one.

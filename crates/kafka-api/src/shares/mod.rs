@@ -5,6 +5,7 @@
 
 mod described;
 mod fetch;
+mod offsets;
 mod session;
 
 pub(super) use described::share_state;

@@ -135,6 +135,7 @@ structures! {
     }
     DescribedGroup {
         error_code: ErrorCode,
+        error_message: Option<String> [6..],
         group_id: String,
         group_state: String,
         protocol_type: String,

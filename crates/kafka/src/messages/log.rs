@@ -99,6 +99,7 @@ structures! {
         replica_id: i32 = -1,
         isolation_level: i8 [2..],
         topics: Vec<ListOffsetsTopic>,
+        timeout_ms: i32 [10..],
     }
     ListOffsetsTopic {
         name: String,

@@ -1,7 +1,7 @@
 //! What there is: versions, nodes, topics and their leaders.
 
 use super::NO_OPERATIONS;
-use crate::ErrorCode;
+use crate::{ErrorCode, OrNull};
 
 structures! {
     MetadataRequest {
@@ -51,6 +51,7 @@ structures! {
     DescribeClusterRequest {
         include_cluster_authorized_operations: bool,
         endpoint_type: i8 [1..] = 1,
+        include_fenced_brokers: bool [2..],
     }
     DescribeClusterResponse {
         throttle_time_ms: i32,
@@ -67,5 +68,45 @@ structures! {
         host: String,
         port: i32,
         rack: Option<String>,
+        is_fenced: bool [2..],
+    }
+
+    DescribeTopicPartitionsRequest {
+        /// Empty: all topics.
+        topics: Vec<RequestedTopic>,
+        response_partition_limit: i32 = 2_000,
+        cursor: OrNull<PartitionCursor>,
+    }
+    RequestedTopic {
+        name: String,
+    }
+    /// The first partition of a page.
+    PartitionCursor {
+        topic_name: String,
+        partition_index: i32,
+    }
+    DescribeTopicPartitionsResponse {
+        throttle_time_ms: i32,
+        topics: Vec<PagedTopic>,
+        next_cursor: OrNull<PartitionCursor>,
+    }
+    PagedTopic {
+        error_code: ErrorCode,
+        name: String,
+        topic_id: [u8; 16],
+        is_internal: bool,
+        partitions: Vec<PagedPartition>,
+        authorized_operations: i32 = NO_OPERATIONS,
+    }
+    PagedPartition {
+        error_code: ErrorCode,
+        index: i32,
+        leader_id: i32,
+        leader_epoch: i32 = -1,
+        replica_nodes: Vec<i32>,
+        isr_nodes: Vec<i32>,
+        eligible_leader_replicas: Vec<i32>,
+        last_known_elr: Vec<i32>,
+        offline_replicas: Vec<i32>,
     }
 }

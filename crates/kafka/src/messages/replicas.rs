@@ -60,6 +60,7 @@ structures! {
 
     AlterPartitionReassignmentsRequest {
         timeout_ms: i32 = 60_000,
+        allow_replication_factor_change: bool [1..] = true,
         topics: Vec<ReassignableTopic>,
     }
     ReassignableTopic {
@@ -73,6 +74,7 @@ structures! {
     }
     AlterPartitionReassignmentsResponse {
         throttle_time_ms: i32,
+        allow_replication_factor_change: bool [1..] = true,
         error_code: ErrorCode,
         error_message: Option<String>,
         responses: Vec<TopicOutcomes>,

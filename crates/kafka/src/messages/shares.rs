@@ -1,6 +1,8 @@
 //! Share groups (KIP-932).
 
-use super::{DescribedAssignment, MemberAssignment, NO_OPERATIONS};
+use super::{
+    DescribedAssignment, MemberAssignment, NO_OPERATIONS, PartitionOutcome, RequestedTopic,
+};
 use crate::{ErrorCode, OrNull};
 use bytes::Bytes;
 
@@ -183,6 +185,47 @@ structures! {
         start_offset: i64 = -1,
         leader_epoch: i32,
         lag: i64 [1..] = -1,
+        error_code: ErrorCode,
+        error_message: Option<String>,
+    }
+
+    AlterShareGroupOffsetsRequest {
+        group_id: String,
+        topics: Vec<ShareTopicStarts>,
+    }
+    ShareTopicStarts {
+        topic_name: String,
+        partitions: Vec<SharePartitionStart>,
+    }
+    SharePartitionStart {
+        partition_index: i32,
+        start_offset: i64,
+    }
+    AlterShareGroupOffsetsResponse {
+        throttle_time_ms: i32,
+        error_code: ErrorCode,
+        error_message: Option<String>,
+        responses: Vec<AlteredShareTopic>,
+    }
+    AlteredShareTopic {
+        topic_name: String,
+        topic_id: [u8; 16],
+        partitions: Vec<PartitionOutcome>,
+    }
+
+    DeleteShareGroupOffsetsRequest {
+        group_id: String,
+        topics: Vec<RequestedTopic>,
+    }
+    DeleteShareGroupOffsetsResponse {
+        throttle_time_ms: i32,
+        error_code: ErrorCode,
+        error_message: Option<String>,
+        responses: Vec<DeletedShareTopic>,
+    }
+    DeletedShareTopic {
+        topic_name: String,
+        topic_id: [u8; 16],
         error_code: ErrorCode,
         error_message: Option<String>,
     }

@@ -99,6 +99,7 @@ structures! {
         state_filters: Vec<String>,
         producer_id_filters: Vec<i64>,
         duration_filter: i64 [1..] = -1,
+        transactional_id_pattern: Option<String> [2..],
     }
     ListTransactionsResponse {
         throttle_time_ms: i32,
@@ -110,5 +111,57 @@ structures! {
         transactional_id: String,
         producer_id: i64,
         transaction_state: String,
+    }
+
+    DescribeProducersRequest {
+        topics: Vec<TxnTopic>,
+    }
+    DescribeProducersResponse {
+        throttle_time_ms: i32,
+        topics: Vec<TopicProducers>,
+    }
+    TopicProducers {
+        name: String,
+        partitions: Vec<PartitionProducers>,
+    }
+    PartitionProducers {
+        index: i32,
+        error_code: ErrorCode,
+        error_message: Option<String>,
+        active_producers: Vec<DescribedProducer>,
+    }
+    DescribedProducer {
+        producer_id: i64,
+        producer_epoch: i32,
+        last_sequence: i32 = -1,
+        last_timestamp: i64 = -1,
+        coordinator_epoch: i32,
+        current_txn_start_offset: i64 = -1,
+    }
+
+    WriteTxnMarkersRequest {
+        markers: Vec<TxnMarker>,
+    }
+    TxnMarker {
+        producer_id: i64,
+        producer_epoch: i16,
+        committed: bool,
+        topics: Vec<TxnTopic>,
+        coordinator_epoch: i32,
+    }
+    WriteTxnMarkersResponse {
+        markers: Vec<WrittenMarker>,
+    }
+    WrittenMarker {
+        producer_id: i64,
+        topics: Vec<WrittenMarkerTopic>,
+    }
+    WrittenMarkerTopic {
+        name: String,
+        partitions: Vec<WrittenMarkerPartition>,
+    }
+    WrittenMarkerPartition {
+        index: i32,
+        error_code: ErrorCode,
     }
 }
