@@ -12,6 +12,7 @@ SOURCES = Path(__file__).resolve().parents[2] / "src"
 TYPES = {
     "int8": "i8",
     "int16": "i16",
+    "uint16": "u16",
     "int32": "i32",
     "int64": "i64",
     "bool": "bool",

@@ -57,6 +57,7 @@ SOURCES = "only the value in force is told, and beside a topic's own that of the
 POLICY = "both policies are written as `compact,delete`"
 COMPACTED = "records of compacted topics may be deleted, too"
 FOLLOWERS = "nodes do not replicate over the Kafka port, so ClusterAction does not apply to reads"
+MARKERS = "nodes do not write markers over the Kafka port, so ClusterAction does not allow that"
 CLUSTER_DELETE = "deleting a topic requires Delete on the topic, not on the cluster"
 EXISTENCE = "Delete is checked before whether the topic exists"
 SAME_MESSAGE = "the error message does not show whether a hidden topic exists"
@@ -123,6 +124,7 @@ ALL = [
     Accepted("acl Fetch as a follower", "mixed topics.*.topic-2.*.ErrorCode", FOLLOWERS, 29, 0),
     Accepted("acl Fetch as a follower", "cluster admin*.ErrorCode", FOLLOWERS, ours=29),
     Accepted("acl OffsetForLeaderEpoch", "cluster admin*.ErrorCode", FOLLOWERS, ours=29),
+    Accepted("acl WriteTxnMarkers", "all but Alter cluster*.ErrorCode", MARKERS, ours=31),
     Accepted("acl *Configs of a group", "*.ErrorCode", GROUP_CONFIGS, ours=42),
     Accepted("acl DeleteTopics*", "cluster admin*.ErrorCode", CLUSTER_DELETE, 3, 29),
     Accepted("acl DeleteTopics by cluster ACL", "required*.ErrorCode", CLUSTER_DELETE, 3, 29),
@@ -133,6 +135,7 @@ ALL = [
     Accepted("acl DescribeGroups of the consumer *", "*.GroupState", BOTH_KINDS, "Dead", "Stable"),
     Accepted("acl DescribeGroups of the consumer *", "*.Protocol*", BOTH_KINDS, ""),
     Accepted("acl DescribeGroups of the consumer *", "*.Members", BOTH_KINDS, {}),
+    Accepted("acl DescribeGroups of the consumer *", "*.ErrorCode", BOTH_KINDS, 69, 0),
     Accepted("acl before authentication", "SaslAuthenticate.*", NO_HANDSHAKE, ABSENT, 34),
     Accepted("acl DescribeShareGroupOffsets*", "*.topic.*.StartOffset", SHARE_START, -1, 0),
     Accepted("acl DescribeShareGroupOffsets*", "*.topic.*.Lag", SHARE_START, -1, 1),

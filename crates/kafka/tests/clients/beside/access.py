@@ -181,6 +181,13 @@ class Fixture:
     def share_groups(self) -> None:
         self.consumer_groups("ShareGroupHeartbeat")
 
+    def share_offsets(self) -> None:
+        """Creates empty share groups with offsets for all topics."""
+        self.topics()
+        topics = [{"TopicName": t, "Partitions": [{"StartOffset": 1}]} for t in self.names("topic")]
+        for group in self.names("group"):
+            self.call("AlterShareGroupOffsets", GroupId=group, Topics=topics)
+
     def transactional_ids(self) -> None:
         self.offsets()
         for txn in self.names("txn"):

@@ -11,6 +11,7 @@ from . import (
     members,
     offsets,
     produce,
+    tools,
     topics,
 )
 
@@ -27,5 +28,6 @@ __all__ = [
     "members",
     "offsets",
     "produce",
+    "tools",
     "topics",
 ]

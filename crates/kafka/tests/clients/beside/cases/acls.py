@@ -138,6 +138,11 @@ def share_acknowledge(t: Target) -> Message:
     return {"GroupId": t.group, "MemberId": member_id(t.group), "ShareSessionEpoch": 1}
 
 
+def write_markers(t: Target) -> Message:
+    """Aborts nothing, because the producer is unknown."""
+    return {"Markers": [{"Topics": t.each(PartitionIndexes=[0]), **UNKNOWN_PRODUCER}]}
+
+
 def alter_quotas(t: Target) -> Message:
     entity = [{"EntityType": "user", "EntityName": t.user}]
     return {"Entries": [{"Entity": entity, "Ops": [{"Key": "producer_byte_rate", "Value": 1e6}]}]}
@@ -260,6 +265,8 @@ TABLE = [
     Row("Metadata of all topics", "Describe topic", F.topics,
         lambda t: metadata(None if t.version else [])),
     Row("Metadata of the cluster", "Describe cluster", None, lambda t: metadata([]), lowest=8),
+    Row("DescribeTopicPartitions", "Describe topic", F.topics, lambda t: {"Topics": t.each()}),
+    Row("DescribeTopicPartitions of all topics", "Describe topic", F.topics, lambda t: {}),
     Row("CreateTopics", "Create topic", F.topics, create_topics),
     Row("CreateTopics by cluster ACL", "Create cluster", F.topics, create_topics),
     Row("CreateTopics with configs", "Create topic, DescribeConfigs topic", None, create_topics,
@@ -330,6 +337,10 @@ TABLE = [
         lambda t: share_offsets(t, t.each("TopicName", Partitions=[0]))),
     Row("DescribeShareGroupOffsets of all topics", "Describe group, Describe topic",
         F.share_groups, lambda t: share_offsets(t, None)),
+    Row("AlterShareGroupOffsets", "Read group, Read topic", F.topics,
+        lambda t: {"GroupId": t.group, "Topics": t.partitions("TopicName", StartOffset=1)}),
+    Row("DeleteShareGroupOffsets", "Delete group, Read topic", F.share_offsets,
+        lambda t: {"GroupId": t.group, "Topics": t.each("TopicName")}),
 
     Row("InitProducerId", "Write txn", F.transactional_ids,
         lambda t: {"TransactionalId": t.txn, "TransactionTimeoutMs": TIMEOUT}),
@@ -347,9 +358,15 @@ TABLE = [
         lambda t: {"TransactionalIds": t.txns}),
     Row("ListTransactions", "Describe txn", F.transactions, lambda t: {}),
     Row("ListTransactions by cluster ACL", "Describe cluster", F.transactions, lambda t: {}),
+    Row("DescribeProducers", "Read topic", F.topics,
+        lambda t: {"Topics": t.each(PartitionIndexes=[0])}),
+    Row("WriteTxnMarkers", "Alter cluster", F.topics, write_markers),
 
     Row("DescribeCluster", "Describe cluster", None,
         lambda t: {"IncludeClusterAuthorizedOperations": True}),
+    Row("DescribeQuorum", "Describe cluster", None,
+        lambda t: {"Topics": [{"TopicName": "__cluster_metadata", "Partitions": [{}]}]},
+        errors_only=True),
     Row("DescribeLogDirs", "Describe cluster", F.topics,
         lambda t: {"Topics": t.each("Topic", Partitions=[0])}),
     Row("DescribeLogDirs of all topics", "Describe cluster", F.topics, lambda t: {"Topics": None}),
