@@ -21,6 +21,7 @@ pub(crate) const PURE: &[&str] = &[
     "client/src/consumer/group/membership",
     "client/src/producer/pipeline",
     "crates/coordinator/src/group/consumer",
+    "crates/coordinator/src/group/mixed",
     "crates/coordinator/src/share/core",
     "crates/coordinator/src/transaction/core",
     "crates/broker/src/quotas/ledger.rs",
@@ -79,7 +80,11 @@ pub(crate) const DEPENDENCIES: Table = &[
     ("crates/commitlog", &["proto"]),
     ("metadata", &["access", "commitlog", "host", "input", "proto"]),
     ("replication", &["commitlog", "grpc", "host", "metadata", "proto", "trace"]),
-    ("crates/coordinator", &["access", "commitlog", "host", "metadata", "proto", "replication"]),
+    // It uses `kafka` for the subscriptions and assignments of classic members in mixed groups.
+    (
+        "crates/coordinator",
+        &["access", "commitlog", "host", "kafka", "metadata", "proto", "replication"],
+    ),
     (
         "crates/mirror",
         &[

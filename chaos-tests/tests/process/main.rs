@@ -30,6 +30,7 @@ mod kafka_calls;
 mod kafka_fetch_sessions;
 mod kafka_followers;
 mod kafka_groups;
+mod kafka_migration;
 mod kafka_pipelining;
 mod kafka_port;
 mod kafka_tools;

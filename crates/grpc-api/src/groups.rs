@@ -147,6 +147,7 @@ fn described(
             host: member.client_host.clone(),
             target: assigned.clone(),
             assigned,
+            classic: true,
             ..v1::GroupMember::default()
         }
     };

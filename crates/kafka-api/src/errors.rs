@@ -164,7 +164,10 @@ pub(super) fn classic(error: &ClassicError) -> E {
         ClassicError::UnknownMember => E::UnknownMemberId,
         ClassicError::IllegalGeneration => E::IllegalGeneration,
         ClassicError::RebalanceInProgress => E::RebalanceInProgress,
-        ClassicError::InconsistentProtocol => E::InconsistentGroupProtocol,
+        ClassicError::InconsistentProtocol | ClassicError::Incompatible(_) => {
+            E::InconsistentGroupProtocol
+        }
+        ClassicError::UnreleasedInstance => E::CoordinatorNotAvailable,
         ClassicError::FencedInstance => E::FencedInstanceId,
         ClassicError::InvalidSessionTimeout(_) => E::InvalidSessionTimeout,
         ClassicError::Full => E::GroupMaxSizeReached,

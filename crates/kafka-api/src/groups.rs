@@ -170,21 +170,26 @@ impl Handler {
             );
             let found = self.call(DescribeGroup(group_id.clone())).await;
             let group = DescribedConsumerGroup { group_id, ..Default::default() };
-            groups.push(match found.map(|found| (found.consumer, found.hides_assignments)) {
-                Ok((_, true)) => DescribedConsumerGroup {
+            groups.push(match found {
+                Ok(GroupDescription { hides_assignments: true, .. }) => DescribedConsumerGroup {
                     error_code: ErrorCode::TopicAuthorizationFailed,
                     error_message: Some(HIDDEN_TOPICS.to_owned()),
                     ..group
                 },
-                Ok((found, _)) if found.epoch > 0 => DescribedConsumerGroup {
-                    group_state: consumer_state(found.state()).to_owned(),
-                    authorized_operations,
-                    group_epoch: epoch_number(found.epoch),
-                    assignment_epoch: epoch_number(found.epoch),
-                    assignor_name: found.assignor,
-                    members: found.members.into_iter().map(consumer).collect(),
-                    ..group
-                },
+                // A group that returned to the classic protocol keeps its epoch.
+                Ok(GroupDescription { consumer: found, classic, .. })
+                    if found.epoch > 0 && classic.members.is_empty() =>
+                {
+                    DescribedConsumerGroup {
+                        group_state: consumer_state(found.state()).to_owned(),
+                        authorized_operations,
+                        group_epoch: epoch_number(found.epoch),
+                        assignment_epoch: epoch_number(found.epoch),
+                        assignor_name: found.assignor,
+                        members: found.members.into_iter().map(consumer).collect(),
+                        ..group
+                    }
+                }
                 // Clients then describe it as a classic group.
                 Ok(_) => DescribedConsumerGroup { error_code: ErrorCode::GroupIdNotFound, ..group },
                 Err(error) => DescribedConsumerGroup { error_code: of_group(&error), ..group },
@@ -289,7 +294,7 @@ fn consumer(member: v1::GroupMember) -> DescribedConsumer {
         subscribed_topic_regex: Some(subscription.pattern.unwrap_or_default()),
         assignment: assignment(member.assigned),
         target_assignment: assignment(member.target),
-        ..Default::default()
+        member_type: if member.classic { CLASSIC_MEMBER } else { CONSUMER_MEMBER },
     }
 }
 

@@ -27,7 +27,7 @@ mod read;
 mod write;
 
 pub use api::{APIS, AnyRequest, Api, Request, RequestHeader, decode};
-pub use assignment::{AssignedTopic, ConsumerAssignment, ConsumerSubscription};
+pub use assignment::{AssignedTopic, ConsumerAssignment, ConsumerMetadata, ConsumerSubscription};
 pub use client_errors::{Handling, handling};
 pub use error_code::ErrorCode;
 pub use frame::{encode_request, encode_request_of, encode_response, header, read_response};

@@ -39,6 +39,9 @@ impl FeatureLevel {
     /// From this level on no node omits transactions from a listing.
     pub const COMPLETE_TRANSACTION_LISTS: Self = Self(5);
 
+    /// From this level on a group can have members of both protocols.
+    pub const MIXED_GROUPS: Self = Self(5);
+
     /// From this level on a queue stores its topics, not only their partitions.
     pub const QUEUE_TOPICS: Self = Self(5);
 

@@ -14,7 +14,7 @@ pub struct ListGroups;
 pub enum GroupSummary {
     /// With epoch 0 the group has only ever had offsets or classic members.
     Consumer { state: v1::GroupState, epoch: u32, members: usize },
-    /// It has classic members.
+    /// All its members are classic.
     Classic(classic::Described),
 }
 
@@ -41,7 +41,7 @@ impl Operation for ListGroups {
 pub struct DescribeGroup(pub String);
 
 pub struct GroupDescription {
-    /// The offsets, and the members of the consumer protocol.
+    /// The offsets, and all members if at least one uses the consumer protocol.
     pub consumer: v1::DescribeGroupResponse,
     pub classic: classic::Described,
     /// Whether members have topics that were omitted because the caller may not describe them.

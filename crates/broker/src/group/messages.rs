@@ -71,6 +71,7 @@ pub(super) fn heartbeat(
         assignor: request.assignor.map(assignor).transpose()?,
         owned: request.owned.map(|owned| partition_ids(&owned.topics)).transpose()?,
         sequence: request.sequence,
+        classic_protocols: Vec::new(),
     })
 }
 
@@ -192,6 +193,7 @@ pub(super) fn describe(image: &Image, name: &str, group: &Group) -> v1::Describe
         assigned: partitions(image, &member.current.assigned),
         revoking: partitions(image, &member.current.revoking),
         target: partitions(image, &member.target),
+        classic: member.record.is_classic(),
     };
     let offset = |(id, record): (&PartitionId, &OffsetRecord)| committed(image, *id, record);
     v1::DescribeGroupResponse {

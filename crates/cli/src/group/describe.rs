@@ -33,7 +33,7 @@ fn text(group: &v1::DescribeGroupResponse, rows: &[Row]) -> String {
         group.assignor,
     );
     // A member is named by its number here: its id is long.
-    let heading = ["MEMBER", "CLIENT ID", "HOST", "PARTITIONS", "INSTANCE"];
+    let heading = ["MEMBER", "CLIENT ID", "HOST", "PARTITIONS", "INSTANCE", "PROTOCOL"];
     let members = group.members.iter().zip(1..).map(|(member, number)| {
         let partitions: usize = member.assigned.iter().map(|topic| topic.partitions.len()).sum();
         let host = Some(member.host.clone()).filter(|host| !host.is_empty());
@@ -43,6 +43,7 @@ fn text(group: &v1::DescribeGroupResponse, rows: &[Row]) -> String {
             known(host),
             partitions.to_string(),
             known(member.instance_id.clone()),
+            protocol(member).to_owned(),
         ]
     });
     let members =
@@ -63,6 +64,11 @@ fn text(group: &v1::DescribeGroupResponse, rows: &[Row]) -> String {
     format!("{head}\n\n{members}{}", table(&heading, lines))
 }
 
+/// Returns the member's protocol, by its name in Kafka's `group.protocol`.
+fn protocol(member: &v1::GroupMember) -> &'static str {
+    if member.classic { "classic" } else { "consumer" }
+}
+
 fn to_json(group: &v1::DescribeGroupResponse, rows: &[Row]) -> Value {
     let member = |member: &v1::GroupMember| {
         let subscription = member.subscription.clone().unwrap_or_default();
@@ -73,6 +79,7 @@ fn to_json(group: &v1::DescribeGroupResponse, rows: &[Row]) -> Value {
             "host": member.host,
             "rack": member.rack,
             "epoch": member.member_epoch,
+            "protocol": protocol(member),
             "topics": subscription.topics,
             "pattern": subscription.pattern,
         })

@@ -86,12 +86,8 @@ impl GroupCoordinator {
     /// Joins, stays in or leaves a group. Also returns the milliseconds until the next heartbeat.
     pub async fn heartbeat(&self, beat: Heartbeat) -> Result<(HeartbeatAnswer, u32)> {
         self.execute(&beat.group.clone(), move |shard, batch, _| {
-            shard.check_not_classic(&beat.group)?;
-            let (image, now) = (Arc::clone(&shard.images.borrow()), shard.now());
-            let (records, response) = shard.groups.heartbeat(&beat, &*image, now)?;
-            shard
-                .try_apply(batch, &records)
-                .inspect_err(|_| shard.groups.forget_unused_patterns())?;
+            let now = shard.now();
+            let response = shard.consumer_heartbeat(batch, &beat, now)?;
             shard.current.breaks_silence |= shard.groups.stands_as_silent(&beat);
             shard.groups.heard(&beat, now);
             shard.current.extends_leases = true;
@@ -107,6 +103,7 @@ impl GroupCoordinator {
     pub async fn commit(&self, group: &str, by: CommittedBy, commits: Vec<Commit>) -> Result<()> {
         self.execute(group, move |shard, batch, id| {
             let by = match by {
+                CommittedBy::Consumer(member @ Committer::Member(..)) => member,
                 CommittedBy::Consumer(committer) => {
                     shard.check_not_classic(id).map(|()| committer)?
                 }
@@ -134,11 +131,11 @@ impl GroupCoordinator {
                 return Err(ApiError::new(R::CoordinatorNotAvailable, message).into());
             }
             let committer = match by {
-                CommittedBy::Consumer(Committer::Producer) => Committer::Producer,
-                CommittedBy::Consumer(committer) => {
+                CommittedBy::Consumer(Committer::Anybody) => {
                     shard.check_not_classic(id)?;
-                    committer
+                    Committer::Anybody
                 }
+                CommittedBy::Consumer(committer) => committer,
                 CommittedBy::Member(member) => shard.committer(id, &member, &commits, true)?,
             };
             let records =
@@ -221,8 +218,7 @@ impl GroupCoordinator {
     /// Renews a classic member's session.
     pub async fn classic_heartbeat(&self, group: &str, member: classic::Member) -> Result<()> {
         self.call(group, move |shard, batch, id, reply| {
-            shard.current.extends_leases = true;
-            let result = shard.classic.heartbeat(id, &member, shard.now().monotonic);
+            let result = shard.classic_heartbeat(batch, id, &member);
             shard.respond(batch, reply, result.map_err(CoordinatorError::Classic));
         })
         .await
@@ -235,9 +231,7 @@ impl GroupCoordinator {
         members: Vec<classic::Leave>,
     ) -> Result<Vec<Result<(), ClassicError>>> {
         self.call(group, move |shard, batch, id, reply| {
-            let (results, completed) = shard.classic.leave(id, &members, shard.now().monotonic);
-            shard.store_classic(batch, completed);
-            shard.respond_classic(batch, reply, Ok(results));
+            shard.classic_leave(batch, id, &members, reply);
         })
         .await
     }

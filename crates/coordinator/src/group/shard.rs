@@ -8,6 +8,7 @@
 //! - a group's state, or a rejection, needs a confirmation of leadership each time.
 
 mod classic;
+mod mixed;
 
 use super::classic::ClassicGroups;
 use super::consumer::{GroupError, GroupId, GroupOptions, Groups, InTransaction, Now, Record};
@@ -236,7 +237,7 @@ impl GroupShard {
         Ok(())
     }
 
-    /// A group uses one protocol while it has members.
+    /// Rejects a request that needs a group without members, if the classic core has some.
     pub(super) fn check_not_classic(&self, id: &GroupId) -> Result<(), GroupError> {
         match self.classic.members(id) {
             0 => Ok(()),
@@ -255,13 +256,15 @@ impl GroupShard {
         batch: &mut WriteBatch,
         records: &[Record],
     ) -> Result<(), GroupError> {
-        let encoded = self.encode(records);
-        let (got, limit) = (encoded_size(&encoded), REQUEST_BYTES);
-        if got > limit {
-            return Err(GroupError::TooLarge { got, limit });
-        }
+        let encoded = self.encode_request(records)?;
         self.apply_encoded(batch, records, encoded);
         Ok(())
+    }
+
+    fn encode_request(&self, records: &[Record]) -> Result<Vec<EncodedRecord>, GroupError> {
+        let encoded = self.encode(records);
+        let (got, limit) = (encoded_size(&encoded), REQUEST_BYTES);
+        if got > limit { Err(GroupError::TooLarge { got, limit }) } else { Ok(encoded) }
     }
 
     fn apply_encoded(

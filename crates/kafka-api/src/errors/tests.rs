@@ -150,6 +150,8 @@ fn clients_handle_every_error_of_a_classic_group() {
         (ClassicError::FencedInstance, ("JoinGroup", Fatal)),
         (ClassicError::FencedInstance, (members, Fatal)),
         (ClassicError::InconsistentProtocol, ("JoinGroup", Report)),
+        (ClassicError::Incompatible(String::new()), ("JoinGroup", Report)),
+        (ClassicError::UnreleasedInstance, ("JoinGroup", Retry)),
         (ClassicError::InvalidSessionTimeout(0), ("JoinGroup", Report)),
         (ClassicError::Full, ("JoinGroup", Report)),
     ] {

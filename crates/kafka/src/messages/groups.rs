@@ -5,8 +5,9 @@ use super::NO_OPERATIONS;
 use crate::{ErrorCode, OrNull};
 use bytes::Bytes;
 
-/// Stands for a member that is assigned its partitions by the coordinator.
-const CONSUMER_MEMBER: i8 = 1;
+/// The member types in ConsumerGroupDescribe (KIP-1099).
+pub const CLASSIC_MEMBER: i8 = 0;
+pub const CONSUMER_MEMBER: i8 = 1;
 
 structures! {
     JoinGroupRequest {

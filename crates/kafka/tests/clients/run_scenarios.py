@@ -17,7 +17,7 @@ import time
 import traceback
 
 from run_in_ci import Cluster, binary
-from scenarios import consumers, pipeline, producers
+from scenarios import consumers, migration, pipeline, producers
 from scenarios.clients import ClientError, Clients, install
 
 SCENARIOS = [
@@ -26,6 +26,7 @@ SCENARIOS = [
     consumers.static_members_restart_without_a_rebalance,
     consumers.polling_a_leaderless_partition_raises_nothing,
     consumers.a_fetch_quota_only_throttles,
+    migration.groups_migrate_between_protocols,
     producers.a_delayed_end_does_not_end_the_next_transaction,
     producers.a_recreated_topic_costs_at_most_one_transaction,
     producers.producers_get_the_errors_that_kafka_gives,

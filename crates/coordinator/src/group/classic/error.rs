@@ -14,6 +14,12 @@ pub enum ClassicError {
     RebalanceInProgress,
     #[error("none of these protocols is supported by the group's other members")]
     InconsistentProtocol,
+    /// The group uses the consumer protocol, and cannot serve this member.
+    #[error("cannot join a consumer group with the classic protocol: {0}")]
+    Incompatible(String),
+    /// The holder uses the consumer protocol. Retry until it has left or its session has expired.
+    #[error("the instance id is in use by a member that has not left")]
+    UnreleasedInstance,
     /// Another member has its instance id, so this one must end.
     #[error("another member has taken over this instance id")]
     FencedInstance,

@@ -1,6 +1,7 @@
 //! The state of one classic group.
 
 mod stored;
+mod transfer;
 
 use super::requests::{
     Answer, Described, DescribedMember, Join, Joined, JoinedMember, Leave, State, Sync, Synced,
@@ -16,9 +17,6 @@ use stored::Stored;
 /// How long an empty group waits for further members, so that several that start together begin
 /// with one rebalance (Kafka's `group.initial.rebalance.delay.ms`, which is 3 s).
 const GATHERING_MS: Millis = 300;
-
-/// Longest session, as in Kafka.
-const MAX_SESSION_MS: u32 = 30 * 60 * 1_000;
 
 /// What an entry of a member or of a promised id takes beside its texts, about.
 const ENTRY_BYTES: usize = 512;
@@ -173,10 +171,6 @@ impl<T> Group<T> {
         max_members: usize,
         now: Millis,
     ) -> Result<(String, Option<String>), E> {
-        let session = join.session_timeout_ms;
-        if !(1..=MAX_SESSION_MS).contains(&session) {
-            return Err(E::InvalidSessionTimeout(session));
-        }
         if !self.accepts(join) {
             return Err(E::InconsistentProtocol);
         }
@@ -199,7 +193,7 @@ impl<T> Group<T> {
             return Ok((join.member.clone(), None));
         }
         if instance.is_none() && join.knows_required_id {
-            self.promised.insert(join.new_id.clone(), now + Millis::from(session));
+            self.promised.insert(join.new_id.clone(), now + Millis::from(join.session_timeout_ms));
             return Err(E::MemberIdRequired(join.new_id.clone()));
         }
         Ok((join.new_id.clone(), None))
@@ -417,15 +411,13 @@ impl<T> Group<T> {
         let differs = |said: Option<String>, is: &str| said.is_some_and(|said| said != is);
         let refused = match self.hear(&sender, now) {
             Err(error) => Some(error),
-            Ok(())
-                if differs(of_type, &self.protocol_type) || differs(protocol, &self.protocol) =>
-            {
-                Some(E::InconsistentProtocol)
-            }
             Ok(()) => match self.phase {
+                // Members of a converted group may name different protocols until they rejoin.
                 Phase::Preparing { .. } => Some(E::RebalanceInProgress),
                 Phase::Empty => Some(E::UnknownMember),
-                Phase::Completing { .. } | Phase::Stable => None,
+                Phase::Completing { .. } | Phase::Stable => (differs(of_type, &self.protocol_type)
+                    || differs(protocol, &self.protocol))
+                .then_some(E::InconsistentProtocol),
             },
         };
         if let Some(error) = refused {

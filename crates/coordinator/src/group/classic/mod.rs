@@ -19,8 +19,8 @@
 //! of it ([`ClassicGroups::take_changes`]). A new coordinator therefore continues where the last
 //! one stopped, even within a rebalance, and never reuses a generation.
 //!
-//! Committed offsets are shared with the groups of [`crate::group::consumer`]. A group is of one kind while
-//! it has members.
+//! Committed offsets are shared with the groups of [`crate::group::consumer`]. So are the
+//! members, while at least one uses that protocol: see the `mixed` module.
 //!
 //! Not its job: offsets, and which kind a group is of.
 
@@ -32,23 +32,20 @@ mod tests;
 
 pub use error::ClassicError;
 pub use requests::{
-    Answer, Described, DescribedMember, Join, Joined, JoinedMember, Leave, Member, Protocol, State,
-    Sync, Synced,
+    Answer, Described, DescribedMember, Join, Joined, JoinedMember, Leave, Member, Protocol,
+    Snapshot, State, Sync, Synced,
 };
 
 use crate::group::consumer::{GroupId, Millis};
 use crate::records::{EncodedRecord, UnreadableRecord};
 use group::Group;
-use ottla_proto::internal::v1::GroupRecordKey;
+use ottla_proto::internal::v1::{ClassicMemberValue, GroupRecordKey};
 use prost::Message as _;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Most memory for what members tell each other, in all groups of a partition. A member without a
 /// place is refused.
 const MAX_BYTES: usize = 64 * 1024 * 1024;
-
-/// Largest metadata of one member. It must fit into one batch with the group's assignments.
-const MAX_JOIN_BYTES: usize = 2 * 1024 * 1024;
 
 /// Largest assignments of one group.
 const MAX_SYNC_BYTES: usize = 4 * 1024 * 1024;
@@ -130,7 +127,10 @@ impl<T> ClassicGroups<T> {
         caller: T,
         now: Millis,
     ) -> Vec<Answered<T>> {
-        if join.bytes() > MAX_JOIN_BYTES || !self.has_room_for(join.bytes()) {
+        if let Err(error) = join.validate() {
+            return vec![(caller, Err(error))];
+        }
+        if !self.has_room_for(join.bytes()) {
             return vec![(caller, Err(ClassicError::Full))];
         }
         self.dirty.insert(id.clone());
@@ -231,6 +231,38 @@ impl<T> ClassicGroups<T> {
     #[must_use]
     pub fn members(&self, id: &GroupId) -> usize {
         self.groups.get(id).map_or(0, Group::members)
+    }
+
+    /// Returns what a conversion to the consumer protocol needs, if the group has members.
+    #[must_use]
+    pub fn snapshot(&self, id: &GroupId) -> Option<Snapshot> {
+        self.groups.get(id).filter(|group| group.members() > 0).map(Group::snapshot)
+    }
+
+    /// Removes a stable group whose members have moved to the consumer protocol. Returns its
+    /// tombstones.
+    pub fn release(&mut self, id: &GroupId) -> Vec<EncodedRecord> {
+        self.groups.remove(id).map_or_else(Vec::new, |group| group.into_tombstones(id))
+    }
+
+    /// Takes over the members of a consumer group, and starts a rebalance. Returns the group's
+    /// records, or `None` if it is too large to be stored atomically.
+    pub fn adopt(
+        &mut self,
+        id: &GroupId,
+        generation: i32,
+        protocol_type: &str,
+        members: Vec<(String, ClassicMemberValue)>,
+        now: Millis,
+    ) -> Option<Vec<EncodedRecord>> {
+        let bytes: usize = members.iter().map(|(_, value)| value.encoded_len()).sum();
+        if bytes > MAX_SYNC_BYTES || !self.has_room_for(bytes) {
+            return None;
+        }
+        let mut group = Group::rebalancing(generation, protocol_type, members, now);
+        let records = group.take_records(id);
+        self.groups.insert(id.clone(), group);
+        Some(records)
     }
 
     fn has_room_for(&self, bytes: usize) -> bool {

@@ -1,6 +1,14 @@
 //! The requests of classic members, and their responses.
 
+use super::ClassicError;
 use bytes::Bytes;
+use ottla_proto::internal::v1::ClassicMemberValue;
+
+/// Largest metadata of one member. It must fit into one batch with the group's assignments.
+const MAX_JOIN_BYTES: usize = 2 * 1024 * 1024;
+
+/// Longest session, as in Kafka.
+const MAX_SESSION_MS: u32 = 30 * 60 * 1_000;
 
 /// A way to assign partitions, and what the member says about itself in it.
 pub type Protocol = ottla_proto::internal::v1::ClassicProtocol;
@@ -35,6 +43,17 @@ pub struct Join {
 }
 
 impl Join {
+    /// Checks the limits that do not depend on the group.
+    pub(crate) fn validate(&self) -> Result<(), ClassicError> {
+        if self.bytes() > MAX_JOIN_BYTES {
+            return Err(ClassicError::Full);
+        }
+        match self.session_timeout_ms {
+            1..=MAX_SESSION_MS => Ok(()),
+            session => Err(ClassicError::InvalidSessionTimeout(session)),
+        }
+    }
+
     pub(super) fn bytes(&self) -> usize {
         let names = [&self.client_id, &self.protocol_type].into_iter().chain(&self.instance_id);
         names.map(String::len).chain(self.protocols.iter().map(protocol_bytes)).sum()
@@ -126,4 +145,14 @@ pub struct DescribedMember {
     pub client_host: String,
     pub metadata: Bytes,
     pub assignment: Bytes,
+}
+
+/// A group as the input of a conversion to the consumer protocol.
+#[derive(Clone, Debug)]
+pub struct Snapshot {
+    pub is_stable: bool,
+    pub generation: i32,
+    pub protocol_type: String,
+    /// Each member's id, latest join and assignment.
+    pub members: Vec<(String, ClassicMemberValue, Bytes)>,
 }

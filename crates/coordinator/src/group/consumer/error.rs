@@ -64,6 +64,12 @@ pub enum GroupError {
         /// How many it has.
         members: usize,
     },
+    /// The group has classic members, and cannot be converted.
+    #[error("cannot join a classic group with the consumer protocol: {0}")]
+    Incompatible(String),
+    /// A classic group is converted only between rebalances.
+    #[error("the group's classic members are rebalancing; retry")]
+    Rebalancing,
     /// The group has as many members as it may.
     #[error("the group has reached its limit of {limit} members")]
     Full {

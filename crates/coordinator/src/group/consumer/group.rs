@@ -48,6 +48,13 @@ impl Member {
             && partitions.all(|id| current.assigned.contains(&id) || current.revoking.contains(&id))
     }
 
+    /// Returns whether another member may take over its instance id. A static member of the classic
+    /// protocol does not announce that it stops.
+    #[must_use]
+    pub fn is_replaceable(&self) -> bool {
+        self.current.away || self.record.is_classic()
+    }
+
     /// Whether it has reached its target.
     #[must_use]
     pub fn is_settled(&self, epoch: u32) -> bool {
@@ -97,7 +104,7 @@ impl Group {
     }
 
     /// The static member of this name.
-    pub(super) fn instance(&self, name: &str) -> Option<&MemberId> {
+    pub(crate) fn instance(&self, name: &str) -> Option<&MemberId> {
         let is_it =
             |(_, member): &(&MemberId, &Member)| member.record.instance_id.as_deref() == Some(name);
         self.members.iter().find(is_it).map(|(id, _)| id)
@@ -186,10 +193,11 @@ impl Group {
         all.flat_map(of).map(|id| (id, topics.partitions(id))).collect()
     }
 
-    /// The assignor that most members ask for; among equals the first by name.
+    /// The assignor that most members ask for; among equals the first by name. Classic members
+    /// have no vote.
     fn preferred_assignor(&self) -> Assignor {
         let mut votes: BTreeMap<Assignor, usize> = BTreeMap::new();
-        for member in self.members.values() {
+        for member in self.members.values().filter(|member| !member.record.is_classic()) {
             *votes.entry(member.record.assignor).or_default() += 1;
         }
         let most =

@@ -63,6 +63,8 @@ pub struct Heartbeat {
     pub owned: Option<BTreeSet<PartitionId>>,
     /// Grows with each heartbeat of the member; 0: not numbered.
     pub sequence: u64,
+    /// Set if this stands for a classic member's JoinGroup request: the member's assignors.
+    pub classic_protocols: Vec<String>,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -157,6 +159,7 @@ impl Groups {
         }
         record.user = beat.user.clone().filter(|_| record.pattern.is_some());
         record.session_timeout_ms = beat.session_timeout_ms;
+        record.classic_protocols.clone_from(&beat.classic_protocols);
         record.assignor = beat.assignor.unwrap_or(record.assignor);
         Ok(record)
     }
@@ -218,7 +221,7 @@ impl Groups {
     }
 
     /// The records that remove these members from a group.
-    pub(super) fn without(
+    pub(crate) fn without(
         &self,
         id: &GroupId,
         gone: &[MemberId],
@@ -253,6 +256,10 @@ enum Known<'a> {
 /// Accepts or refuses the sender. `heard` is the number of its last heartbeat.
 fn admit<'a>(group: &'a Group, beat: &Heartbeat, heard: u64) -> Result<Known<'a>, GroupError> {
     if let Some(member) = group.members.get(&beat.member) {
+        if member.record.is_classic() && beat.classic_protocols.is_empty() {
+            let what = "the member id belongs to a member that uses the classic protocol";
+            return Err(GroupError::Invalid(what.to_owned()));
+        }
         check_sequence(member, beat, heard)?;
         check_epoch(member, beat)?;
         return Ok(Known::Here(member));
@@ -269,7 +276,7 @@ fn admit<'a>(group: &'a Group, beat: &Heartbeat, heard: u64) -> Result<Known<'a>
     let Some(instance_id) = &beat.instance_id else { return Ok(Known::New) };
     match group.instance(instance_id) {
         None => Ok(Known::New),
-        Some(id) if group.members[id].current.away => Ok(Known::Back(id)),
+        Some(id) if group.members[id].is_replaceable() => Ok(Known::Back(id)),
         Some(id) => {
             let (instance_id, member) = (instance_id.clone(), id.clone());
             Err(GroupError::UnreleasedInstance { instance_id, member })

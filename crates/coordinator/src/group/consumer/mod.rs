@@ -31,6 +31,7 @@
 //! Not its job: writing records, and finding out that they are committed.
 
 mod assign;
+mod classic_members;
 mod error;
 mod group;
 mod heartbeat;

@@ -66,6 +66,16 @@ pub struct MemberRecord {
     pub session_timeout_ms: Option<u32>,
     /// The assignor that it asks for.
     pub assignor: Assignor,
+    /// The assignors of a member that uses the classic protocol. Empty for other members.
+    pub classic_protocols: Vec<String>,
+}
+
+impl MemberRecord {
+    /// Returns whether the member uses the classic protocol.
+    #[must_use]
+    pub fn is_classic(&self) -> bool {
+        !self.classic_protocols.is_empty()
+    }
 }
 
 /// How far a member has come towards its target.
@@ -297,6 +307,7 @@ fn encode_member(record: &MemberRecord) -> Vec<u8> {
         user: record.user.clone(),
         rebalance_timeout_ms: record.rebalance_timeout_ms,
         session_timeout_ms: record.session_timeout_ms,
+        classic_protocols: record.classic_protocols.clone(),
         assignor: record.assignor.name().to_owned(),
     }
     .encode_to_vec()
@@ -314,6 +325,7 @@ fn decode_member(value: &[u8]) -> Result<MemberRecord, UnreadableRecord> {
         user: value.user,
         rebalance_timeout_ms: value.rebalance_timeout_ms,
         session_timeout_ms: value.session_timeout_ms,
+        classic_protocols: value.classic_protocols,
         assignor: Assignor::from_name(&value.assignor).unwrap_or_default(),
     })
 }

@@ -20,6 +20,8 @@ struct Waiting {
     sequence: u64,
     /// While it has partitions to give back: since which epoch, and until when.
     revoking: Option<(u32, Millis)>,
+    /// A classic member chooses its own heartbeat interval, so it never counts as silent.
+    is_classic: bool,
 }
 
 impl Waiting {
@@ -68,7 +70,8 @@ impl Sessions {
             before.map_or((None, 0), |waiting| (waiting.revoking, waiting.sequence));
         let session_ms = member.session_timeout_ms.unwrap_or(options.session_timeout_ms);
         let heard = now.monotonic + u64::from(session_ms);
-        self.set(key, Some(Waiting { heard, session_ms, sequence, revoking }));
+        let is_classic = member.is_classic();
+        self.set(key, Some(Waiting { heard, session_ms, sequence, revoking, is_classic }));
     }
 
     pub(super) fn note(&mut self, group: &GroupId, id: &MemberId, sequence: u64) {
@@ -109,7 +112,8 @@ impl Sessions {
             let silent = now.monotonic + u64::from(waiting.session_ms) - waiting.heard;
             u32::try_from(silent).unwrap_or(u32::MAX)
         };
-        let all = self.members.iter().map(|(key, waiting)| (of(waiting), key));
+        let all = self.members.iter().filter(|(_, waiting)| !waiting.is_classic);
+        let all = all.map(|(key, waiting)| (of(waiting), key));
         let mut silent: Vec<_> = all.filter(|(silent_ms, _)| *silent_ms >= at_least_ms).collect();
         silent.sort_unstable_by(|a, b| b.cmp(a));
         silent.truncate(MOST_SILENT);
@@ -126,6 +130,14 @@ impl Sessions {
         let revoking = (!member.current.revoking.is_empty())
             .then(|| waiting.revoking.filter(since).unwrap_or((epoch, until)));
         self.set(key, Some(Waiting { revoking, ..waiting }));
+    }
+
+    /// Sets the deadline for a classic member to rejoin, unless it has one. No member has epoch 0,
+    /// so the member's next step ends the deadline.
+    pub(super) fn await_rejoin(&mut self, group: &GroupId, id: &MemberId, until: Millis) {
+        let key = (group.clone(), id.clone());
+        let Some(waiting) = self.members.get(&key).copied() else { return };
+        self.set(key, Some(Waiting { revoking: waiting.revoking.or(Some((0, until))), ..waiting }));
     }
 
     /// Updates sessions after a record was replayed.

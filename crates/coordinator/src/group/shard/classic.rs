@@ -1,13 +1,15 @@
-//! Handles the requests of classic groups.
+//! Handles the requests of classic members, in whichever core has their group.
 
 use super::GroupShard;
 use crate::group::classic::{
-    Answer, Answered, Change, ClassicError, Join, Joined, Member, Sync, Synced,
+    Answer, Answered, Change, ClassicError, Join, Joined, Leave, Member, Sync, Synced,
 };
 use crate::group::consumer::{Commit, Committer, GroupId};
 use crate::group::error::CoordinatorError;
+use crate::group::mixed;
 use crate::runtime::WriteBatch;
 use ottla_metadata::records::FeatureLevel;
+use std::sync::Arc;
 
 type Reply<T> = crate::runtime::Reply<T, CoordinatorError>;
 
@@ -28,10 +30,11 @@ impl GroupShard {
         if let Err(full) = batch.check_capacity() {
             return batch.respond(reply, Err(full.into()));
         }
-        let (now, group) = (self.now().monotonic, self.groups.get(id).ok());
-        if group.is_some_and(|group| !group.members.is_empty()) {
-            return self.respond_classic(batch, reply, Err(ClassicError::InconsistentProtocol));
+        if mixed::is_consumer_group(&self.groups, id) {
+            let result = self.mixed_join(batch, id, join);
+            return self.respond_classic(batch, reply, result);
         }
+        let (now, group) = (self.now().monotonic, self.groups.get(id).ok());
         let generation = group.map_or(0, |group| group.record.classic_generation);
         let completed = self.classic.join(id, generation, join, Waiter::Join(reply), now);
         self.store_classic(batch, completed);
@@ -47,8 +50,50 @@ impl GroupShard {
         if let Err(full) = batch.check_capacity() {
             return batch.respond(reply, Err(full.into()));
         }
+        if mixed::is_consumer_group(&self.groups, id) {
+            let (image, now) = (Arc::clone(&self.images.borrow()), self.now());
+            let result = mixed::sync(&mut self.groups, id, sync, &*image, now);
+            return self.respond_classic(batch, reply, result);
+        }
         let completed = self.classic.sync(id, sync, Waiter::Sync(reply), self.now().monotonic);
         self.store_classic(batch, completed);
+    }
+
+    pub(crate) fn classic_heartbeat(
+        &mut self,
+        batch: &mut WriteBatch,
+        id: &GroupId,
+        member: &Member,
+    ) -> Result<(), ClassicError> {
+        self.current.extends_leases = true;
+        self.try_downgrade(batch, id);
+        let now = self.now();
+        match mixed::is_consumer_group(&self.groups, id) {
+            true => mixed::heartbeat(&mut self.groups, id, member, now),
+            false => self.classic.heartbeat(id, member, now.monotonic),
+        }
+    }
+
+    pub(crate) fn classic_leave(
+        &mut self,
+        batch: &mut WriteBatch,
+        id: &GroupId,
+        members: &[Leave],
+        reply: Reply<Vec<Result<(), ClassicError>>>,
+    ) {
+        let now = self.now();
+        if !mixed::is_consumer_group(&self.groups, id) {
+            let (results, completed) = self.classic.leave(id, members, now.monotonic);
+            self.store_classic(batch, completed);
+            return self.respond_classic(batch, reply, Ok(results));
+        }
+        if let Err(full) = batch.check_capacity() {
+            return batch.respond(reply, Err(full.into()));
+        }
+        let image = Arc::clone(&self.images.borrow());
+        let (records, results) = mixed::leave(&self.groups, id, members, &*image, now);
+        self.apply(batch, &records);
+        self.respond_classic(batch, reply, Ok(results));
     }
 
     /// Adds the changes of classic groups to the batch, with the responses that depend on them.
@@ -107,10 +152,6 @@ impl GroupShard {
             self.classic.commits(id, sender, transactional, self.now().monotonic)?;
             return Ok(Committer::Anybody);
         };
-        // Their epoch advances in the background, between a poll and its commit.
-        let sent = u32::try_from(sender.generation).unwrap_or(0);
-        let is_valid = member.has_owned_since(sent, commits.iter().map(|commit| commit.partition));
-        let epoch = if is_valid { member.current.epoch } else { sent };
-        Ok(Committer::Member(sender.id.as_str().into(), epoch))
+        Ok(mixed::committer(member, sender, commits)?)
     }
 }

@@ -51,7 +51,6 @@ HASTY = "a session may be shorter than six seconds"
 OFFSETS = "no offset is negative"
 HEARTBEATS = "members are heard more often"
 REJOINS = "a member of a group that is gone may join again"
-ONE_KIND = "a group has members of one protocol at a time"
 BOTH_KINDS = "who asks for classic groups is shown the others as well"
 SOURCES = "only the value in force is told, and beside a topic's own that of the cluster"
 POLICY = "both policies are written as `compact,delete`"
@@ -112,7 +111,6 @@ ALL = [
     Accepted("commit offsets", "*negative.*.ErrorCode", OFFSETS, 0, 1),
     Accepted("*members*", "*.HeartbeatIntervalMs", HEARTBEATS),
     Accepted("members refused", "unknown group.ErrorCode", REJOINS, 69, 25),
-    Accepted("members refused", "a classic member joins.*", ONE_KIND),
     Accepted("members", "described, as a classic group.*", BOTH_KINDS),
     Accepted("* options", "*.Synonyms.*", SOURCES),
     Accepted("change options", "after that.*.cleanup.policy.Value", POLICY, "delete,compact"),
