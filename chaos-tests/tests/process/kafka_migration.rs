@@ -1,4 +1,4 @@
-//! A group that migrates between the classic and the consumer protocol, through coordinator changes.
+//! A group that migrates between the classic and the consumer protocol, through failovers.
 
 use crate::kafka_calls::{TOPIC, call};
 use ottla_chaos::process::{Cluster, KAFKA_LISTEN};

@@ -29,6 +29,7 @@ mod kafka_admin;
 mod kafka_calls;
 mod kafka_fetch_sessions;
 mod kafka_followers;
+mod kafka_group_configs;
 mod kafka_groups;
 mod kafka_migration;
 mod kafka_pipelining;

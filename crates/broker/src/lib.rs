@@ -17,6 +17,7 @@ pub mod connection;
 mod context;
 mod forward;
 pub mod group;
+pub mod group_config;
 mod internal_topics;
 pub mod log;
 pub mod metrics;

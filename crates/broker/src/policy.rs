@@ -5,6 +5,7 @@
 use crate::admin::*;
 use crate::auth::Permission as P;
 use crate::group::*;
+use crate::group_config::*;
 use crate::log::*;
 use crate::mirror::describe_source;
 use crate::operation::Policy;
@@ -74,6 +75,9 @@ policies! { op =>
     v1::AlterConfigRequest: P::cluster(Operation::AlterConfigs), audited;
     AlterConfigs: P::PerResource, audited_inside;
     AlterQuota: P::cluster(Operation::AlterConfigs), audited;
+    DescribeGroupConfig: P::group(DescribeConfigs, &op.group), not_audited;
+    AlterGroupConfig: P::group(Operation::AlterConfigs, &op.group)
+        .and_topics(Write, op.dead_letter_topic()), audited;
 
     // Cluster
     v1::GetClusterInfoRequest: P::cluster(Describe), not_audited;

@@ -1,6 +1,7 @@
 //! The config admin APIs for topics and nodes.
 
 use super::errors::code_and_message;
+use super::group_configs::GROUP;
 use super::options::{UNMAPPED_THROTTLES, broker_name, from_broker_name, kind, type_of};
 use super::resources::{BROKER, BROKER_LOGGER, CLIENT_METRICS, TOPIC};
 use super::{Handler, repeated, split_duplicates, unique};
@@ -74,6 +75,9 @@ impl Handler {
         if matches!(kind, BROKER_LOGGER | CLIENT_METRICS) {
             // They have no options, but need the same permission as those of a broker.
             return self.broker_configs(None).await.map(|_| Vec::new());
+        }
+        if kind == GROUP {
+            return self.group_configs(name, with_synonyms).await;
         }
         let (mut configs, defaults) = match target(kind, name)? {
             ConfigTarget::Topic(name) => {
@@ -153,6 +157,10 @@ impl Handler {
             duplicates.into_iter().map(|key| result(key, Some(repeated()))).collect();
         for IncrementalResource { resource_type, resource_name, configs } in singles {
             let altered = async {
+                if resource_type == GROUP {
+                    let name = &resource_name;
+                    return self.alter_group_configs(name, configs, replace, validate_only).await;
+                }
                 let target = target(resource_type, &resource_name)?;
                 self.call(AlterConfigs {
                     edits: edits(&target, configs)?,
@@ -193,7 +201,7 @@ fn target(kind: i8, name: &str) -> Result<ConfigTarget, ApiError> {
             Err(ApiError::invalid("loggers cannot be changed: set the broker option log_level"))
         }
         CLIENT_METRICS => Err(ApiError::invalid("client metrics (KIP-714) are not supported")),
-        _ => Err(ApiError::invalid("only topics and brokers have options")),
+        _ => Err(ApiError::invalid("only topics, brokers and groups have options")),
     }
 }
 

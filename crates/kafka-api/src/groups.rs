@@ -96,9 +96,14 @@ impl Handler {
                 },
             );
         }
-        all.extend(shares.into_iter().filter_map(|one| {
-            Some((one.group?.group, (SHARE.to_owned(), share_state(one.workers.len()), SHARE)))
-        }));
+        for one in shares {
+            let Some(group) = one.group else { continue };
+            // Setting a share option on a consumer group creates such a queue.
+            let has_only_options = one.partitions.is_empty() && one.workers.is_empty();
+            if !(has_only_options && all.contains_key(&group.group)) {
+                all.insert(group.group, (SHARE.to_owned(), share_state(one.workers.len()), SHARE));
+            }
+        }
         let is_in = |filter: &[String], name: &str| {
             filter.is_empty() || filter.iter().any(|one| one.eq_ignore_ascii_case(name))
         };

@@ -15,6 +15,7 @@ mod configs;
 mod connection;
 mod errors;
 mod fetch;
+mod group_configs;
 mod groups;
 mod members;
 mod offsets;

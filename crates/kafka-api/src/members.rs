@@ -20,7 +20,7 @@ const MAX_REBALANCE_TIMEOUT: Duration = Duration::from_secs(1_800);
 
 /// Default session with `group.protocol=consumer`, as in Kafka. These clients hold no lease: they
 /// keep reading while they wait 30 s for a frozen coordinator.
-const SESSION_TIMEOUT_MS: u32 = 45_000;
+pub(super) const SESSION_TIMEOUT_MS: u32 = 45_000;
 
 /// From this version, a new member must rejoin with the id that it was assigned.
 const MEMBER_ID_REQUIRED_VERSION: i16 = 4;

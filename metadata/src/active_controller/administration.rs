@@ -104,6 +104,26 @@ impl AdminCall for MirrorCommand {
     }
 }
 
+// The gRPC API has no such call, so its messages are internal.
+impl AdminCall for internal::AlterGroupConfigRequest {
+    type Response = internal::AlterGroupConfigResponse;
+
+    fn into_call(self) -> Call {
+        Call::AlterGroupConfig(self)
+    }
+
+    fn response_of(answer: Answer) -> Option<Self::Response> {
+        match answer {
+            Answer::AlterGroupConfig(response) => Some(response),
+            _ => None,
+        }
+    }
+
+    fn header(response: &mut Self::Response) -> &mut Option<v1::ResponseHeader> {
+        &mut response.header
+    }
+}
+
 /// Handles a call with the controller on this node. NOT_CONTROLLER if it is not the active
 /// one.
 pub(crate) async fn decide_here(
@@ -141,6 +161,7 @@ pub(crate) fn request_id(call: &mut Call) -> Option<&mut Bytes> {
         Call::UpgradeFeatures(request) => &mut request.request_id,
         Call::DrainNode(request) => &mut request.request_id,
         Call::AlterConfig(request) => &mut request.request_id,
+        Call::AlterGroupConfig(request) => &mut request.request_id,
         Call::ReassignPartitions(request) => &mut request.request_id,
         Call::CancelReassignments(request) => &mut request.request_id,
         Call::AlterUser(request) => &mut request.request_id,
@@ -179,6 +200,7 @@ fn command(call: Call) -> Result<Command, ApiError> {
         Call::UpgradeFeatures(request) => wire::upgrade_features(&request)?,
         Call::DrainNode(request) => wire::drain_node(&request),
         Call::AlterConfig(request) => wire::alter_config(request),
+        Call::AlterGroupConfig(request) => wire::alter_group_config(request),
         // Changes of the quorum's members are not commands.
         Call::DescribeQuorum(_)
         | Call::AddVoter(_)
@@ -239,6 +261,9 @@ fn answer(context: &Context, submitted: Submitted) -> Result<Answer, ApiError> {
         Reply::ConfigAltered { options } => {
             let options = options.into_iter().collect();
             Answer::AlterConfig(v1::AlterConfigResponse { header, options })
+        }
+        Reply::GroupConfigAltered => {
+            Answer::AlterGroupConfig(internal::AlterGroupConfigResponse { header })
         }
         Reply::UserAltered { name, user } => {
             let user = Some(access_wire::user(name, &user));

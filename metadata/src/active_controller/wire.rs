@@ -2,9 +2,10 @@
 //! Checks the shape of what arrives, not whether it makes sense.
 
 use crate::controller::{
-    AlterConfig, AlterPartition, AlterTopicConfig, CancelReassignment, Chosen, Command,
-    CreatePartitions, CreateTopic, ElectLeader, Election, Heartbeat, IsrProposal, PartitionOutcome,
-    PartitionState, PlannedTopic, Precondition, Reassign, RegisterBroker, Reply, ReportOffline,
+    AlterConfig, AlterGroupConfig, AlterPartition, AlterTopicConfig, CancelReassignment, Chosen,
+    Command, CreatePartitions, CreateTopic, ElectLeader, Election, Heartbeat, IsrProposal,
+    PartitionOutcome, PartitionState, PlannedTopic, Precondition, Reassign, RegisterBroker, Reply,
+    ReportOffline,
 };
 use crate::image::{Partition, Topic};
 use crate::records::{Addresses, ConfigResource, FeatureLevel, FeatureLevels};
@@ -181,6 +182,16 @@ pub(crate) fn alter_config(request: v1::AlterConfigRequest) -> Command {
         resource: node.unwrap_or(ConfigResource::Cluster),
         set: request.set.into_iter().collect(),
         unset: request.unset.into_iter().collect(),
+        validate_only: request.validate_only,
+    })
+}
+
+pub(crate) fn alter_group_config(request: internal::AlterGroupConfigRequest) -> Command {
+    let change = |ms: Option<u32>| ms.map(|ms| (ms > 0).then_some(ms));
+    Command::AlterGroupConfig(AlterGroupConfig {
+        group: request.group,
+        session_timeout_ms: change(request.session_timeout_ms),
+        heartbeat_interval_ms: change(request.heartbeat_interval_ms),
         validate_only: request.validate_only,
     })
 }

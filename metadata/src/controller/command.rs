@@ -52,6 +52,9 @@ pub enum Command {
     /// Changes options of the cluster or of a node. Answered by [`Reply::ConfigAltered`], also
     /// if nothing changes.
     AlterConfig(AlterConfig),
+    /// Changes options of a consumer group. Answered by [`Reply::GroupConfigAltered`], also if
+    /// nothing changes.
+    AlterGroupConfig(AlterGroupConfig),
     /// Adds partitions to a topic. Answered by [`Reply::PartitionsCreated`], also if it has as many
     /// already.
     CreatePartitions(CreatePartitions),
@@ -118,6 +121,15 @@ pub enum Command {
     /// An operator's command that is executed once, however often it is sent with this id.
     /// Answered like the command itself.
     Requested(Requested),
+}
+
+/// A change to a group's options. `None` leaves an option as it is, and `Some(None)` deletes it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct AlterGroupConfig {
+    pub group: String,
+    pub session_timeout_ms: Option<Option<u32>>,
+    pub heartbeat_interval_ms: Option<Option<u32>>,
+    pub validate_only: bool,
 }
 
 /// An operator's command with its request id.
@@ -448,6 +460,7 @@ pub enum Reply {
     },
     UserDeleted,
     MirrorChanged,
+    GroupConfigAltered,
     /// How many ACLs were not there before, and how many were.
     AclsAltered {
         added: usize,

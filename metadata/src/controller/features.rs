@@ -42,7 +42,7 @@ pub(super) fn within_level(
     }
 }
 
-fn too_low(finalised: FeatureLevel, needed: FeatureLevel) -> ApiError {
+pub(super) fn too_low(finalised: FeatureLevel, needed: FeatureLevel) -> ApiError {
     let message = format!(
         "this needs feature level {needed}, and the cluster is at {finalised}: once every node \
          has a release that supports it, run `ottla cluster features --upgrade {needed}`"

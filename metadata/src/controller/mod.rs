@@ -25,6 +25,7 @@ mod draft;
 mod drain;
 mod elect;
 mod features;
+mod group_configs;
 mod hand_over;
 mod heartbeat;
 mod invariants;
@@ -53,10 +54,10 @@ pub use chosen::Chosen;
 pub use drain::MAX_DRAIN_MOVES;
 
 pub use command::{
-    AlterAcls, AlterConfig, AlterPartition, AlterTopicConfig, AlterUser, CancelReassignment,
-    Command, CreatePartitions, CreateTopic, ElectLeader, Election, Expected, Heartbeat,
-    IsrProposal, PartitionOutcome, PartitionState, PlannedTopic, Reassign, RegisterBroker, Reply,
-    ReportOffline, Requested,
+    AlterAcls, AlterConfig, AlterGroupConfig, AlterPartition, AlterTopicConfig, AlterUser,
+    CancelReassignment, Command, CreatePartitions, CreateTopic, ElectLeader, Election, Expected,
+    Heartbeat, IsrProposal, PartitionOutcome, PartitionState, PlannedTopic, Reassign,
+    RegisterBroker, Reply, ReportOffline, Requested,
 };
 pub use hand_over::{Leadership, leaderships_moved_by};
 pub use members::{
@@ -213,6 +214,7 @@ impl Controller {
                 topics::alter_config(draft, &request)
             }
             Command::AlterConfig(request) => settings::alter(draft, &request),
+            Command::AlterGroupConfig(request) => group_configs::alter(draft, &request),
             Command::CreatePartitions(request) => {
                 draft.image().check_writable(&request.name)?;
                 create_partitions::create(draft, &request)

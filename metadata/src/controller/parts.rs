@@ -42,6 +42,7 @@ impl Command {
             | Self::DeleteTopic { .. }
             | Self::AlterTopicConfig(_)
             | Self::AlterConfig(_)
+            | Self::AlterGroupConfig(_)
             | Self::CreatePartitions(_)
             | Self::Reassign(_)
             | Self::CancelReassignment(_)

@@ -65,6 +65,7 @@ fn subject(command: &Command) -> Option<String> {
         Command::DeleteTopic { name } => format!("delete topic {name}"),
         Command::AlterTopicConfig(request) => format!("alter topic {}", request.name),
         Command::AlterConfig(request) => format!("alter the options of {}", request.resource),
+        Command::AlterGroupConfig(request) => format!("alter group {}", request.group),
         Command::CreatePartitions(request) => {
             format!("grow topic {} to {} partitions", request.name, request.partitions)
         }
@@ -146,6 +147,7 @@ fn repeated(
             let user = image.access.users().get(name).map(|user| User::clone(user));
             return Ok(Reply::UserAltered { name: name.clone(), user: user.unwrap_or_default() });
         }
+        Command::AlterGroupConfig(_) => return Ok(Reply::GroupConfigAltered),
         Command::DeleteUser { .. } => return Ok(Reply::UserDeleted),
         Command::AlterAcls(AlterAcls { add, remove }) => {
             return Ok(Reply::AclsAltered { added: add.len(), removed: remove.len() });

@@ -18,7 +18,9 @@ pub use replay::ReplayError;
 pub use settings::Settings;
 pub(crate) use snapshot::partition_creation;
 
-use crate::records::{BrokerRegistered, ConfigResource, FeatureLevel, Reassignment, TopicCreated};
+use crate::records::{
+    BrokerRegistered, ConfigResource, FeatureLevel, GroupConfig, Reassignment, TopicCreated,
+};
 use imbl::{OrdMap, OrdSet};
 use ottla_access::Access;
 use ottla_proto::{
@@ -49,6 +51,8 @@ pub struct Image {
     pub retired_directories: OrdMap<DirectoryId, NodeId>,
     /// Options that are set for the cluster and for single nodes; no empty ones.
     pub settings: OrdMap<ConfigResource, Arc<Settings>>,
+    /// Options that are set for consumer groups, by name; no empty ones.
+    pub group_configs: OrdMap<String, GroupConfig>,
     /// Operators' requests that were executed recently.
     pub requests: OrdMap<RequestId, Arc<CarriedOut>>,
     /// The first producer id that was not allocated.

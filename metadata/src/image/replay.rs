@@ -62,6 +62,10 @@ impl Image {
             MetadataRecord::TopicCreated(r) => self.replay_topic(r),
             MetadataRecord::TopicConfigChanged(r) => self.replay_config(r),
             MetadataRecord::ConfigChanged(r) => self.replay_settings(r),
+            MetadataRecord::GroupConfigChanged(r) => {
+                self.replay_group_config(r);
+                Ok(())
+            }
             MetadataRecord::TopicGrown(r) => self.replay_growth(*r),
             MetadataRecord::TopicDeleted(r) => self.replay_deletion(*r),
             MetadataRecord::PartitionCreated(r) => self.replay_partition(r),

@@ -1,12 +1,12 @@
-//! Options of the cluster and of single nodes, and what follows from them for topics.
+//! Options of the cluster, of single nodes and of groups, and what follows from them for topics.
 //!
 //! A topic's options in force are computed when a record is replayed and are part of the topic
 //! in the image. So a reader that follows a topic also follows the cluster's defaults.
 
 use super::{Image, Topic};
 use crate::records::{
-    ConfigChanged, ConfigResource, Durability, NodeOptions, OptionEntry, TopicConfig,
-    TopicConfigChanged, TopicOptions,
+    ConfigChanged, ConfigResource, Durability, GroupConfig, GroupConfigChanged, NodeOptions, OptionEntry,
+    TopicConfig, TopicConfigChanged, TopicOptions,
 };
 use ottla_proto::{MetadataOffset, NodeId};
 use std::collections::BTreeMap;
@@ -70,6 +70,20 @@ impl Image {
     pub fn describe_options(&self, topic: &Topic) -> Vec<OptionEntry> {
         let replicas = self.partitions_of(topic.id).map(|(_, one)| one.replication_factor());
         topic.config.describe(replicas.max())
+    }
+
+    /// Returns the options that are set for a consumer group.
+    #[must_use]
+    pub fn group_config(&self, group: &str) -> GroupConfig {
+        self.group_configs.get(group).copied().unwrap_or_default()
+    }
+
+    pub(super) fn replay_group_config(&mut self, r: &GroupConfigChanged) {
+        if r.config == GroupConfig::default() {
+            self.group_configs.remove(&r.group);
+        } else {
+            self.group_configs.insert(r.group.clone(), r.config);
+        }
     }
 
     /// The cluster's defaults of topics.

@@ -3,8 +3,9 @@
 use super::{Broker, CarriedOut, Image, Mirrors, Partition, ReplayError, Settings, Topic};
 use crate::records::{
     AclAdded, BrokerDraining, ConfigChanged, ConfigResource, DecoyKeyDrawn, DirectoryRetired,
-    FeatureLevel, FeatureLevelFinalised, MetadataRecord, PartitionCreated, ProducerIdsAllocated,
-    ReplicasOffline, RequestCarriedOut, SnapshotEnded, UserChanged, VoterDirectoryRecorded,
+    FeatureLevel, FeatureLevelFinalised, GroupConfigChanged, MetadataRecord, PartitionCreated,
+    ProducerIdsAllocated, ReplicasOffline, RequestCarriedOut, SnapshotEnded, UserChanged,
+    VoterDirectoryRecorded,
 };
 use ottla_access::{Acl, User};
 use ottla_proto::{PartitionId, RequestId};
@@ -47,12 +48,15 @@ impl Image {
         let key = self.access.decoy_key().map(|key| DecoyKeyDrawn { key: key.clone() }.into());
         let access = key.into_iter().chain(users).chain(acls);
         let mirrors = self.mirrors.changes_since(&Mirrors::default()).into_iter().map(Into::into);
+        let groups = self.group_configs.iter();
+        let groups = groups
+            .map(|(group, &config)| GroupConfigChanged { group: group.clone(), config }.into());
         let end = std::iter::once(SnapshotEnded { offset: self.offset }.into());
         let members =
             level.into_iter().chain(producer_ids.map(Into::into)).chain(retired).chain(voters);
         let cluster =
             members.chain(brokers).chain(settings).chain(topics).chain(partitions).chain(offline);
-        cluster.chain(draining).chain(requests).chain(access).chain(mirrors).chain(end).collect()
+        cluster.chain(draining).chain(requests).chain(access).chain(groups).chain(mirrors).chain(end).collect()
     }
 
     /// Replays records on an empty image.

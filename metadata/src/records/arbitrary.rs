@@ -304,6 +304,12 @@ pub(crate) fn record() -> impl Strategy<Value = MetadataRecord> {
         level().prop_map(|level| FeatureLevelFinalised { level }.into()),
         (".*", user()).prop_map(|(name, user)| UserChanged { name, user }.into()),
         ".*".prop_map(|name| UserDeleted { name }.into()),
+        (".*", any::<Option<u32>>(), any::<Option<u32>>()).prop_map(
+            |(group, session_timeout_ms, heartbeat_interval_ms)| {
+                let config = GroupConfig { session_timeout_ms, heartbeat_interval_ms };
+                GroupConfigChanged { group, config }.into()
+            }
+        ),
         acl().prop_map(|acl| AclAdded { acl }.into()),
         acl().prop_map(|acl| AclRemoved { acl }.into()),
         vec(any::<u8>(), 0..9).prop_map(|key| DecoyKeyDrawn { key: key.into() }.into()),

@@ -42,6 +42,9 @@ impl FeatureLevel {
     /// From this level on a group can have members of both protocols.
     pub const MIXED_GROUPS: Self = Self(5);
 
+    /// From this level on consumer groups have options.
+    pub const GROUP_CONFIGS: Self = Self(5);
+
     /// From this level on a queue stores its topics, not only their partitions.
     pub const QUEUE_TOPICS: Self = Self(5);
 

@@ -21,6 +21,7 @@ mod broker;
 mod config;
 mod feature;
 mod mirror;
+mod group;
 mod overrides;
 mod partition;
 mod producer_ids;
@@ -52,6 +53,7 @@ pub use mirror::{
     MIRRORED_OPTIONS, MirrorChanged, MirrorCheckpoint, MirrorLink, MirrorOptions, MirrorSource,
     MirroredTopic, StopReason,
 };
+pub use group::{GroupConfig, GroupConfigChanged};
 pub use overrides::{ConfigChanged, ConfigResource};
 pub use partition::{
     Leadership, PartitionChanged, PartitionCreated, Reassignment, ReassignmentChange,
@@ -124,6 +126,9 @@ const MIRRORS_VERSION: u8 = 13;
 /// First version with topic options without effect, and with an empty `cleanup.policy`.
 const KAFKA_OPTIONS_VERSION: u8 = 13;
 
+/// First version with options of groups.
+const GROUP_CONFIG_VERSION: u8 = 13;
+
 /// One record of the metadata log.
 ///
 /// Inside other messages it is serialised as the byte string of [`encode`](Self::encode), so
@@ -181,6 +186,8 @@ pub enum MetadataRecord {
     DecoyKeyDrawn(DecoyKeyDrawn),
     /// A mirror, or one of its topics or partitions, changed.
     MirrorChanged(Box<MirrorChanged>),
+    /// The options of a consumer group changed.
+    GroupConfigChanged(GroupConfigChanged),
     /// Last record of a snapshot.
     SnapshotEnded(SnapshotEnded),
 }
@@ -259,6 +266,7 @@ impl MetadataRecord {
             Self::BrokerRegistered(record) if !record.listeners.is_empty() => LISTENERS_VERSION,
             Self::UserChanged(record) if record.user.latest.is_some() => LISTENERS_VERSION,
             Self::MirrorChanged(_) => MIRRORS_VERSION,
+            Self::GroupConfigChanged(_) => GROUP_CONFIG_VERSION,
             Self::TopicGrown(_) => GROWTH_VERSION,
             Self::PartitionCreated(record) if record.needs_reassignment() => REASSIGNMENT_VERSION,
             Self::PartitionChanged(record) if record.needs_reassignment() => REASSIGNMENT_VERSION,
@@ -378,5 +386,6 @@ from_each!(
     AclAdded,
     AclRemoved,
     DecoyKeyDrawn,
+    GroupConfigChanged,
     SnapshotEnded
 );

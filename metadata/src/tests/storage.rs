@@ -10,9 +10,9 @@ use crate::quorum::storage::state_machine::StateMachine;
 use crate::quorum::types::{Entry, LeaderId, LogId, Membership, Proposal, TypeConfig, Vote};
 use crate::records::{
     AclAdded, AclRemoved, BrokerDraining, BrokerRegistered, DecoyKeyDrawn, FeatureLevel,
-    FeatureLevelFinalised, FeatureLevels, MetadataRecord, PartitionCreated, ProducerIdsAllocated,
-    Reassignment, ReplicasOffline, RequestCarriedOut, TopicConfig, TopicCreated, TopicDeleted,
-    UserChanged, UserDeleted, VoterDirectoryRecorded,
+    FeatureLevelFinalised, FeatureLevels, GroupConfig, GroupConfigChanged, MetadataRecord,
+    PartitionCreated, ProducerIdsAllocated, Reassignment, ReplicasOffline, RequestCarriedOut,
+    TopicConfig, TopicCreated, TopicDeleted, UserChanged, UserDeleted, VoterDirectoryRecorded,
 };
 use openraft::entry::RaftEntry;
 use openraft::storage::{
@@ -191,6 +191,10 @@ async fn every_kind_of_fact_survives_a_restart() {
     };
     let (node_id, epoch) = (NodeId(1), BrokerEpoch(1));
     let name = "orders".to_owned();
+    let group_config = |session_timeout_ms| {
+        let config = GroupConfig { session_timeout_ms, heartbeat_interval_ms: None };
+        MetadataRecord::from(GroupConfigChanged { group: "billing".to_owned(), config })
+    };
     let history: Vec<MetadataRecord> = vec![
         broker(1, 1),
         voter(1),
@@ -219,6 +223,9 @@ async fn every_kind_of_fact_survives_a_restart() {
         AclAdded { acl: acl("*") }.into(),
         AclRemoved { acl: acl("orders") }.into(),
         UserDeleted { name: user() }.into(),
+        group_config(Some(5_000)),
+        group_config(Some(6_000)),
+        group_config(None),
     ];
     let mut applied = Applied::default();
     for record in history {

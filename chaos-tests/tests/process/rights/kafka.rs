@@ -140,6 +140,14 @@ async fn every_kafka_request_needs_its_right() -> anyhow::Result<()> {
     let alter = IncrementalAlterConfigsRequest { resources: vec![resource], validate_only: true };
     callers.ask(alter, topic(O::AlterConfigs)).await?;
     callers.ask(ListConfigResourcesRequest::default(), cluster(O::DescribeConfigs)).await?;
+    let resource =
+        DescribedResource { resource_type: 32, resource_name: name(), configuration_keys: None };
+    let describe = DescribeConfigsRequest { resources: vec![resource], ..Default::default() };
+    callers.ask(describe, group(O::DescribeConfigs)).await?;
+    let resource =
+        IncrementalResource { resource_type: 32, resource_name: name(), configs: vec![] };
+    let alter = IncrementalAlterConfigsRequest { resources: vec![resource], validate_only: true };
+    callers.ask(alter, group(O::AlterConfigs)).await?;
 
     let coordinator_keys = vec![name()];
     let find = FindCoordinatorRequest { coordinator_keys, ..Default::default() };
@@ -266,6 +274,7 @@ async fn every_kafka_request_needs_its_right() -> anyhow::Result<()> {
     callers.ask(DeleteTopicsRequest { topics, ..Default::default() }, topic(O::Delete)).await?;
 
     callers.asked.sort_unstable();
+    callers.asked.dedup();
     let all: Vec<i16> = APIS.iter().map(|api| api.key).collect();
     assert_eq!(callers.asked, all, "each request needs a line");
     Ok(())

@@ -45,7 +45,7 @@ impl Operation for FindCoordinator {
 /// A heartbeat of a member whose partitions the coordinator assigns.
 pub struct ConsumerHeartbeat {
     pub request: v1::HeartbeatRequest,
-    /// The member's session timeout, unless the operator has configured one.
+    /// The session timeout of a member without a lease, unless the operator has configured one.
     pub default_session_ms: Option<u32>,
 }
 
@@ -54,27 +54,44 @@ impl Operation for ConsumerHeartbeat {
 
     async fn execute(self, call: Call<'_>) -> Result<Self::Response, ApiError> {
         let groups = &call.broker.groups;
-        let is_default =
-            groups.options().session_timeout_ms == GroupOptions::default().session_timeout_ms;
+        let (options, config) =
+            (groups.options(), call.broker.metadata.image().group_config(&self.request.group));
+        let session_ms = config
+            .session_timeout_ms
+            .unwrap_or_else(|| default_session_ms(options, self.default_session_ms));
         let heartbeat = Heartbeat {
-            session_timeout_ms: self.default_session_ms.filter(|_| is_default),
+            session_timeout_ms: (session_ms != options.session_timeout_ms).then_some(session_ms),
+            interval_ms: config.heartbeat_interval_ms,
+            holds_lease: self.default_session_ms.is_none(),
             user: call.context.acl_user().filter(|_| call.broker.authorizer.is_enforced()),
             ..messages::heartbeat(self.request, call.context.host())?
         };
         let group = Arc::clone(&heartbeat.group);
-        let (response, heartbeat_interval_ms) =
-            coordinate(call, &group, groups.heartbeat(heartbeat)).await?;
+        let (response, interval_ms) = coordinate(call, &group, groups.heartbeat(heartbeat)).await?;
+        let lease_ms =
+            GroupOptions { session_timeout_ms: session_ms, ..*options }.member_lease_ms();
         let image = call.broker.metadata.image();
         let assignment =
             |owned| v1::OwnedPartitions { topics: messages::partitions(&image, &owned) };
         Ok(v1::HeartbeatResponse {
             header: call.broker.header(),
             member_epoch: response.epoch,
-            heartbeat_interval_ms,
+            // The two options are set independently, and the lease must outlast a late heartbeat.
+            heartbeat_interval_ms: config
+                .heartbeat_interval_ms
+                .unwrap_or(interval_ms)
+                .min(lease_ms / 2),
             assignment: response.assignment.map(assignment),
-            session_timeout_ms: groups.options().member_lease_ms(),
+            session_timeout_ms: lease_ms,
         })
     }
+}
+
+/// Returns the session timeout in a group without its own: the node's if the operator changed it,
+/// and otherwise that of the client's protocol.
+pub(crate) fn default_session_ms(options: &GroupOptions, of_protocol: Option<u32>) -> u32 {
+    let is_default = options.session_timeout_ms == GroupOptions::default().session_timeout_ms;
+    of_protocol.filter(|_| is_default).unwrap_or(options.session_timeout_ms)
 }
 
 macro_rules! classic_operations {

@@ -67,6 +67,8 @@ pub(super) fn heartbeat(
         user: None,
         rebalance_timeout_ms: request.rebalance_timeout_ms,
         session_timeout_ms: None,
+        interval_ms: None,
+        holds_lease: false,
         subscription: request.subscription.map(subscription).transpose()?,
         assignor: request.assignor.map(assignor).transpose()?,
         owned: request.owned.map(|owned| partition_ids(&owned.topics)).transpose()?,

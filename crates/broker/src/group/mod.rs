@@ -22,6 +22,7 @@ pub use ottla_coordinator::group::{CommittedBy, CoordinatorError, classic};
 
 pub(crate) use lag::LagMeter;
 pub(crate) use lag_history::LagHistory;
+pub(crate) use members::default_session_ms;
 pub(crate) use messages::check_group;
 pub(crate) use ottla_coordinator::group::GroupCoordinator;
 

@@ -168,7 +168,7 @@ impl Operation for internal::ShareRequest {
 }
 
 /// Validates a group's name, and sends a request to its coordinator.
-pub(super) async fn send<Q: Request<Coordinator = ShareCoordinator>>(
+pub(crate) async fn send<Q: Request<Coordinator = ShareCoordinator>>(
     Call { broker, deadline, .. }: Call<'_>,
     group: &str,
     request: Q,

@@ -21,7 +21,7 @@ pub use offsets::{AlterShareOffsets, DeleteShareOffsets};
 pub use ottla_coordinator::share::{Acknowledgement, AcquiredRecord, Leased, Verdict};
 pub use worker::{Leases, Settled, Worker};
 
-pub(crate) use admin::list_measured;
+pub(crate) use admin::{list_measured, send};
 pub(crate) use records::JobRecords;
 
 use crate::forward::Router;

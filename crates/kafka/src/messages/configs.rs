@@ -9,7 +9,7 @@ structures! {
         include_documentation: bool [3..],
     }
     DescribedResource {
-        /// 2: a topic, 4: a broker.
+        /// 2: a topic, 4: a broker, 32: a group.
         resource_type: i8,
         resource_name: String,
         /// Null: all.

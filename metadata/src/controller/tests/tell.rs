@@ -116,6 +116,7 @@ impl Stage {
             MetadataRecord::AclAdded(r) => format!("from now on {}", r.acl),
             MetadataRecord::AclRemoved(r) => format!("no more: {}", r.acl),
             MetadataRecord::DecoyKeyDrawn(_) => "a secret was drawn".to_owned(),
+            MetadataRecord::GroupConfigChanged(r) => format!("group {}: {:?}", r.group, r.config),
             MetadataRecord::FeatureLevelFinalised(r) => format!("feature level {}", r.level),
             MetadataRecord::SnapshotEnded(r) => format!("snapshot of {}", r.offset),
         }
@@ -124,7 +125,7 @@ impl Stage {
     pub(super) fn answer(&self, reply: &Result<Reply, ApiError>) -> String {
         match reply {
             Err(error) => failure(error),
-            Ok(Reply::Done) => "done".to_owned(),
+            Ok(Reply::Done | Reply::GroupConfigAltered) => "done".to_owned(),
             Ok(Reply::Registered { broker_epoch, clean_restart }) => {
                 format!("epoch {broker_epoch}{}", if *clean_restart { ", clean" } else { "" })
             }

@@ -26,6 +26,7 @@ const USER: u8 = 11;
 const ACL: u8 = 12;
 const DECOY_KEY: u8 = 13;
 const MIRROR: u8 = 14;
+const GROUP_CONFIG: u8 = 14;
 
 fn broker_key(node: NodeId) -> Vec<u8> {
     [&[BROKER], &node.0.to_be_bytes()[..]].concat()
@@ -68,6 +69,10 @@ fn settings_key(resource: ConfigResource) -> Vec<u8> {
     [&[SETTINGS], &node.to_be_bytes()[..]].concat()
 }
 
+fn group_config_key(group: &str) -> Vec<u8> {
+    [&[GROUP_CONFIG], group.as_bytes()].concat()
+}
+
 fn user_key(name: &str) -> Vec<u8> {
     [&[USER], name.as_bytes()].concat()
 }
@@ -107,6 +112,7 @@ fn key_of(record: &MetadataRecord) -> Option<Vec<u8>> {
         MetadataRecord::AclAdded(record) => Some(acl_key(&record.acl)),
         MetadataRecord::DecoyKeyDrawn(_) => Some(vec![DECOY_KEY]),
         MetadataRecord::MirrorChanged(record) => Some(mirror_key(record).0),
+        MetadataRecord::GroupConfigChanged(record) => Some(group_config_key(&record.group)),
         // The end mark, and records that never occur in a snapshot.
         MetadataRecord::SnapshotEnded(_)
         | MetadataRecord::BrokerFenced(_)
@@ -161,6 +167,14 @@ pub(crate) fn changes(before: &Image, after: &Image) -> BTreeMap<Vec<u8>, Option
         match change.after {
             Some(settings) => drop(changed.settings.insert(change.key, settings)),
             None => drop(writes.insert(settings_key(change.key), None)),
+        }
+    }
+    for change in before.group_configs.diff(&after.group_configs) {
+        match change {
+            DiffItem::Add(group, &config) | DiffItem::Update { new: (group, &config), .. } => {
+                changed.group_configs.insert(group.clone(), config);
+            }
+            DiffItem::Remove(group, _) => drop(writes.insert(group_config_key(group), None)),
         }
     }
     for change in before.voter_directories.diff(&after.voter_directories) {

@@ -19,8 +19,8 @@
 //! of it ([`ClassicGroups::take_changes`]). A new coordinator therefore continues where the last
 //! one stopped, even within a rebalance, and never reuses a generation.
 //!
-//! Committed offsets are shared with the groups of [`crate::group::consumer`]. So are the
-//! members, while at least one uses that protocol: see the `mixed` module.
+//! Committed offsets are stored in [`crate::group::consumer`]. So are a group's members while at
+//! least one of them uses that protocol: see the `mixed` module.
 //!
 //! Not its job: offsets, and which kind a group is of.
 

@@ -55,6 +55,10 @@ pub struct Heartbeat {
     pub rebalance_timeout_ms: u32,
     /// Replaces the node's session timeout.
     pub session_timeout_ms: Option<u32>,
+    /// The group's own heartbeat interval, if it has one.
+    pub interval_ms: Option<u32>,
+    /// Whether the member reads under a lease that is derived from its session timeout.
+    pub holds_lease: bool,
     /// Topic names and a pattern, if they have changed.
     pub subscription: Option<(BTreeSet<String>, Option<String>)>,
     /// The assignor that it asks for, if that has changed.
@@ -140,7 +144,7 @@ impl Groups {
         let Heartbeat { group, member, sequence, .. } = beat;
         if let Some(known) = self.groups.get(group).and_then(|known| known.members.get(member)) {
             self.sessions.heard(group, member, &known.record, now, &self.options);
-            self.sessions.note(group, member, *sequence);
+            self.sessions.note(group, member, *sequence, beat.interval_ms.unwrap_or(0));
         }
     }
 
@@ -158,7 +162,12 @@ impl Groups {
             (record.topics, record.pattern) = (names.clone(), pattern.clone());
         }
         record.user = beat.user.clone().filter(|_| record.pattern.is_some());
-        record.session_timeout_ms = beat.session_timeout_ms;
+        // If the response is lost, the member still relies on its longer lease.
+        let session = |ms: Option<u32>| ms.unwrap_or(self.options.session_timeout_ms);
+        let is_shorter = session(beat.session_timeout_ms) < session(record.session_timeout_ms);
+        if !(is_shorter && beat.holds_lease && beat.epoch > 0) {
+            record.session_timeout_ms = beat.session_timeout_ms;
+        }
         record.classic_protocols.clone_from(&beat.classic_protocols);
         record.assignor = beat.assignor.unwrap_or(record.assignor);
         Ok(record)

@@ -20,6 +20,8 @@ struct Waiting {
     sequence: u64,
     /// While it has partitions to give back: since which epoch, and until when.
     revoking: Option<(u32, Millis)>,
+    /// The group's own heartbeat interval at the last heartbeat; 0: none.
+    interval_ms: u32,
     /// A classic member chooses its own heartbeat interval, so it never counts as silent.
     is_classic: bool,
 }
@@ -66,17 +68,22 @@ impl Sessions {
     ) {
         let key = (group.clone(), id.clone());
         let before = self.members.get(&key);
-        let (revoking, sequence) =
-            before.map_or((None, 0), |waiting| (waiting.revoking, waiting.sequence));
+        let (revoking, sequence, interval_ms) = before.map_or((None, 0, 0), |waiting| {
+            (waiting.revoking, waiting.sequence, waiting.interval_ms)
+        });
         let session_ms = member.session_timeout_ms.unwrap_or(options.session_timeout_ms);
         let heard = now.monotonic + u64::from(session_ms);
         let is_classic = member.is_classic();
-        self.set(key, Some(Waiting { heard, session_ms, sequence, revoking, is_classic }));
+        self.set(
+            key,
+            Some(Waiting { heard, session_ms, sequence, revoking, interval_ms, is_classic }),
+        );
     }
 
-    pub(super) fn note(&mut self, group: &GroupId, id: &MemberId, sequence: u64) {
+    pub(super) fn note(&mut self, group: &GroupId, id: &MemberId, sequence: u64, interval_ms: u32) {
         if let Some(waiting) = self.members.get_mut(&(group.clone(), id.clone())) {
             waiting.sequence = waiting.sequence.max(sequence);
+            waiting.interval_ms = interval_ms;
         }
     }
 
@@ -105,16 +112,17 @@ impl Sessions {
         }
     }
 
-    /// Members that have been silent for at least this long, with their silence in
-    /// milliseconds.
-    pub(super) fn silent(&self, at_least_ms: u32, now: Now) -> BTreeMap<Key, u32> {
+    /// Members that have missed this many heartbeats, at the node's interval or their group's
+    /// longer one, with their silence in milliseconds.
+    pub(super) fn silent(&self, missed: u32, interval_ms: u32, now: Now) -> BTreeMap<Key, u32> {
         let of = |waiting: &Waiting| {
             let silent = now.monotonic + u64::from(waiting.session_ms) - waiting.heard;
             u32::try_from(silent).unwrap_or(u32::MAX)
         };
-        let all = self.members.iter().filter(|(_, waiting)| !waiting.is_classic);
-        let all = all.map(|(key, waiting)| (of(waiting), key));
-        let mut silent: Vec<_> = all.filter(|(silent_ms, _)| *silent_ms >= at_least_ms).collect();
+        let all = self.members.iter().filter(|(_, waiting)| {
+            !waiting.is_classic && of(waiting) >= missed * interval_ms.max(waiting.interval_ms)
+        });
+        let mut silent: Vec<_> = all.map(|(key, waiting)| (of(waiting), key)).collect();
         silent.sort_unstable_by(|a, b| b.cmp(a));
         silent.truncate(MOST_SILENT);
         silent.into_iter().map(|(silent_ms, key)| (key.clone(), silent_ms)).collect()

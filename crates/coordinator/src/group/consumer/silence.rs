@@ -14,8 +14,8 @@ impl Groups {
     /// The members that are silent now, on a node that coordinates so many.
     #[must_use]
     pub fn silence(&self, node_members: usize, now: Now) -> Record {
-        let at_least_ms = MISSED * pace::interval_ms(node_members, &self.options);
-        Record::Silent(self.sessions.silent(at_least_ms, now))
+        let interval_ms = pace::interval_ms(node_members, &self.options);
+        Record::Silent(self.sessions.silent(MISSED, interval_ms, now))
     }
 
     /// Whether the record is to be written again with the next write.

@@ -1,7 +1,7 @@
 //! Rules that only members on the Kafka port need.
 
 use super::world::{GROUP, World};
-use crate::group::consumer::{Committer, Departure, GroupOptions, Heartbeat};
+use crate::group::consumer::{Committer, Departure, GroupOptions, Heartbeat, Record};
 use ottla_proto::PartitionId;
 
 #[test]
@@ -60,4 +60,40 @@ fn a_members_own_session_timeout_survives_a_coordinator_change() {
     for groups in [&world.groups, &next] {
         assert_eq!(groups.next_deadline(), Some(world.now.monotonic + 45_000));
     }
+}
+
+#[test]
+fn a_shorter_session_never_undercuts_a_lease() {
+    for (holds_lease, expected_ms) in [(false, 5_000), (true, 60_000)] {
+        let mut world = World::new(GroupOptions::default());
+        let join = Heartbeat {
+            group: GROUP.into(),
+            member: "a".into(),
+            subscription: Some((["t".to_owned()].into(), None)),
+            session_timeout_ms: Some(60_000),
+            holds_lease,
+            ..Heartbeat::default()
+        };
+        let epoch = world.send(&join).unwrap().epoch;
+        world.send(&Heartbeat { epoch, session_timeout_ms: Some(5_000), ..join }).unwrap();
+        assert_eq!(world.groups.next_deadline(), Some(world.now.monotonic + expected_ms));
+    }
+}
+
+#[test]
+fn silence_is_measured_by_the_groups_own_interval() {
+    let mut world = World::new(GroupOptions::default());
+    let join = Heartbeat {
+        group: GROUP.into(),
+        member: "a".into(),
+        subscription: Some((["t".to_owned()].into(), None)),
+        interval_ms: Some(3_000),
+        ..Heartbeat::default()
+    };
+    world.send(&join).unwrap();
+    world.pass(5_999);
+    assert_eq!(world.groups.silence(1, world.now), Record::Silent([].into()));
+    world.pass(1);
+    let silent = [((join.group, join.member), 6_000)];
+    assert_eq!(world.groups.silence(1, world.now), Record::Silent(silent.into()));
 }

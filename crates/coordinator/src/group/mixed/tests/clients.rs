@@ -270,7 +270,7 @@ impl World {
         assert!(classic == 0 || !self.coordinator.is_consumer_group(), "members in both cores");
     }
 
-    /// Checks that all partitions are read, and that the right core has exactly the running clients.
+    /// Checks that all partitions are read, and that the right core has the running clients.
     pub(super) fn check_converged(&self) {
         let Coordinator { id, groups, classic, .. } = &self.coordinator;
         let read: usize = self.clients.values().map(|client| client.owned.len()).sum();

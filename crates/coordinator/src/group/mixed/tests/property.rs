@@ -32,7 +32,7 @@ fn run(seed: u64) -> usize {
                 slots[slot] = Some(world.start(kind, instance));
             }
             (10..14, Some(number)) => {
-                // In most histories nothing crashes, since a dead member blocks the others for long.
+                // Few histories have crashes, since a dead member blocks the others for long.
                 if seed.is_multiple_of(4) && draw.below(2) == 0 {
                     world.clients.remove(&number);
                 } else {
