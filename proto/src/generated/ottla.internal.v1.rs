@@ -192,7 +192,7 @@ pub struct AdministerRequest {
     /// As the node got it.
     #[prost(
         oneof = "administer_request::Call",
-        tags = "1, 2, 3, 4, 10, 20, 21, 22, 23, 24, 25, 11, 12, 13, 30, 31, 32, 40"
+        tags = "1, 2, 3, 4, 10, 20, 21, 22, 23, 24, 25, 11, 12, 13, 30, 31, 32, 40, 14"
     )]
     pub call: ::core::option::Option<administer_request::Call>,
     /// The metadata from which the node derived the call. The controller rejects the call if that has
@@ -242,6 +242,8 @@ pub mod administer_request {
         /// A `MirrorCommand` as MessagePack, because it carries metadata records.
         #[prost(bytes, tag = "40")]
         Mirror(::prost::bytes::Bytes),
+        #[prost(message, tag = "14")]
+        AlterGroupConfig(super::AlterGroupConfigRequest),
     }
     /// The metadata from which the node derived the call. The controller rejects the call if that has
     /// changed.
@@ -260,7 +262,7 @@ pub struct AdministerResponse {
     /// Of the same kind as the call.
     #[prost(
         oneof = "administer_response::Answer",
-        tags = "1, 2, 3, 4, 10, 20, 21, 22, 23, 24, 25, 11, 12, 13, 30, 31, 32, 40"
+        tags = "1, 2, 3, 4, 10, 20, 21, 22, 23, 24, 25, 11, 12, 13, 30, 31, 32, 40, 14"
     )]
     pub answer: ::core::option::Option<administer_response::Answer>,
 }
@@ -305,7 +307,29 @@ pub mod administer_response {
         AlterAcls(super::super::super::v1::AlterAclsResponse),
         #[prost(message, tag = "40")]
         Mirror(super::super::super::v1::AlterMirrorResponse),
+        #[prost(message, tag = "14")]
+        AlterGroupConfig(super::AlterGroupConfigResponse),
     }
+}
+/// Changes a consumer group's options. An absent option stays as it is, and 0 deletes it.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct AlterGroupConfigRequest {
+    #[prost(string, tag = "1")]
+    pub group: ::prost::alloc::string::String,
+    #[prost(uint32, optional, tag = "2")]
+    pub session_timeout_ms: ::core::option::Option<u32>,
+    #[prost(uint32, optional, tag = "3")]
+    pub heartbeat_interval_ms: ::core::option::Option<u32>,
+    #[prost(bool, tag = "4")]
+    pub validate_only: bool,
+    /// 16 bytes. Makes a retry idempotent.
+    #[prost(bytes = "bytes", tag = "5")]
+    pub request_id: ::prost::bytes::Bytes,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct AlterGroupConfigResponse {
+    #[prost(message, optional, tag = "1")]
+    pub header: ::core::option::Option<super::super::v1::ResponseHeader>,
 }
 /// Generated client implementations.
 pub mod controller_service_client {
@@ -1239,6 +1263,10 @@ pub struct MemberValue {
     /// The user whose ACLs limit the pattern. From feature level 5 on.
     #[prost(string, optional, tag = "10")]
     pub user: ::core::option::Option<::prost::alloc::string::String>,
+    /// The assignors of a member that uses the classic protocol, in its order of preference. Empty for
+    /// other members. From feature level 5 on.
+    #[prost(string, repeated, tag = "11")]
+    pub classic_protocols: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct TargetValue {
@@ -3369,7 +3397,10 @@ pub struct ShareRequest {
     /// With `alter`, `cancel` and `delete`: see ottla.v1.AlterShareGroupRequest.
     #[prost(fixed64, optional, tag = "12")]
     pub fencing_token: ::core::option::Option<u64>,
-    #[prost(oneof = "share_request::Request", tags = "2, 3, 4, 5, 6, 7, 8, 9, 10")]
+    #[prost(
+        oneof = "share_request::Request",
+        tags = "2, 3, 4, 5, 6, 7, 8, 9, 10, 13, 14"
+    )]
     pub request: ::core::option::Option<share_request::Request>,
 }
 /// Nested message and enum types in `ShareRequest`.
@@ -3395,6 +3426,10 @@ pub mod share_request {
         Delete(super::super::super::v1::DeleteShareGroupRequest),
         #[prost(message, tag = "10")]
         Subscribe(super::ShareSubscribe),
+        #[prost(message, tag = "13")]
+        SetStart(super::ShareSetStart),
+        #[prost(message, tag = "14")]
+        Unsubscribe(super::ShareTopics),
     }
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -3508,6 +3543,24 @@ pub struct ShareOffsets {
     #[prost(uint64, tag = "3")]
     pub end: u64,
 }
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ShareSetStart {
+    #[prost(message, repeated, tag = "1")]
+    pub partitions: ::prost::alloc::vec::Vec<ShareStart>,
+}
+/// The first job of a partition's queue.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ShareStart {
+    #[prost(message, optional, tag = "1")]
+    pub partition: ::core::option::Option<SharePartitionKey>,
+    #[prost(uint64, tag = "2")]
+    pub offset: u64,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ShareTopics {
+    #[prost(string, repeated, tag = "1")]
+    pub names: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+}
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ShareCancel {
     #[prost(message, optional, tag = "1")]
@@ -3520,7 +3573,7 @@ pub struct ShareCancel {
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ShareResponse {
-    #[prost(oneof = "share_response::Answer", tags = "1, 2, 3, 4, 5")]
+    #[prost(oneof = "share_response::Answer", tags = "1, 2, 3, 4, 5, 6")]
     pub answer: ::core::option::Option<share_response::Answer>,
 }
 /// Nested message and enum types in `ShareResponse`.
@@ -3538,6 +3591,9 @@ pub mod share_response {
         Cancelled(u64),
         #[prost(message, tag = "5")]
         Described(super::super::super::v1::DescribeShareGroupResponse),
+        /// The requested topics that the group had.
+        #[prost(message, tag = "6")]
+        Unsubscribed(super::ShareTopics),
     }
 }
 #[derive(Clone, PartialEq, ::prost::Message)]

@@ -1209,6 +1209,9 @@ pub struct ConfigOption {
     /// The valid values, in human-readable form.
     #[prost(string, tag = "6")]
     pub takes: ::prost::alloc::string::String,
+    /// Whether the option exists only for compatibility with Kafka. It is listed only if it is set.
+    #[prost(bool, tag = "7")]
+    pub no_effect: bool,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct AlterConfigRequest {
@@ -3007,7 +3010,8 @@ pub enum ErrorReason {
     TopicReadOnly = 130,
     UnknownMirror = 131,
     MirrorAlreadyExists = 132,
-    /// A planned promotion could not verify that nothing is missing.
+    /// A planned promotion could not verify that nothing is missing. With metadata `catching_up`, it
+    /// suffices to repeat the call.
     MirrorNotReady = 133,
     /// The source is unreachable, or rejected the login or a request.
     SourceUnavailable = 134,
@@ -4218,6 +4222,9 @@ pub struct TopicMetadata {
     /// not report it.
     #[prost(uint32, tag = "5")]
     pub max_message_bytes: u32,
+    /// The keys of `configs` that exist only for compatibility with Kafka.
+    #[prost(string, repeated, tag = "6")]
+    pub no_effect_configs: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct PartitionMetadata {
@@ -4908,7 +4915,8 @@ pub struct DescribeTopicResponse {
     pub header: ::core::option::Option<ResponseHeader>,
     #[prost(message, optional, tag = "2")]
     pub topic: ::core::option::Option<TopicMetadata>,
-    /// Every option with its effective value, sorted by name.
+    /// The options with their effective values, sorted by name. An option without effect is listed
+    /// only if it is set.
     #[prost(message, repeated, tag = "3")]
     pub options: ::prost::alloc::vec::Vec<TopicOption>,
 }
@@ -4926,6 +4934,9 @@ pub struct TopicOption {
     /// The valid values.
     #[prost(string, tag = "5")]
     pub takes: ::prost::alloc::string::String,
+    /// Whether the option exists only for compatibility with Kafka.
+    #[prost(bool, tag = "6")]
+    pub no_effect: bool,
 }
 /// Nested message and enum types in `TopicOption`.
 pub mod topic_option {
@@ -7482,6 +7493,9 @@ pub struct GroupMember {
     /// The IP address from which it joined; empty if unknown.
     #[prost(string, tag = "10")]
     pub host: ::prost::alloc::string::String,
+    /// Whether it is a Kafka client that uses the classic group protocol.
+    #[prost(bool, tag = "11")]
+    pub classic: bool,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct DeleteGroupRequest {
@@ -10446,6 +10460,7 @@ pub mod transaction_service_client {
             self.inner.unary(req, path, codec).await
         }
         /// Lists the transactional IDs that this node coordinates. Call every node for a full list.
+        /// Fails with COORDINATOR_NOT_AVAILABLE if that list would be incomplete.
         pub async fn list_transactions(
             &mut self,
             request: impl tonic::IntoRequest<super::ListTransactionsRequest>,
@@ -10583,6 +10598,7 @@ pub mod transaction_service_server {
             tonic::Status,
         >;
         /// Lists the transactional IDs that this node coordinates. Call every node for a full list.
+        /// Fails with COORDINATOR_NOT_AVAILABLE if that list would be incomplete.
         async fn list_transactions(
             &self,
             request: tonic::Request<super::ListTransactionsRequest>,

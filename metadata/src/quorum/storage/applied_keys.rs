@@ -26,7 +26,7 @@ const USER: u8 = 11;
 const ACL: u8 = 12;
 const DECOY_KEY: u8 = 13;
 const MIRROR: u8 = 14;
-const GROUP_CONFIG: u8 = 14;
+const GROUP_CONFIG: u8 = 15;
 
 fn broker_key(node: NodeId) -> Vec<u8> {
     [&[BROKER], &node.0.to_be_bytes()[..]].concat()
