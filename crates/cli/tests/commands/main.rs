@@ -264,7 +264,11 @@ fn failures_are_named_and_change_nothing() {
         (&["topic", "describe", "nobody"], b"", "UNKNOWN_TOPIC"),
         (&["produce", "t", "--partition", "1"], b"a\n", "line 1: UNKNOWN_PARTITION"),
         (&["produce", "t"], &long, "line 1: RECORD_TOO_LARGE"),
-        (&["produce", "t", "--key-separator", ":"], b"no key\n", "line 1: there is no \":\""),
+        (
+            &["produce", "t", "--key-separator", ":"],
+            b"no key\n",
+            "line 1: the key separator \":\" is missing",
+        ),
         (&["consume", "t", "--from", "7"], b"", "OFFSET_OUT_OF_RANGE"),
     ];
     for (args, input, reason) in cases {

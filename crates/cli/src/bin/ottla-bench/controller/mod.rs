@@ -278,7 +278,7 @@ mod tests {
         assert_eq!(per_topic("--partitions 10001").expect("fits"), [5001, 5000]);
         assert_eq!(per_topic("--partitions 7 --topics 3").expect("fits"), [3, 2, 2]);
         let error = per_topic("--partitions 7 --topics 8").expect_err("too many").to_string();
-        assert!(error.contains("1 to 7 topics, not 8"), "{error}");
+        assert!(error.contains("--topics between 1 and 7, not 8"), "{error}");
         assert!(per_topic("--partitions 30000 --topics 2").is_err());
     }
 }
