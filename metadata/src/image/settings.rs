@@ -5,8 +5,8 @@
 
 use super::{Image, Topic};
 use crate::records::{
-    ConfigChanged, ConfigResource, Durability, GroupConfig, GroupConfigChanged, NodeOptions, OptionEntry,
-    TopicConfig, TopicConfigChanged, TopicOptions,
+    ConfigChanged, ConfigResource, Durability, GroupConfig, GroupConfigChanged, NodeOptions,
+    OptionEntry, TopicConfig, TopicConfigChanged, TopicOptions,
 };
 use ottla_proto::{MetadataOffset, NodeId};
 use std::collections::BTreeMap;

@@ -56,7 +56,14 @@ impl Image {
             level.into_iter().chain(producer_ids.map(Into::into)).chain(retired).chain(voters);
         let cluster =
             members.chain(brokers).chain(settings).chain(topics).chain(partitions).chain(offline);
-        cluster.chain(draining).chain(requests).chain(access).chain(groups).chain(mirrors).chain(end).collect()
+        cluster
+            .chain(draining)
+            .chain(requests)
+            .chain(access)
+            .chain(groups)
+            .chain(mirrors)
+            .chain(end)
+            .collect()
     }
 
     /// Replays records on an empty image.

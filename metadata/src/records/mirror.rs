@@ -26,6 +26,7 @@ pub const MIRRORED_OPTIONS: [&str; 14] = [
 
 /// The whole new state of one entry. `None` removes it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[expect(clippy::large_enum_variant, reason = "`MetadataRecord` boxes it")]
 pub enum MirrorChanged {
     Link { name: String, link: Option<MirrorLink> },
     Topic { id: TopicId, topic: Option<MirroredTopic> },

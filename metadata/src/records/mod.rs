@@ -20,8 +20,8 @@ mod access;
 mod broker;
 mod config;
 mod feature;
-mod mirror;
 mod group;
+mod mirror;
 mod overrides;
 mod partition;
 mod producer_ids;
@@ -49,11 +49,11 @@ pub use config::{
     node_option, node_options, topic_option, topic_options,
 };
 pub use feature::{FeatureLevel, FeatureLevelFinalised, FeatureLevels};
+pub use group::{GroupConfig, GroupConfigChanged};
 pub use mirror::{
     MIRRORED_OPTIONS, MirrorChanged, MirrorCheckpoint, MirrorLink, MirrorOptions, MirrorSource,
     MirroredTopic, StopReason,
 };
-pub use group::{GroupConfig, GroupConfigChanged};
 pub use overrides::{ConfigChanged, ConfigResource};
 pub use partition::{
     Leadership, PartitionChanged, PartitionCreated, Reassignment, ReassignmentChange,

@@ -5,9 +5,7 @@ use crate::operation::{Call, Operation};
 use crate::quotas::{Quota, Throttle};
 use crate::transaction::TransactionRef;
 use crate::{Broker, now_ms};
-use ottla_commitlog::format::{
-    FormatError, HEADER_LEN, STANDARD_INFLATED_BYTES, ValidBatch, inflated_len,
-};
+use ottla_commitlog::format::{FormatError, STANDARD_INFLATED_BYTES, ValidBatch};
 use ottla_metadata::records::FeatureLevel;
 use ottla_proto::v1::{self, ErrorReason};
 use ottla_proto::{AUDIT_TOPIC, ApiError};
@@ -156,13 +154,9 @@ fn check_size(broker: &Broker, topic: &str, batch: &ValidBatch) -> Result<(), Ap
     if catalog.is_oversized(topic, batch.len()) {
         return Err(Discarded::Oversized(batch.len()).error(&catalog, topic));
     }
-    if catalog.0.feature_level < FeatureLevel::LARGE_BATCHES {
-        let records = &batch.as_bytes()[HEADER_LEN..];
-        let inflated = batch.header().compression().and_then(|codec| inflated_len(codec, records));
-        if inflated.map_err(payload::format_error)? > STANDARD_INFLATED_BYTES {
-            let limit = STANDARD_INFLATED_BYTES;
-            return Err(payload::format_error(FormatError::Inflates { limit }));
-        }
+    let limit = STANDARD_INFLATED_BYTES;
+    if catalog.0.feature_level < FeatureLevel::LARGE_BATCHES && batch.inflated_len() > limit {
+        return Err(payload::format_error(FormatError::Inflates { limit }));
     }
     Ok(())
 }

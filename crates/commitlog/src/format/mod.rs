@@ -33,7 +33,7 @@ mod varint;
 #[cfg(test)]
 mod tests;
 
-pub use codec::{STANDARD_INFLATED_BYTES, inflated_len};
+pub use codec::STANDARD_INFLATED_BYTES;
 pub use encode::{
     BatchOptions, encode_batch, encoded_len_bound, encoded_len_of, encoded_record_len,
 };

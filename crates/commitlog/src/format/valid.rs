@@ -31,6 +31,15 @@ struct Records {
     have_keys: bool,
     min_timestamp: i64,
     max_timestamp: i64,
+    inflated_len: usize,
+}
+
+impl Records {
+    /// Of a marker or a placeholder.
+    fn of_node(header: &BatchHeader) -> Self {
+        let (timestamp, inflated_len) = (header.max_timestamp, header.total_len() - HEADER_LEN);
+        Self { have_keys: true, min_timestamp: timestamp, max_timestamp: timestamp, inflated_len }
+    }
 }
 
 impl ValidBatch {
@@ -97,7 +106,7 @@ impl ValidBatch {
             control: false,
         });
         let header = BatchHeader::parse(&bytes).expect("just encoded");
-        let records = Records { have_keys: true, min_timestamp: max_timestamp, max_timestamp };
+        let records = Records::of_node(&header);
         Self { is_mirrored: true, ..Self::checked(bytes, header, records) }
     }
 
@@ -125,8 +134,7 @@ impl ValidBatch {
         let bytes = bytes.freeze();
         decode_marker(&bytes)?;
         check_counts(&header)?;
-        let (min_timestamp, max_timestamp) = (header.base_timestamp, header.max_timestamp);
-        let records = Records { have_keys: true, min_timestamp, max_timestamp };
+        let records = Records::of_node(&header);
         Ok(Self::checked(bytes.into(), header, records))
     }
 
@@ -134,6 +142,12 @@ impl ValidBatch {
     #[must_use]
     pub fn every_record_has_a_key(&self) -> bool {
         self.records.have_keys
+    }
+
+    /// The length of the records after decompression.
+    #[must_use]
+    pub fn inflated_len(&self) -> usize {
+        self.records.inflated_len
     }
 
     /// Smallest timestamp of any record, ms. The header has the largest.
@@ -313,6 +327,7 @@ fn walk_records(header: &BatchHeader, records: &mut impl Input) -> Result<Record
             return Err(FormatError::Field { field: "header count", value });
         }
     }
+    let inflated_len = records.position();
     records.end()?;
-    Ok(Records { have_keys, min_timestamp, max_timestamp })
+    Ok(Records { have_keys, min_timestamp, max_timestamp, inflated_len })
 }

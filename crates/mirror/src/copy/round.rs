@@ -216,7 +216,7 @@ impl Round {
     }
 
     async fn decide(
-        &self,
+        &mut self,
         image: &Arc<Image>,
         observed: Vec<(usize, Observation)>,
         now_ms: i64,

@@ -42,21 +42,6 @@ pub(in super::super) fn decompress(
     Ok(Bytes::from(out))
 }
 
-/// Returns the length of a batch's `records` after decompression, without keeping them in memory.
-///
-/// # Errors
-/// They are corrupt, or longer than a batch may be.
-pub fn inflated_len(codec: Compression, records: &[u8]) -> Result<usize, FormatError> {
-    if codec == Compression::None {
-        return Ok(records.len());
-    }
-    let mut inflated = Inflated::new(codec, records)?;
-    while inflated.fill()? {
-        inflated.skip(inflated.unread.len())?;
-    }
-    Ok(inflated.position)
-}
-
 fn read(reader: &mut dyn Read, out: &mut [u8]) -> io::Result<usize> {
     loop {
         match reader.read(out) {

@@ -8,7 +8,6 @@ mod inflate;
 mod lz4;
 mod snappy;
 
-pub use inflate::inflated_len;
 pub(super) use inflate::{Inflated, decompress};
 
 use super::{Compression, FormatError};

@@ -96,8 +96,6 @@ fn the_bound_is_exact() {
     for extra in [0, 1] {
         let body = vec![0; MAX_INFLATED_BYTES + extra];
         let bytes = codec::compress(Compression::Zstd, &body).expect("a codec");
-        let len = codec::inflated_len(Compression::Zstd, &bytes);
-        assert_eq!(len.ok(), (extra == 0).then_some(MAX_INFLATED_BYTES));
         let inflated = codec::decompress(Compression::Zstd, bytes.into());
         assert_eq!(inflated.is_ok(), extra == 0);
     }

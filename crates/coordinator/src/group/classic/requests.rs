@@ -5,7 +5,7 @@ use bytes::Bytes;
 use ottla_proto::internal::v1::ClassicMemberValue;
 
 /// Largest metadata of one member. It must fit into one batch with the group's assignments.
-const MAX_JOIN_BYTES: usize = 2 * 1024 * 1024;
+pub(super) const MAX_JOIN_BYTES: usize = 2 * 1024 * 1024;
 
 /// Longest session, as in Kafka.
 const MAX_SESSION_MS: u32 = 30 * 60 * 1_000;

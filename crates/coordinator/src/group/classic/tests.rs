@@ -242,7 +242,7 @@ fn protocols_have_to_fit() {
 #[test]
 fn what_members_say_has_room_in_all_groups_together() {
     let mut world = World::new();
-    let metadata = Bytes::from(vec![0; MAX_JOIN_BYTES - 4096]);
+    let metadata = Bytes::from(vec![0; super::requests::MAX_JOIN_BYTES - 4096]);
     let large = Protocol { name: "range".to_owned(), metadata };
     let refused = (0..34).filter(|n| {
         world.id = format!("g{n}").into();
