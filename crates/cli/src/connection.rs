@@ -65,17 +65,20 @@ impl Connection {
             diagnose(&format!("ottla: connecting to {}{profile}", self.bootstrap));
         }
         let bootstrap = HostPort::parse_list(&self.bootstrap)?;
-        let options = ClientOptions {
-            bootstrap_timeout: self.timeout.min(BOOTSTRAP_TIMEOUT),
-            request_timeout: self.timeout,
-            client_id: self.client_id.clone(),
-            ..ClientOptions::default()
-        };
-        let client = self.tls.connect(&bootstrap, options).await;
+        let client = self.tls.connect(&bootstrap, self.options()).await;
         if let (Err(_), Some(profile), Format::Text) = (&client, &self.profile, self.format) {
             warn(&format!("profile {profile} is in use: {}", self.bootstrap), self.format);
         }
         client
+    }
+
+    pub(crate) fn options(&self) -> ClientOptions {
+        ClientOptions {
+            bootstrap_timeout: self.timeout.min(BOOTSTRAP_TIMEOUT),
+            request_timeout: self.timeout,
+            client_id: self.client_id.clone(),
+            ..ClientOptions::default()
+        }
     }
 }
 

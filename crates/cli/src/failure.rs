@@ -111,6 +111,18 @@ fn advice(error: &ClientError) -> Option<&'static str> {
         Some(R::RecordTooLarge) => "the topic option max.message.bytes is the limit",
         Some(R::DiskFull) => "free disk space on that node, then retry the write",
         Some(R::Overloaded | R::ShuttingDown) => "try again in a moment",
+        Some(R::TopicReadOnly) => {
+            "write to the mirror's source, or make the topic writable with `ottla mirror promote`"
+        }
+        Some(R::UnknownMirror) => "`ottla mirror list` shows the existing mirrors",
+        Some(R::MirrorAlreadyExists) => "`ottla mirror alter` changes its settings",
+        Some(R::MirrorNotReady) => {
+            "nothing was promoted. `ottla mirror describe NAME` shows the lag and the problems"
+        }
+        Some(R::SourceUnavailable) => {
+            "the nodes must reach the advertised Kafka address of every broker of the source, with \
+             the TLS and SASL settings of its listener"
+        }
         Some(_) => return None,
     })
 }

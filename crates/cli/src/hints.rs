@@ -4,7 +4,7 @@ use clap::builder::StyledStr;
 use clap::error::{ContextKind, ContextValue};
 
 /// Words of destructive commands and flags. clap must not suggest them for a typo.
-const DELETING: [&str; 5] = ["delete", "remove", "replace", "force", "unclean"];
+const DELETING: [&str; 6] = ["delete", "remove", "replace", "force", "unclean", "accept-loss"];
 
 /// What the flags of Kafka's tools and of kcat are here.
 const ELSEWHERE: [(&[&str], &str); 9] = [

@@ -18,6 +18,7 @@ mod group;
 mod hints;
 mod leading;
 mod log;
+mod mirror;
 mod moves;
 mod node;
 mod produce;
@@ -65,6 +66,8 @@ enum Command {
     #[command(subcommand)]
     Backup(backup::Command),
     #[command(subcommand)]
+    Mirror(mirror::Command),
+    #[command(subcommand)]
     Log(log::Command),
     Bench(bench::Args),
     #[command(subcommand)]
@@ -94,6 +97,7 @@ fn main() -> ExitCode {
             Command::User(args) => user::run(args).await,
             Command::Acl(args) => acl::run(args).await,
             Command::Backup(args) => backup::run(args).await,
+            Command::Mirror(args) => Box::pin(mirror::run(args)).await,
             Command::Log(args) => Ok(log::run(args)),
             Command::Bench(args) => bench::run(args),
             Command::Profile(args) => profile::run(args),
