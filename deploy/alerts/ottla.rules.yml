@@ -165,3 +165,40 @@ groups:
         annotations:
           summary: "{{ $labels.instance }}: {{ $labels.option }} expires in {{ $value | humanizeDuration }}"
           runbook: docs/runbooks.md#ottlacertificateends
+
+      - alert: OttlaMirrorStopped
+        expr: sum by (mirror) (ottla_mirror_partitions{state="stopped"}) > 0
+        for: 1m
+        labels: {severity: page}
+        annotations:
+          summary: "mirror {{ $labels.mirror }}: {{ $value }} partitions are stopped until an operator intervenes"
+          runbook: docs/runbooks.md#ottlamirrorstopped
+
+      - alert: OttlaMirrorFailing
+        expr: >-
+          sum by (mirror) (ottla_mirror_partitions{state="retrying"}) > 0
+          or sum by (mirror) (ottla_mirror_problems) > 0
+        for: 5m
+        labels: {severity: warn}
+        annotations:
+          summary: "mirror {{ $labels.mirror }} is failing to copy records, topics, group offsets or ACLs"
+          runbook: docs/runbooks.md#ottlamirrorfailing
+
+      - alert: OttlaMirrorLagging
+        expr: max by (mirror) (ottla_mirror_lag_seconds) > 300
+        for: 10m
+        labels: {severity: warn}
+        annotations:
+          summary: "mirror {{ $labels.mirror }} is {{ $value | humanizeDuration }} behind its source"
+          runbook: docs/runbooks.md#ottlamirrorlagging
+
+      - alert: OttlaMirrorOffsetsStale
+        # The age is absent until the current controller has copied offsets once.
+        expr: >-
+          max by (mirror) (ottla_mirror_offsets_age_seconds) > 300
+          or (count by (mirror) (ottla_mirror_problems) unless count by (mirror) (ottla_mirror_offsets_age_seconds))
+        for: 15m
+        labels: {severity: warn}
+        annotations:
+          summary: "mirror {{ $labels.mirror }} has not copied recent group offsets"
+          runbook: docs/runbooks.md#ottlamirroroffsetsstale

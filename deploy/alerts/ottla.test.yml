@@ -278,3 +278,77 @@ tests:
             exp_annotations:
               summary: "a: tls_certificate expires in 11d 13h 34m 40s"
               runbook: docs/runbooks.md#ottlacertificateends
+
+  - name: a stopped partition of a mirror pages, even if its leader moves
+    interval: 30s
+    input_series:
+      - {series: 'ottla_mirror_partitions{instance="a", mirror="east", state="stopped"}', values: '0 2 0x10'}
+      - {series: 'ottla_mirror_partitions{instance="b", mirror="east", state="stopped"}', values: '0 0 2x10'}
+      - {series: 'ottla_mirror_partitions{instance="b", mirror="west", state="paused"}', values: '5x12'}
+    alert_rule_test:
+      - {eval_time: 1m, alertname: OttlaMirrorStopped, exp_alerts: []}
+      - eval_time: 90s
+        alertname: OttlaMirrorStopped
+        exp_alerts:
+          - exp_labels: {severity: page, mirror: east}
+            exp_annotations:
+              summary: "mirror east: 2 partitions are stopped until an operator intervenes"
+              runbook: docs/runbooks.md#ottlamirrorstopped
+
+  - name: a mirror warns of lasting retries and problems, but not of brief ones
+    interval: 1m
+    input_series:
+      - {series: 'ottla_mirror_partitions{instance="a", mirror="brief", state="retrying"}', values: '3 3 0 3 3 0 3'}
+      - {series: 'ottla_mirror_partitions{instance="a", mirror="east", state="retrying"}', values: '3x6'}
+      - {series: 'ottla_mirror_partitions{instance="a", mirror="west", state="retrying"}', values: '0x6'}
+      - {series: 'ottla_mirror_problems{instance="b", mirror="west"}', values: '1x6'}
+    alert_rule_test:
+      - {eval_time: 4m, alertname: OttlaMirrorFailing, exp_alerts: []}
+      - eval_time: 6m
+        alertname: OttlaMirrorFailing
+        exp_alerts:
+          - exp_labels: {severity: warn, mirror: east}
+            exp_annotations:
+              summary: "mirror east is failing to copy records, topics, group offsets or ACLs"
+              runbook: docs/runbooks.md#ottlamirrorfailing
+          - exp_labels: {severity: warn, mirror: west}
+            exp_annotations:
+              summary: "mirror west is failing to copy records, topics, group offsets or ACLs"
+              runbook: docs/runbooks.md#ottlamirrorfailing
+
+  - name: a mirror lags on one node
+    interval: 1m
+    input_series:
+      - {series: 'ottla_mirror_lag_seconds{instance="a", mirror="east"}', values: '0+60x20'}
+      - {series: 'ottla_mirror_lag_seconds{instance="b", mirror="east"}', values: '1x20'}
+    alert_rule_test:
+      - {eval_time: 15m, alertname: OttlaMirrorLagging, exp_alerts: []}
+      - eval_time: 20m
+        alertname: OttlaMirrorLagging
+        exp_alerts:
+          - exp_labels: {severity: warn, mirror: east}
+            exp_annotations:
+              summary: "mirror east is 20m 0s behind its source"
+              runbook: docs/runbooks.md#ottlamirrorlagging
+
+  - name: the group offsets of a mirror are old, or were never copied
+    interval: 1m
+    input_series:
+      - {series: 'ottla_mirror_problems{instance="a", mirror="current"}', values: '0x20'}
+      - {series: 'ottla_mirror_offsets_age_seconds{instance="b", mirror="current"}', values: '2x20'}
+      - {series: 'ottla_mirror_problems{instance="a", mirror="old"}', values: '0x20'}
+      - {series: 'ottla_mirror_offsets_age_seconds{instance="b", mirror="old"}', values: '240+60x20'}
+      - {series: 'ottla_mirror_problems{instance="a", mirror="never"}', values: '0x20'}
+    alert_rule_test:
+      - {eval_time: 14m, alertname: OttlaMirrorOffsetsStale, exp_alerts: []}
+      - eval_time: 20m
+        alertname: OttlaMirrorOffsetsStale
+        exp_alerts:
+          - exp_labels: {severity: warn, mirror: never}
+            exp_annotations:
+              summary: "mirror never has not copied recent group offsets"
+              runbook: docs/runbooks.md#ottlamirroroffsetsstale
+          - exp_labels: {severity: warn, mirror: old}
+            exp_annotations:
+              summary: "mirror old has not copied recent group offsets"
+              runbook: docs/runbooks.md#ottlamirroroffsetsstale

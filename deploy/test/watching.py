@@ -4,22 +4,27 @@ their questions has an answer.
 Not its job: when an alert is right to call somebody (deploy/alerts/ottla.test.yml).
 """
 
+import contextlib
 import json
 import math
 import re
 import time
 import urllib.parse
+from collections.abc import Iterator
 
 import yaml
 
-from cluster import TOPIC
-from engine import DEPLOY, Failed, get, wait_until
+from cluster import TOPIC, Cluster
+from engine import DEPLOY, LABEL, PATIENT, Failed, get, wait_until
 
 # What is asked for covers so many seconds, longer than any run, in steps as Grafana takes.
 SPAN, STEP = 1800, 5
 
 # A comparison outside of a selector: it gives nothing where all is well.
 COMPARISON = re.compile(r" (==|!=|<|>) ")
+
+MIRRORED_TOPIC = "mirrored"
+
 
 class Prometheus:
     def __init__(self, address):
@@ -85,13 +90,14 @@ def alerts_ask_for_what_there_is(prometheus):
     return len(rules)
 
 
-def dashboard_shows_everything(prometheus, cluster):
+def dashboard_shows_everything(prometheus, cluster, source):
     shown, told = list(panels()), []
 
     def all_shown():
         told.clear()
         # Refused; again each time, as the rate of what happens once is 0.
         cluster.ottla("consume", TOPIC, "--from", "1000000", "--max", "1", check=False)
+        source.ottla("produce", MIRRORED_TOPIC, input="a record\n")
         for kind, title, expression, legend in shown:
             missing = what_is_missing(prometheus, kind, expression, legend)
             if missing is not None:
@@ -100,6 +106,34 @@ def dashboard_shows_everything(prometheus, cluster):
 
     wait_until("every panel of the dashboard shows something", all_shown, told)
     return len(shown)
+
+
+@contextlib.contextmanager
+def mirrored_source(cluster: Cluster) -> Iterator[Cluster]:
+    """Starts a one-node cluster that `cluster` mirrors, so that the mirror metrics have values."""
+    engine = cluster.engine
+    source = Cluster(engine, cluster.network, "source:7401")
+    options = {
+        **PATIENT,
+        "OTTLA_DEV": "true",
+        "OTTLA_CLUSTER_ID": "source",
+        "OTTLA_NODE_ID": "1",
+        "OTTLA_VOTERS": f"1={source.bootstrap}",
+        "OTTLA_LISTEN": "0.0.0.0:7401",
+        "OTTLA_ADVERTISE": source.bootstrap,
+        "OTTLA_KAFKA_LISTEN": "0.0.0.0:9092",
+    }
+    flags = [f"--env={name}={value}" for name, value in options.items()]
+    flags += ["--network", cluster.network, "--network-alias", "source"]
+    flags += ["--label", f"{LABEL}={engine.name}"]
+    container = engine.docker("run", "--detach", *flags, engine.image).stdout.strip()
+    try:
+        source.wait_healthy()
+        source.ottla("topic", "create", MIRRORED_TOPIC, "--replication-factor", "1")
+        cluster.ottla("mirror", "create", "source", "--source", "source:9092")
+        yield source
+    finally:
+        engine.docker("rm", "-fv", container, check=False)
 
 
 def watched(address, cluster, nodes):
@@ -113,6 +147,7 @@ def watched(address, cluster, nodes):
     rules = prometheus.ask("rules")["groups"]
     if "OttlaNodeDown" not in json.dumps(rules):
         raise Failed(f"Prometheus does not know our alerts: {rules}")
-    alerts = alerts_ask_for_what_there_is(prometheus)
-    expressions = dashboard_shows_everything(prometheus, cluster)
+    with mirrored_source(cluster) as source:
+        alerts = alerts_ask_for_what_there_is(prometheus)
+        expressions = dashboard_shows_everything(prometheus, cluster, source)
     print(f"prometheus: {nodes} nodes answer {alerts} alerts and {expressions} of the dashboard")

@@ -15,6 +15,7 @@ mod groups;
 mod histogram;
 mod logs;
 mod machine;
+mod mirrors;
 mod partitions;
 mod plain;
 mod quotas;
@@ -42,7 +43,7 @@ pub(crate) use plain::{Format, shown_as};
 pub(crate) struct Metrics {
     /// Metrics whose number does not grow with the cluster's contents.
     few: Registry,
-    /// Metrics per group and partition.
+    /// Metrics per group, partition and mirror.
     many: Registry,
 }
 
@@ -72,8 +73,10 @@ impl Metrics {
         let mut many = Registry::with_prefix("ottla");
         let (metadata, replicas) = (node.metadata.clone(), node.replicas.clone());
         let (lags, backlog) = (runtime.lags(), runtime.backlog());
+        let runtime = Arc::clone(runtime);
         register(&mut many, move |to| {
             partitions::encode(to, &metadata.image(), &replicas.led())?;
+            mirrors::encode(to, &metadata.image().mirrors, &runtime.mirrors())?;
             // Cloned, so that encoding does not hold the channels' locks.
             let (lags, backlog) = (Arc::clone(&lags.borrow()), Arc::clone(&backlog.borrow()));
             groups::encode(to, &lags)?;
