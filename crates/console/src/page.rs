@@ -26,7 +26,7 @@ macro_rules! files {
 }
 
 /// Path, content type and content.
-const FILES: &[(&str, &str, &str)] = files! {
+pub(super) const FILES: &[(&str, &str, &str)] = files! {
     "access.js": SCRIPT,
     "app.js": SCRIPT,
     "call.js": SCRIPT,
@@ -34,6 +34,7 @@ const FILES: &[(&str, &str, &str)] = files! {
     "cluster.js": SCRIPT,
     "export.js": SCRIPT,
     "groups.js": SCRIPT,
+    "mirrors.js": SCRIPT,
     "overview.js": SCRIPT,
     "parse.js": SCRIPT,
     "queues.js": SCRIPT,
@@ -108,24 +109,36 @@ fn file(kind: &'static str, text: &'static str, compressed: Option<Bytes>) -> Re
 #[cfg(test)]
 mod tests {
     use super::*;
+    use std::collections::BTreeSet;
 
     /// The download budget before the first render, sized for a phone.
     const MAX_PAGE_BYTES: usize = 50_000;
 
+    fn content(name: &str) -> &'static str {
+        let file = FILES.iter().find(|(path, ..)| path.strip_prefix("/console/") == Some(name));
+        file.unwrap_or_else(|| panic!("{name} is not served")).2
+    }
+
+    /// Returns the file names that follow `prefix`, up to the closing quote.
+    fn names_after(text: &'static str, prefix: &str) -> Vec<&'static str> {
+        text.split(prefix).skip(1).filter_map(|rest| rest.split('"').next()).collect()
+    }
+
     #[test]
     fn page_is_small_and_imports_resolve() {
-        let eager = FILES.iter().filter(|(path, ..)| *path != "/console/schemas.js");
-        let texts = eager.map(|(_, _, text)| *text).chain([INDEX]);
+        // Static imports are downloaded before the first render; dynamic ones are not.
+        let (mut eager, mut pending) = (BTreeSet::new(), vec!["app.js", "icon.svg", "style.css"]);
+        while let Some(name) = pending.pop() {
+            if eager.insert(name) {
+                pending.extend(names_after(content(name), " from \"./"));
+            }
+        }
+        assert!(eager.contains("schema.js"), "{eager:?}");
+        let texts = eager.into_iter().map(content).chain([INDEX]);
         let bytes: usize = texts.map(|text| gzip(text).expect("gzip").len()).sum();
         assert!(bytes <= MAX_PAGE_BYTES, "{bytes} bytes");
-        for (path, _, text) in FILES {
-            let imports = text.lines().filter_map(|line| line.split_once(" from \"./"));
-            for (_, file) in imports {
-                let file = file.trim_end_matches("\";");
-                let is_served =
-                    FILES.iter().any(|(other, ..)| other.ends_with(&format!("/{file}")));
-                assert!(is_served, "{path} imports {file}, which is not served");
-            }
+        for name in FILES.iter().flat_map(|&(_, _, text)| names_after(text, "\"./")) {
+            assert!(!content(name).is_empty(), "{name} is empty");
         }
     }
 

@@ -1,10 +1,12 @@
 //! Generates `web/schema.js`, the page's view of the protocol, from the .proto files. It is checked
-//! in, so the page needs no build tool. To regenerate it:
+//! in, so the page needs no build tool. It has only the methods whose names a script quotes, so
+//! regenerate it also when the page calls a new one:
 //!
 //! ```sh
 //! OTTLA_GENERATE=1 cargo test -p ottla-console schema
 //! ```
 
+use crate::page::FILES;
 use ottla_proto::FILE_DESCRIPTOR_SET;
 use prost::Message as _;
 use prost_types::field_descriptor_proto::{Label, Type};
@@ -17,6 +19,9 @@ use std::fmt::Write as _;
 use std::path::Path;
 
 const FILE: &str = "web/schema.js";
+
+/// The browser tests call these through the page's client.
+const TEST_METHODS: [&str; 2] = ["EndTransaction", "InitTransactions"];
 
 const HEAD: &str = "\
 // The protocol: methods of services, fields of messages, names of enums. Made from the .proto files
@@ -99,9 +104,12 @@ fn values(one: &EnumDescriptorProto) -> String {
     one.value.iter().enumerate().map(value).collect::<Vec<_>>().join(" ")
 }
 
-/// Browsers do not support client streaming.
-fn is_browser_callable(method: &&MethodDescriptorProto) -> bool {
-    !method.client_streaming()
+fn is_called(method: &&MethodDescriptorProto) -> bool {
+    let quoted = format!("\"{}\"", method.name());
+    let mut files = FILES.iter().filter(|(path, ..)| *path != "/console/schema.js");
+    let is_named = files.any(|(_, _, text)| text.contains(&quoted));
+    // Browsers do not support client streaming.
+    !method.client_streaming() && (is_named || TEST_METHODS.contains(&method.name()))
 }
 
 fn schema() -> String {
@@ -116,7 +124,7 @@ fn schema() -> String {
     let mut methods = BTreeSet::new();
     for service in files.iter().flat_map(|file| &file.service) {
         let mut names = Vec::new();
-        for method in service.method.iter().filter(is_browser_callable) {
+        for method in service.method.iter().filter(is_called) {
             let name = method.name();
             assert!(methods.insert(name), "the page finds the service of {name} by its name");
             for (message, end) in
@@ -127,7 +135,9 @@ fn schema() -> String {
             }
             names.push(name);
         }
-        services.insert(service.name(), names.join(" "));
+        if !names.is_empty() {
+            services.insert(service.name(), names.join(" "));
+        }
     }
     let mut text = HEAD.to_owned();
     let mut table = |name: &str, rows: Vec<(String, String)>| {

@@ -1,22 +1,37 @@
 // The frame of the console: which page is shown, who is logged in, and what became of an action.
 
-import { access } from "./access.js";
 import { call, session } from "./call.js";
 import { cluster } from "./cluster.js";
 import { group, groups } from "./groups.js";
-import { queue, queues } from "./queues.js";
-import { runbook } from "./runbook.js";
 import { topic, topics } from "./topics.js";
 import { button, field, form, h, input, morph } from "./ui.js";
 
-const PAGES = { cluster, topics, groups, queues, access };
-const WITHIN = { topics: topic, groups: group, queues: queue, runbooks: runbook };
+/** Returns a view whose module is downloaded at its first use. */
+const lazy = (file, name) => async (...parameters) => (await import(file))[name](...parameters);
+
+const PAGES = {
+  cluster,
+  topics,
+  groups,
+  queues: lazy("./queues.js", "queues"),
+  mirrors: lazy("./mirrors.js", "mirrors"),
+  access: lazy("./access.js", "access"),
+};
+
+const WITHIN = {
+  topics: topic,
+  groups: group,
+  queues: lazy("./queues.js", "queue"),
+  mirrors: lazy("./mirrors.js", "mirror"),
+  runbooks: lazy("./runbook.js", "runbook"),
+};
 
 const TITLES = {
   cluster: "Overview",
   topics: "Topics",
   groups: "Consumer groups",
   queues: "Queues",
+  mirrors: "Mirrors",
   access: "Access",
 };
 

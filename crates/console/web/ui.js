@@ -171,6 +171,7 @@ export class List {
       this.draw();
     };
     const find = input("find", {
+      id: `find-${this.name.replaceAll(" ", "-")}`,
       type: "search",
       value: this.wanted,
       oninput: (event) => {

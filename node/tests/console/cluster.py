@@ -22,6 +22,7 @@ class Cluster:
         self.ottla = ottla
         self.pids: dict[int, int] = {}
         self.pages: dict[int, str] = {}
+        self.kafka: dict[int, str] = {}
         command = [ottla, "dev", "--any-port", "--dir", str(directory), "--format", "json", *more]
         self.process = subprocess.Popen(
             command, env=os.environ | (env or {}), stdout=subprocess.PIPE, text=True
@@ -32,6 +33,7 @@ class Cluster:
             if event["event"] == "node":
                 self.pids[event["node"]] = event["pid"]
                 self.pages[event["node"]] = event["http"]
+                self.kafka[event["node"]] = event["kafka"]
             elif event["event"] == "administrator":
                 self.password = pathlib.Path(event["password_file"]).read_text().strip()
             elif event["event"] == "ready":

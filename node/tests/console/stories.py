@@ -7,6 +7,7 @@ import json
 import pathlib
 import random
 import re
+import tempfile
 import time
 from collections.abc import Callable
 
@@ -626,6 +627,34 @@ def decodes_only_for_readers(browser: Browser, cluster: Cluster) -> None:
     assert browser.driver.execute_async_script(call, {"authorization": f"Basic {login}"}) == 200
 
 
+def follows_a_mirror(browser: Browser, cluster: Cluster) -> None:
+    browser.open(at(cluster))
+    browser.press("Mirrors")
+    browser.see("No mirrors")
+    with tempfile.TemporaryDirectory() as folder:
+        source = Cluster(cluster.ottla, pathlib.Path(folder, "source"), "--nodes", "1")
+        try:
+            source.run("topic", "create", "orders", "--partitions", "1")
+            source.run("produce", "orders", text="one\ntwo\n")
+            cluster.run("mirror", "create", "east", "--source", source.kafka[1])
+            browser.until("the copy", lambda: "copying 100% 0 " in browser.row("east"))
+            browser.press("east")
+            browser.see(f"Source: {source.kafka[1]}, over PLAINTEXT")
+            assert "copying 1 100% 0 " in browser.row("orders")
+            browser.press("Pause")
+            browser.see("Paused mirror east")
+            assert "paused" in browser.row("orders")
+            browser.press("Resume")
+            browser.see("Resumed mirror east")
+        finally:
+            source.stop()
+    browser.see("1 partition cannot be copied", "Failing partitions")
+    assert "retrying" in browser.row("orders/0")
+    browser.check("mirror")
+    browser.press("Runbook")
+    browser.see("OttlaMirrorFailing", "ottla mirror describe")
+
+
 def only_looks(browser: Browser, cluster: Cluster) -> None:
     """Without access control, and without `dev` or an option that says otherwise."""
     cluster.run("topic", "create", "orders")
@@ -699,6 +728,7 @@ OTHERS: list[tuple[Story, list[str], dict[str, str]]] = [
     (sees_totals_and_throughput, [], {}),
     (decodes_with_schemas, [], SCHEMAS),
     (decodes_only_for_readers, ["--secure"], SCHEMAS),
+    (follows_a_mirror, [], {}),
     (only_looks, [], {"OTTLA_CONSOLE_WRITES": "false"}),
     (logs_in, ["--secure"], {}),
 ]
