@@ -151,7 +151,8 @@ impl Copier<'_> {
     /// Returns the cut, and the copy of each of its partitions.
     ///
     /// Compaction can remove a record before it is read. Before the cut that is harmless, because
-    /// the record that replaced it is in the cut. A gap in a tail takes another round.
+    /// the record that replaced it is in the cut. A gap in a tail takes another round, except in a
+    /// mirrored topic: it gets new gaps continually, from the source's markers and compaction.
     async fn run(mut self) -> anyhow::Result<(Cut, Vec<Copied>)> {
         let mut round = 1;
         loop {
@@ -163,7 +164,14 @@ impl Copier<'_> {
             };
             self.set_topics(cut.topics.clone())?;
             let tails = self.copy_tails(&cut).await?;
-            let gap = cut::partitions(&cut.topics).zip(&tails).find(|(_, tail)| !tail.is_complete);
+            let mirrored = match tails.iter().all(|tail| tail.is_complete) {
+                true => BTreeSet::new(),
+                false => self.mirrored_topics().await,
+            };
+            let gap = cut::partitions(&cut.topics).zip(&tails).find(|((topic, _), tail)| {
+                let is_accepted = tail.reaches_cut && mirrored.contains(&topic.name);
+                !tail.is_complete && !is_accepted
+            });
             let Some(((topic, partition), _)) = gap else {
                 return Ok((cut, tails.into_iter().map(|tail| tail.after).collect()));
             };
@@ -174,6 +182,13 @@ impl Copier<'_> {
             tails.iter().try_for_each(|tail| tail.after.discard_since(&tail.before))?;
             round += 1;
         }
+    }
+
+    /// Returns no topics if the mirrors cannot be described, which only costs another round.
+    async fn mirrored_topics(&self) -> BTreeSet<String> {
+        let mirrors = self.client.admin().describe_mirrors("", false).await.unwrap_or_default();
+        let topics = mirrors.into_iter().flat_map(|mirror| mirror.topics);
+        topics.filter(|it| it.state() != v1::MirrorState::Promoted).map(|it| it.name).collect()
     }
 
     async fn copy_stable(&self) -> anyhow::Result<BTreeMap<(Bytes, u32), Copied>> {
@@ -195,7 +210,8 @@ impl Copier<'_> {
             let done = after.copy_tail(&source, end, &self.progress).await;
             let is_complete =
                 done.with_context(|| format!("copying {}-{partition}", topic.name))?;
-            Ok(Tail { before, after, is_complete })
+            let reaches_cut = after.entry.until >= end;
+            Ok(Tail { before, after, is_complete, reaches_cut })
         });
         stream::iter(jobs).buffered(PARTITIONS_AT_ONCE).try_collect().await
     }
@@ -233,6 +249,8 @@ struct Tail {
     before: Copied,
     after: Copied,
     is_complete: bool,
+    /// Whether it was copied up to the cut, with or without gaps.
+    reaches_cut: bool,
 }
 
 #[cfg(test)]
