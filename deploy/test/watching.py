@@ -13,7 +13,6 @@ import urllib.parse
 from collections.abc import Iterator
 
 import yaml
-
 from cluster import TOPIC, Cluster
 from engine import DEPLOY, LABEL, PATIENT, Failed, get, wait_until
 
