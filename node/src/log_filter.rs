@@ -7,7 +7,10 @@ pub(crate) fn filter(levels: &str) -> anyhow::Result<EnvFilter> {
     // sled and the HTTP crates log a lot at `info`, and openraft warns at every heartbeat to a
     // dead peer. Our own log lines report the quorum's state.
     let moved: String = levels.split(',').flat_map(moved_targets).collect();
-    let directives = format!("{moved}{levels},sled=warn,h2=warn,hyper=warn,openraft=error");
+    let quiet = "sled=warn,h2=warn,hyper=warn,openraft=error";
+    // At `trace`, ureq dumps requests and responses, with OAuth client secrets and tokens. This
+    // names the exact module, so that no configured directive is more specific.
+    let directives = format!("{moved}{levels},{quiet},ureq_proto::util=off");
     EnvFilter::try_new(&directives)
         .map_err(|error| anyhow::anyhow!("configuration option `log_level`: {error}"))
 }
@@ -57,6 +60,15 @@ mod tests {
             assert!(directives.contains(&expected), "{expected} is not in {text}");
         }
         assert!(!text.contains("ottla_console=debug") && !text.contains("ottla_kafka_api=debug"));
+    }
+
+    #[test]
+    fn http_bytes_are_never_logged() {
+        for levels in ["trace", "ureq_proto=trace", "ureq_proto::util=trace"] {
+            let text = filter(levels).expect("a filter").to_string();
+            let dumps = text.split(',').filter(|it| it.starts_with("ureq_proto::util"));
+            assert_eq!(dumps.collect::<Vec<_>>(), ["ureq_proto::util=off"], "{levels}");
+        }
     }
 
     /// The metadata accepts no level that a node could not apply.

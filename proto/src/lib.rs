@@ -30,6 +30,14 @@ pub use topics::{AUDIT_TOPIC, GROUPS_TOPIC, SHARES_TOPIC, TRANSACTIONS_TOPIC, is
 #[allow(unreachable_pub, clippy::all, clippy::large_futures)]
 pub mod v1 {
     include!("generated/ottla.v1.rs");
+
+    /// Omits the credentials.
+    impl std::fmt::Debug for MirrorSource {
+        fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+            let mut source = f.debug_struct("MirrorSource");
+            source.field("bootstrap_servers", &self.bootstrap_servers).finish_non_exhaustive()
+        }
+    }
 }
 
 /// The protocol between nodes of one cluster. Not for clients. It may change between releases,

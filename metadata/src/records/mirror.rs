@@ -60,6 +60,16 @@ pub struct MirrorSource {
     pub oauth_scope: String,
 }
 
+impl MirrorSource {
+    /// Whether MessagePack contains a source at any depth. It searches for a field name instead of
+    /// decoding, so that it also recognizes the records of later releases.
+    #[must_use]
+    pub fn is_encoded_in(bytes: &[u8]) -> bool {
+        const FIELD: &[u8] = b"\xadsasl_password";
+        bytes.windows(FIELD.len()).any(|window| window == FIELD)
+    }
+}
+
 impl fmt::Debug for MirrorSource {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let mut source = f.debug_struct("MirrorSource");

@@ -188,6 +188,7 @@ pub struct ReadIndexResponse {
     pub metadata_offset: u64,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
+#[prost(skip_debug)]
 pub struct AdministerRequest {
     /// As the node got it.
     #[prost(
@@ -204,6 +205,7 @@ pub struct AdministerRequest {
 pub mod administer_request {
     /// As the node got it.
     #[derive(Clone, PartialEq, ::prost::Oneof)]
+    #[prost(skip_debug)]
     pub enum Call {
         #[prost(message, tag = "1")]
         CreateTopic(super::super::super::v1::CreateTopicRequest),
@@ -248,6 +250,7 @@ pub mod administer_request {
     /// The metadata from which the node derived the call. The controller rejects the call if that has
     /// changed.
     #[derive(Clone, PartialEq, Eq, Hash, ::prost::Oneof)]
+    #[prost(skip_debug)]
     pub enum Precondition {
         /// This topic exists. 16 bytes.
         #[prost(bytes, tag = "100")]

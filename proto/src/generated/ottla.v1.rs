@@ -3220,6 +3220,7 @@ impl ErrorReason {
 }
 /// How to reach the source. Only `bootstrap_servers` is ever returned.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+#[prost(skip_debug)]
 pub struct MirrorSource {
     /// `HOST:PORT` of the source's Kafka listeners.
     #[prost(string, repeated, tag = "1")]

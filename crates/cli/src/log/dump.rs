@@ -5,7 +5,7 @@ use bytes::Bytes;
 use ottla_cli::output::Format;
 use ottla_node::inspect::{
     BatchHeader, FileKind, Item, RealVfs, Shown, Target, decode_marker, decode_records, dump_file,
-    dump_log, logs,
+    dump_log, has_credentials, logs,
 };
 use std::io::Write;
 use std::ops::{ControlFlow, Range};
@@ -16,7 +16,8 @@ use std::path::{Path, PathBuf};
 /// PATH is a log file (segment, .index, .timeindex, .txnindex, .snapshot or checkpoint), a log
 /// directory (all its segments), a node's data directory (all its logs), or a parent of several
 /// such directories. Nothing is locked or modified, so the node may be running. Corrupt data is
-/// reported, and the dump resumes after it or at the next segment.
+/// reported, and the dump resumes after it or at the next segment. Metadata entries that contain a
+/// mirror's credentials are hidden.
 ///
 /// Exits with 0 on success, 1 if corruption was found, or 2 if the files cannot be read.
 #[derive(clap::Args)]
@@ -149,12 +150,15 @@ impl<W: Write> Dump<'_, W> {
             };
         }
         for record in decode_records(bytes) {
-            let record = match record {
+            let mut record = match record {
                 Ok(record) => record,
                 Err(error) => return self.bad_records(position, header, error.to_string()),
             };
             if !self.range().contains(&record.offset) {
                 continue;
+            }
+            if has_credentials(&record) {
+                record.value = Some(Bytes::from_static(b"(hidden: contains mirror credentials)"));
             }
             self.line(|| render::record_text(&record), || render::record_json(&record))?;
             if self.counted().is_break() {
