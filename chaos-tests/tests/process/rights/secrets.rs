@@ -1,6 +1,7 @@
 //! What becomes of passwords.
 
 use super::{Guarded, NAME, PASSWORD};
+use crate::bundle::opened;
 use crate::plain::{ottla, succeeded};
 use anyhow::Context as _;
 use ottla_access::{Operation, ResourceKind};
@@ -104,6 +105,11 @@ async fn a_mirrors_password_is_never_shown() -> anyhow::Result<()> {
     let backup = cluster.dir().join("backup");
     run(&["backup", "create"], &backup)?;
     shown.extend([dump, fs::read_to_string(backup.join("manifest.json"))?, node.log()?]);
+    let bundle = cluster.dir().join("bundle.tar.gz");
+    run(&["cluster", "debug-bundle", "--output"], &bundle)?;
+    let files = opened(&bundle, &cluster.dir().join("bundle"))?;
+    assert!(files["mirrors/described.json"].contains("SASL_SSL (PLAIN)"), "{files:?}");
+    shown.extend(files.into_values());
     for text in shown {
         assert!(!ENCODED.iter().chain([&PASSWORD]).any(|secret| text.contains(secret)), "{text}");
     }

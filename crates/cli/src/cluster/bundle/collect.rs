@@ -5,7 +5,7 @@ use super::archive::Archive;
 use super::http;
 use crate::cluster::{Status, config, features, info};
 use crate::connection::Connection;
-use crate::{group, topic};
+use crate::{group, mirror, topic};
 use ottla_cli::http::HttpClient;
 use ottla_client::{Admin, Client, HostPort, Probe, Reached, v1};
 use serde_json::{Value, json};
@@ -61,7 +61,9 @@ impl Collector {
         let done = timeout_at(end, self.topics(&admin, is_confirmed)).await;
         self.came("topics", done)?;
         let done = timeout_at(end, self.groups(&client)).await;
-        self.came("groups", done)
+        self.came("groups", done)?;
+        let done = timeout_at(end, self.mirrors(&admin, is_confirmed)).await;
+        self.came("mirrors", done)
     }
 
     /// Names a part that was not there in time.
@@ -261,6 +263,18 @@ impl Collector {
         }
         self.note_rest("groups", listed.len());
         self.archive.json("groups/described.json", json!({ "groups": described }))
+    }
+
+    async fn mirrors(&mut self, admin: &Admin, is_confirmed: bool) -> anyhow::Result<()> {
+        let found = match is_confirmed {
+            true => match admin.describe_mirrors("", false).await {
+                // A release without this call has no mirrors.
+                Err(error) if error.is(v1::ErrorReason::FeatureLevelTooLow) => Ok(Vec::new()),
+                found => found.map_err(|error| error.to_string()),
+            },
+            false => Err(NO_CONTROLLER.to_owned()),
+        };
+        self.answer("mirrors/described.json", found.map(|found| mirror::json::list(&found)))
     }
 
     fn note_rest(&mut self, what: &str, all: usize) {

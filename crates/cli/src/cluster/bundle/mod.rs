@@ -26,9 +26,10 @@ const MAX_HTTP_BYTES: u64 = 32 * 1024 * 1024;
 ///
 /// The bundle contains versions, nodes and quorum state, health, feature levels, cluster and node
 /// options with their sources, topics and partitions, reassignments in progress, groups and their
-/// lag, and each node's /metrics and /readyz. It contains no records. Passwords in addresses, and
-/// the values of options whose names indicate a secret, are masked. MANIFEST.json lists the
-/// contents and anything that could not be collected, such as data from unreachable nodes.
+/// lag, mirrors without their credentials, and each node's /metrics and /readyz. It contains no
+/// records. Passwords in addresses, and the values of options whose names indicate a secret, are
+/// masked. MANIFEST.json lists the contents and anything that could not be collected, such as data
+/// from unreachable nodes.
 #[derive(clap::Args)]
 #[command(after_help = "\
 Examples:
