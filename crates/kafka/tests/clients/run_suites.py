@@ -5,8 +5,8 @@
 
 suite_exceptions.toml lists the tests that are skipped or expected to fail, with the reasons. The
 run fails if any other test fails, if an expected failure passes, or if a suite cannot be fetched
-or built. Builds `ottla` unless OTTLA names a binary. Once built, all suites take about 7 minutes
-on two 2 GHz cores.
+or built. Builds `ottla` unless OTTLA names a binary. Once built, the suites other than
+librdkafka-share take about 7 minutes on two 2 GHz cores.
 """
 
 from __future__ import annotations
@@ -204,6 +204,9 @@ def run_kafka_python(kafka: str, left_out: list[str]) -> Outcomes:
 LIBRDKAFKA = SUITES / f"librdkafka-{RDKAFKA_SYS}"
 RUST_RDKAFKA = SUITES / f"rust-rdkafka-{RDKAFKA}"
 
+# In the name of each test of librdkafka's share consumer.
+SHARE = "_share_"
+
 
 def crates() -> dict[str, pathlib.Path]:
     """Fetches both crates, and returns their source directories."""
@@ -222,24 +225,49 @@ def prepare_librdkafka() -> None:
     copy_once(crates()["rdkafka-sys"] / "librdkafka", LIBRDKAFKA)
     if (LIBRDKAFKA / "tests" / "test-runner").exists():
         return
-    build("./configure", "--disable-curl", "--disable-gssapi", cwd=LIBRDKAFKA)
+    # The tests mostly wait, so optimisation would only make the build slower.
+    disabled = ["curl", "gssapi", "optimization", "debug-symbols"]
+    build("./configure", *(f"--disable-{what}" for what in disabled), cwd=LIBRDKAFKA)
     build("make", "-j2", "libs", cwd=LIBRDKAFKA)
     build("make", "-j2", "-C", "tests", "build", cwd=LIBRDKAFKA)
 
 
+def librdkafka_tests() -> list[str]:
+    """Returns the automatic tests that need a real broker."""
+    source = (LIBRDKAFKA / "tests" / "test.c").read_text()
+    return [
+        test
+        for test, flags in re.findall(r"^    _TEST\((\w+),\s*([\w |]+)", source, re.MULTILINE)
+        if flags.strip() in ("0", "TEST_F_SOCKEM") and not test.endswith("_mock")
+    ]
+
+
+def configure_librdkafka(kafka: str, suite: str) -> pathlib.Path:
+    """Points the tests at the cluster, and returns an empty directory for their logs."""
+    (LIBRDKAFKA / "tests" / "test.conf").write_text(f"bootstrap.servers={kafka}\n")
+    logs = SUITES / f"{suite}-logs"
+    shutil.rmtree(logs, ignore_errors=True)
+    logs.mkdir()
+    return logs
+
+
+def run_test_runner(chosen: dict[str, str], log: pathlib.Path, seconds: int, *flags: str) -> str:
+    """Runs the chosen librdkafka tests, except those that need no broker (-L)."""
+    env = chosen | {"TEST_KAFKA_VERSION": "4.2.0", "LD_LIBRARY_PATH": "../src:../src-cpp"}
+    command: Command = ["./test-runner", "-p1", "-L", *flags]
+    return said(command, log, seconds, cwd=LIBRDKAFKA / "tests", env=env)
+
+
 def librdkafka_runs() -> list[tuple[dict[str, str], list[str]]]:
-    """Returns the environment and tests of each run that needs a broker. Tests with the same number
-    run together; each subtest of the admin test runs separately."""
-    folder = LIBRDKAFKA / "tests"
+    """Returns the environment and tests of each run, without the share consumer's. Tests with the
+    same number run together; each subtest of the admin test runs separately."""
     numbers: dict[str, list[str]] = {}
-    table = r"^    _TEST\((\w+),\s*([\w |]+)"
-    for test, flags in re.findall(table, (folder / "test.c").read_text(), re.MULTILINE):
-        if flags.strip() in ("0", "TEST_F_SOCKEM") and not test.endswith("_mock"):
+    for test in librdkafka_tests():
+        if SHARE not in test:
             numbers.setdefault(test[:4], []).append(test)
     [admin] = numbers.pop("0081")
-    parts = re.findall(
-        r"static void\s+(do_test_\w+)\(", (folder / "0081-admin.c").read_text(), re.MULTILINE
-    )
+    source = (LIBRDKAFKA / "tests" / "0081-admin.c").read_text()
+    parts = re.findall(r"static void\s+(do_test_\w+)\(", source)
     return [
         *(({"TESTS": number}, tests) for number, tests in numbers.items()),
         *(({"TESTS": "0081", "SUBTESTS": part}, [f"{admin}/{part}"]) for part in parts),
@@ -247,18 +275,12 @@ def librdkafka_runs() -> list[tuple[dict[str, str], list[str]]]:
 
 
 def run_librdkafka(kafka: str, left_out: list[str]) -> Outcomes:
-    folder = LIBRDKAFKA / "tests"
-    (folder / "test.conf").write_text(f"bootstrap.servers={kafka}\n")
-    logs = SUITES / "librdkafka-logs"
-    shutil.rmtree(logs, ignore_errors=True)
-    logs.mkdir()
+    logs = configure_librdkafka(kafka, "librdkafka")
 
     def run(chosen: dict[str, str], tests: list[str]) -> Outcomes:
-        env = chosen | {"TEST_KAFKA_VERSION": "4.2.0", "LD_LIBRARY_PATH": "../src:../src-cpp"}
-        # Without tests that need no broker (-L), and in their quick form (-Q).
-        command: Command = ["./test-runner", "-p1", "-L", "-Q"]
-        log = logs / "-".join(chosen.values())
-        found = re.findall(r"= Test (\w+) (\w+) =", said(command, log, 180, cwd=folder, env=env))
+        # -Q selects the quick form of each test.
+        output = run_test_runner(chosen, logs / "-".join(chosen.values()), 180, "-Q")
+        found = re.findall(r"= Test (\w+) (\w+) =", output)
         ended = {test: dict(found).get(test.split("/")[0]) for test in tests}
         return {test: how == "PASSED" for test, how in ended.items() if how != "SKIPPED"}
 
@@ -272,6 +294,51 @@ def run_librdkafka(kafka: str, left_out: list[str]) -> Outcomes:
         for one in runs:
             outcomes |= one.result()
     return outcomes
+
+
+def share_subtests(test: str) -> dict[str, str]:
+    """Returns the SUBTESTS filter of each subtest of a share consumer test, by name."""
+    [path] = (LIBRDKAFKA / "tests").glob(f"{test[:4]}-*.c")
+    source = path.read_text()
+    functions = re.finditer(r"(?ms)^(?:static void|int)\s+(\w+)\(.*?^}", source)
+    bodies = {function[1]: function for function in functions}
+    filters = {}
+    for name in re.findall(r"^ +(\w+)\(", bodies[f"main_{test}"][0], re.MULTILINE):
+        if name not in bodies:
+            continue
+        by_level = bodies[name][0].find('SUB_TEST("isolation.level=%s"')
+        if by_level < 0:
+            filters[f"{test}/{name}"] = f"{name}:"
+            continue
+        # The runner matches the filter against "FUNCTION:LINE: PARAMETERS".
+        line = source.count("\n", 0, bodies[name].start() + by_level) + 1
+        for level in ["read_committed", "read_uncommitted"]:
+            filters[f"{test}/{name}/{level}"] = f"{name}:{line}: isolation.level={level}"
+    if not filters:
+        raise RuntimeError(f"found no subtests in {path}")
+    return filters
+
+
+def run_librdkafka_share(kafka: str, left_out: list[str]) -> Outcomes:
+    """Runs each subtest in its own process, because a failure ends the process. The subtests of a
+    test run in sequence, because they share group and transactional ids."""
+    logs = configure_librdkafka(kafka, "librdkafka-share")
+
+    def run(test: str) -> Outcomes:
+        outcomes = {}
+        for name, chosen in share_subtests(test).items():
+            if is_in(name, left_out):
+                continue
+            # Not with -Q, which omits almost all of these subtests.
+            log = logs / name.replace("/", "-")
+            output = run_test_runner({"TESTS": test[:4], "SUBTESTS": chosen}, log, 400)
+            # A test also passes if the filter matches no subtest.
+            outcomes[name] = f"[ {chosen}" in output and f"= Test {test} PASSED =" in output
+        return outcomes
+
+    tests = [test for test in librdkafka_tests() if SHARE in test]
+    with concurrent.futures.ThreadPoolExecutor(len(tests)) as pool:
+        return {name: passed for some in pool.map(run, tests) for name, passed in some.items()}
 
 
 def prepare_rust_rdkafka() -> None:
@@ -310,6 +377,7 @@ ALL = [
     Suite("franz-go", 1, prepare_franz_go, run_franz_go),
     Suite("kafka-python", 4, prepare_kafka_python, run_kafka_python),
     Suite("librdkafka", 4, prepare_librdkafka, run_librdkafka),
+    Suite("librdkafka-share", 4, prepare_librdkafka, run_librdkafka_share),
     Suite("rust-rdkafka", 3, prepare_rust_rdkafka, run_rust_rdkafka),
 ]
 
