@@ -281,7 +281,10 @@ impl Client {
         let mut in_doubt = false;
         loop {
             for endpoint in self.endpoints() {
-                let patience = deadline.remaining().min(QUESTION_TIMEOUT);
+                let patience = match asked {
+                    Asked::SlowChange => deadline.remaining(),
+                    _ => deadline.remaining().min(QUESTION_TIMEOUT),
+                };
                 if patience.is_zero() {
                     break;
                 }
@@ -296,7 +299,7 @@ impl Client {
                 if error.is_unknown() || !error.is_retriable() {
                     return Err(error);
                 }
-                in_doubt |= asked == Asked::ToChange && error.is_indefinite();
+                in_doubt |= asked != Asked::ToTell && error.is_indefinite();
                 tracing::debug!(%endpoint, %error, what, "trying the next node");
                 // A node's own error is more specific than the silence of another.
                 if last.is_none() || error.api().is_some() {
@@ -371,6 +374,8 @@ pub(crate) enum Asked {
     /// Changes something, but only once however often it is sent: it has a request id or is
     /// idempotent.
     ToChange,
+    /// The same, but the node may need the whole deadline.
+    SlowChange,
 }
 
 /// A request that tells the node how long the client waits for the answer.

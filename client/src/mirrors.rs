@@ -5,6 +5,7 @@ use crate::channel::Connection;
 use crate::client::Asked;
 use crate::{Admin, ClientError};
 use ottla_proto::v1::{self, MirrorState};
+use std::collections::HashSet;
 
 impl Admin {
     /// Checks the source and, unless the request only validates, starts copying.
@@ -17,7 +18,7 @@ impl Admin {
         request: v1::CreateMirrorRequest,
     ) -> Result<v1::MirrorCheck, ClientError> {
         let call = async |to: Connection, request| to.mirrors().create_mirror(request).await;
-        let response = self.ask("creating the mirror", Asked::ToChange, request, call).await?;
+        let response = self.ask("creating the mirror", Asked::SlowChange, request, call).await?;
         response.check.ok_or_else(|| missing("check"))
     }
 
@@ -28,7 +29,7 @@ impl Admin {
     /// Fails with an error such as `UNKNOWN_MIRROR` or `SOURCE_UNAVAILABLE`.
     pub async fn alter_mirror(&self, request: v1::AlterMirrorRequest) -> Result<(), ClientError> {
         let call = async |to: Connection, request| to.mirrors().alter_mirror(request).await;
-        self.ask("changing the mirror", Asked::ToChange, request, call).await.map(drop)
+        self.ask("changing the mirror", Asked::SlowChange, request, call).await.map(drop)
     }
 
     /// Describes the mirror `name`, or all mirrors if it is empty. Without `all_partitions`, only
@@ -58,7 +59,7 @@ impl Admin {
         request: v1::PromoteMirrorRequest,
     ) -> Result<v1::PromoteMirrorResponse, ClientError> {
         let call = async |to: Connection, request| to.mirrors().promote_mirror(request).await;
-        self.ask("promoting the mirror", Asked::ToChange, request, call).await
+        self.ask("promoting the mirror", Asked::SlowChange, request, call).await
     }
 
     /// Deletes a mirror and its credentials. Promoted topics stay.
@@ -103,27 +104,17 @@ impl Admin {
             let message = format!("mirror `{name}` cannot be reversed: {problem}");
             return Err(ClientError::InvalidArgument(message));
         }
-        // A topic that the source has deleted since is copied from the start.
-        let there = other.list_topics().await?;
-        let has =
-            |topic: &&v1::MirrorTopic| there.iter().any(|it| it.topic_id == topic.source_topic_id);
-        let adopted: Vec<_> = mirror.topics.iter().filter(has).collect();
-        if adopted.is_empty() && !mirror.topics.is_empty() {
-            let message = format!("the other cluster has none of the topics that `{name}` copied");
+        if other.cluster_info().await?.header.unwrap_or_default().cluster_id
+            != mirror.source_cluster_id
+        {
+            let message = format!("the other cluster is not the source of mirror `{name}`");
             return Err(ClientError::InvalidArgument(message));
         }
-        let request = v1::CreateMirrorRequest {
-            name: name.clone(),
-            source: Some(back),
-            options: mirror.options.clone(),
-            validate_only: false,
-            adopt_topic_ids: adopted.iter().map(|topic| topic.source_topic_id.clone()).collect(),
-        };
-        other.create_mirror(request).await?;
+        other.adopt(&mirror, &back).await?;
         let request = v1::PromoteMirrorRequest { name: name.clone(), ..Default::default() };
         let promoted = self.promote_mirror(request).await?;
-        let mut topics = describe().await?.topics;
-        topics.retain(|topic| adopted.iter().any(|adopted| adopted.name == topic.name));
+        // The promotion may have found new topics. If one was written since, its partition stops.
+        let topics = other.adopt(&describe().await?, &back).await?;
         let reversed = |topic: v1::MirrorTopic| v1::ReversedTopic {
             name: topic.name,
             promoted_epochs: topic.promoted_epochs,
@@ -131,5 +122,31 @@ impl Admin {
         let reversed = topics.into_iter().map(reversed).collect();
         other.alter_mirror(v1::AlterMirrorRequest { name, reversed, ..Default::default() }).await?;
         Ok(promoted)
+    }
+
+    /// Makes this cluster's topics that `mirror` has copied read-only, and returns them.
+    async fn adopt(
+        &self,
+        mirror: &v1::Mirror,
+        back: &v1::MirrorSource,
+    ) -> Result<Vec<v1::MirrorTopic>, ClientError> {
+        // A topic that was deleted here since is copied from the start.
+        let here: HashSet<_> =
+            self.list_topics().await?.into_iter().map(|it| it.topic_id).collect();
+        let mut topics = mirror.topics.clone();
+        topics.retain(|topic| here.contains(&topic.source_topic_id));
+        // Clusters may share an ID, but not topic IDs.
+        if topics.is_empty() && !mirror.topics.is_empty() {
+            let message = format!("the other cluster has no topic of mirror `{}`", mirror.name);
+            return Err(ClientError::InvalidArgument(message));
+        }
+        let request = v1::CreateMirrorRequest {
+            name: mirror.name.clone(),
+            source: Some(back.clone()),
+            options: mirror.options.clone(),
+            validate_only: false,
+            adopt_topic_ids: topics.iter().map(|topic| topic.source_topic_id.clone()).collect(),
+        };
+        self.create_mirror(request).await.map(|_| topics)
     }
 }

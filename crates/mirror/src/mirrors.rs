@@ -83,10 +83,13 @@ impl Mirrors {
         let (name, settings) = (name.to_owned(), Arc::clone(settings));
         AbortOnDropHandle::new(tokio::spawn(async move {
             match Link::open(&node, &name, settings, Arc::clone(&state)).await {
-                Ok(link) => tokio::select! {
-                    () = Box::pin(copy::run(Arc::clone(&link))) => {}
-                    () = Box::pin(sync::run(link, cluster)) => {}
-                },
+                Ok(link) => {
+                    state.progress.lock().problems.clear();
+                    tokio::select! {
+                        () = Box::pin(copy::run(Arc::clone(&link))) => {}
+                        () = Box::pin(sync::run(link, cluster)) => {}
+                    }
+                }
                 Err(error) => state.progress.lock().problems = vec![error.message],
             }
         }))
@@ -187,6 +190,8 @@ impl Mirrors {
         let (image, name) = (self.node.metadata.current_image(deadline).await?, &request.name);
         if !name.is_empty() {
             image.mirrors.link(name)?;
+        } else if image.mirrors.links.is_empty() {
+            return Ok(Vec::new());
         }
         let status = Status::gather(cluster, &image, name).await;
         let links = image.mirrors.links.iter().filter(|(it, _)| name.is_empty() || *it == name);

@@ -14,7 +14,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 use tokio::time::Instant;
 
-const STATUS_TIMEOUT: Duration = Duration::from_secs(2);
+const STATUS_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// This node's part of a mirror.
 pub(crate) fn local(node: &Node, name: &str, state: &LinkState) -> internal::MirrorStatus {
@@ -39,6 +39,7 @@ pub(crate) fn local(node: &Node, name: &str, state: &LinkState) -> internal::Mir
     });
     let partitions: Vec<_> = partitions.collect();
     let lag: Option<u64> = partitions.iter().map(lag_records).sum();
+    let is_paused = image.mirrors.links.get(name).is_some_and(|link| link.is_paused);
     let is_controller = node.metadata.quorum().active_here;
     let offsets_age = progress.offsets_read_at.filter(|_| is_controller).map(|at| at.elapsed());
     internal::MirrorStatus {
@@ -47,7 +48,7 @@ pub(crate) fn local(node: &Node, name: &str, state: &LinkState) -> internal::Mir
         copied_bytes: progress.counters.bytes,
         bytes_per_second: progress.rate.bytes_per_second(),
         remaining_ms: lag.and_then(|lag| progress.rate.remaining_ms(lag)),
-        problems: progress.problems.clone(),
+        problems: if is_paused { Vec::new() } else { progress.problems.clone() },
         offsets_age_ms: offsets_age.map(|age| age.as_millis() as u64),
     }
 }

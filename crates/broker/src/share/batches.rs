@@ -106,8 +106,9 @@ impl Operation for AcquireBatches {
             .map_or(0, |()| context.quota.limit_read(self.max_bytes.clamp(1, MAX_FETCH_BYTES)));
         let mut returned = Vec::new();
         for (partition, mut leases) in by_partition {
+            let limit = (left, result.batches.is_empty());
             let (batches, end) =
-                read_batches(step(), &image, partition, &leases, left).await.unwrap_or_default();
+                read_batches(step(), &image, partition, &leases, limit).await.unwrap_or_default();
             left = left.saturating_sub(batches.len());
             let unread = leases.split_off(&end).into_values();
             returned.extend(unread.map(|lease| {
@@ -123,13 +124,14 @@ impl Operation for AcquireBatches {
     }
 }
 
-/// Reads the batches with the leased offsets, up to a byte limit. Also returns where they end.
+/// Reads the batches with the leased offsets, up to a byte limit that only the first batch of a
+/// response may exceed. Also returns where they end.
 async fn read_batches(
     Call { broker, context, deadline }: Call<'_>,
     image: &Image,
     id: PartitionId,
     leases: &BTreeMap<Offset, Leased>,
-    mut left: usize,
+    (mut left, is_first): (usize, bool),
 ) -> Option<(Bytes, Offset)> {
     let (topic, mut pieces, mut end) = (&image.topics.get(&id.topic)?.name, Vec::new(), 0);
     while let Some((&offset, _)) = leases.range(end..).next()
@@ -146,11 +148,12 @@ async fn read_batches(
             isolation: Isolation::ReadUncommitted,
         };
         let read = log::read(broker, context, &params, deadline).await.ok()?;
-        if read.fetched.batches.is_empty() {
+        let (bytes, may_exceed) = (read.fetched.batches.len(), is_first && pieces.is_empty());
+        if bytes == 0 || (bytes > left && !may_exceed) {
             break;
         }
         end = read.next.max(offset + 1);
-        left = left.saturating_sub(read.fetched.batches.len());
+        left = left.saturating_sub(bytes);
         pieces.push(read.fetched.batches);
     }
     Some((if pieces.len() == 1 { pieces.remove(0) } else { pieces.concat().into() }, end))

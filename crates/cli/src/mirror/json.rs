@@ -36,7 +36,7 @@ pub(super) fn check(check: &v1::MirrorCheck) -> Value {
     })
 }
 
-pub(super) fn list(mirrors: &[v1::Mirror]) -> Value {
+pub(crate) fn list(mirrors: &[v1::Mirror]) -> Value {
     json!({ "mirrors": mirrors.iter().map(mirror).collect::<Value>() })
 }
 

@@ -3,7 +3,7 @@
 mod alter;
 mod create;
 mod describe;
-mod json;
+pub(crate) mod json;
 mod promote;
 mod selection;
 mod source;

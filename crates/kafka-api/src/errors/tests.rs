@@ -97,6 +97,7 @@ fn expectation(reason: R) -> (&'static str, Handling) {
             ("ConsumerGroupHeartbeat ShareGroupHeartbeat ShareFetch OffsetCommit", Fatal)
         }
         R::OffsetMetadataTooLarge => ("OffsetCommit TxnOffsetCommit", Fatal),
+        R::TopicReadOnly => ("Produce", Report),
         R::JobNotLeased => ("ShareFetch ShareAcknowledge", Report),
         // Of the cluster; other resources are below.
         R::AccessDenied => ("InitProducerId", Fatal),
@@ -111,6 +112,10 @@ fn expectation(reason: R) -> (&'static str, Handling) {
         | R::UnknownUser
         | R::UnknownTransactionalId
         | R::NodeInUse
+        | R::UnknownMirror
+        | R::MirrorAlreadyExists
+        | R::MirrorNotReady
+        | R::SourceUnavailable
         | R::UnsupportedFeatureLevel => ("CreateTopics", Report),
     }
 }

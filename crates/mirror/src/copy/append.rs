@@ -2,6 +2,7 @@
 
 use super::round::{Cursor, Fetched, Step};
 use crate::Result;
+use crate::core::topics::follows_deletes;
 use crate::link::Link;
 use futures::future::join_all;
 use ottla_proto::{Offset, PartitionId};
@@ -55,7 +56,7 @@ pub(super) async fn start(link: &Link, cursor: &mut Cursor, step: Step) -> Optio
         }
     }
     cursor.position = Some(converted.end);
-    let followed = link.settings.options.follow_deletes.then_some(source_start);
+    let followed = follows_deletes(&link.settings.options, &cursor.topic).then_some(source_start);
     let start = step.checkpoint.start.max(followed).unwrap_or(0).min(converted.end);
     let status = cursor.leading(link)?;
     let is_synced = converted.end >= source_stable_end;

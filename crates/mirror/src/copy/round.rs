@@ -5,6 +5,7 @@ use super::fetch::{self, Observation};
 use crate::Result;
 use crate::core::batches::{Conversion, Converted};
 use crate::core::checkpoint::{self, Situation};
+use crate::core::topics::{follows_deletes, has_no_retention};
 use crate::link::Link;
 use crate::source::{Address, Connection, SourceLeader, unavailable};
 use ottla_host::{blocking, wall_clock_ms};
@@ -240,7 +241,13 @@ impl Round {
                     .and_then(|it| it.synced_at_ms),
                 now_ms,
             };
-            let checkpoint = MirrorCheckpoint::clone(&image.mirrors.checkpoint(cursor.id));
+            let mut checkpoint = MirrorCheckpoint::clone(&image.mirrors.checkpoint(cursor.id));
+            if let Observation::OutOfRange { start, .. } = observation
+                && follows_deletes(&self.link.settings.options, &cursor.topic)
+                && has_no_retention(config)
+            {
+                checkpoint::purged(&mut checkpoint, situation.position, start);
+            }
             Some((Step { cursor: index, checkpoint, fetched: None }, observation, situation))
         };
         let prepared: Vec<_> = observed.into_iter().filter_map(prepare).collect();

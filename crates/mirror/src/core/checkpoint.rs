@@ -80,6 +80,13 @@ pub(crate) fn out_of_range(
     }
 }
 
+/// Skips records that were deleted on purpose, and would be deleted here too.
+pub(crate) fn purged(checkpoint: &mut MirrorCheckpoint, position: Offset, start: Offset) {
+    if checkpoint.start.is_some() && start > fetch_offset(checkpoint, position) {
+        checkpoint.skip_to = start;
+    }
+}
+
 /// A partition at the time of a successful fetch.
 pub(crate) struct Situation {
     pub(crate) position: Offset,

@@ -4,7 +4,7 @@ use ottla_kafka::messages::Config;
 use ottla_metadata::controller::check_topic_name;
 use ottla_metadata::image::Image;
 use ottla_metadata::records::{
-    MAX_MAX_MESSAGE_BYTES, MAX_PARTITIONS_PER_TOPIC, MIRRORED_OPTIONS, TopicConfig,
+    MAX_MAX_MESSAGE_BYTES, MAX_PARTITIONS_PER_TOPIC, MIRRORED_OPTIONS, MirrorOptions, TopicConfig,
 };
 use std::collections::BTreeMap;
 
@@ -39,6 +39,17 @@ pub(crate) fn classify(
         Some(_) => Ok(Local::Following),
         None => Err("a topic with this name exists here; delete it, or exclude it".to_owned()),
     }
+}
+
+/// Whether records are deleted here when the source deletes them. Kafka Streams does that with its
+/// repartition topics, which have no retention.
+pub(crate) fn follows_deletes(options: &MirrorOptions, topic: &str) -> bool {
+    options.follow_deletes || topic.ends_with("-repartition")
+}
+
+/// Whether only DeleteRecords can move the start of the topic's logs.
+pub(crate) fn has_no_retention(config: &TopicConfig) -> bool {
+    config.retention_ms < 0 && config.retention_bytes < 0
 }
 
 #[derive(Debug, Default, PartialEq, Eq)]

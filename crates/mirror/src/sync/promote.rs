@@ -81,6 +81,8 @@ pub(crate) async fn forced(
         warnings.push(since("offsets that groups committed", mirror.offsets_age_ms));
         warnings
             .push("stop the source's producers if it returns: both clusters accept writes".into());
+    } else {
+        warnings.push("no topic was left to promote; an earlier attempt may have succeeded".into());
     }
     Ok(v1::PromoteMirrorResponse { header: None, topics: mirror.topics, warnings })
 }
