@@ -39,11 +39,11 @@ def sentence(number: int) -> list[str]:
 class Instance:
     """One of the application, with a state directory of its own."""
 
-    def __init__(self, name: str, kafka: str, directory: pathlib.Path) -> None:
+    def __init__(self, name: str, kafka: str, directory: pathlib.Path, *settings: str) -> None:
         options = ["-Xmx256m", "-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC"]
         options += ["-cp", f"{TARGET / 'streams'}/lib/*"]
         program = str(HERE / "streams" / "WordCount.java")
-        command = ["java", *options, program, kafka, str(directory / name)]
+        command = ["java", *options, program, kafka, str(directory / name), *settings]
         with open(directory / f"{name}.log", "a") as log:
             self.process = subprocess.Popen(command, stdout=log, stderr=log)
 

@@ -8,6 +8,7 @@ import socket
 import subprocess
 import threading
 import time
+from collections.abc import Sequence
 from pathlib import Path
 from types import TracebackType
 from typing import Self
@@ -31,6 +32,9 @@ offsets.topic.num.partitions=1
 transaction.state.log.replication.factor=1
 transaction.state.log.min.isr=1
 transaction.state.log.num.partitions=1
+share.coordinator.state.topic.replication.factor=1
+share.coordinator.state.topic.min.isr=1
+share.coordinator.state.topic.num.partitions=1
 # As ours, so that nothing waits for long.
 auto.create.topics.enable=true
 group.initial.rebalance.delay.ms=300
@@ -56,9 +60,6 @@ user_{admin}="{password}";
 {listener}.scram-sha-512.sasl.jaas.config={security}.scram.ScramLoginModule required;
 # Re-authentication is disabled without a session lifetime.
 connections.max.reauth.ms=3600000
-share.coordinator.state.topic.replication.factor=1
-share.coordinator.state.topic.min.isr=1
-share.coordinator.state.topic.num.partitions=1
 group.consumer.assignment.interval.ms=0
 group.share.assignment.interval.ms=0
 """
@@ -136,13 +137,21 @@ class Server:
 class Kafka(Server):
     name = "Kafka"
 
-    def __init__(self, jars: Path, directory: Path, secured: bool) -> None:
+    def __init__(
+        self,
+        jars: Path,
+        directory: Path,
+        secured: bool,
+        overrides: str = "",
+        jvm_options: Sequence[str] = (),
+    ) -> None:
+        """`overrides` is a template like those above, and takes precedence over them."""
         directory.mkdir()
         self.port, controller, internal = reserve_ports(3)
         self.admin = ADMIN if secured else None
         config = directory / "server.properties"
         config.write_text(
-            (KAFKA_CONFIG + (KAFKA_SECURED if secured else KAFKA_OPEN)).format(
+            (KAFKA_CONFIG + (KAFKA_SECURED if secured else KAFKA_OPEN) + overrides).format(
                 port=self.port,
                 controller=controller,
                 internal=internal,
@@ -154,7 +163,7 @@ class Kafka(Server):
             )
         )
         java = ["java", "-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-Xmx384m"]
-        java += ["-cp", f"{jars}/*"]
+        java += [*jvm_options, "-cp", f"{jars}/*"]
         tool = ["kafka.tools.StorageTool", "format", "-t", "MkU3OEVBNTcwNTJENDM2Qg"]
         if secured:
             tool += ["--add-scram", f"{scram.MECHANISM}=[name={ADMIN},password={scram.PASSWORD}]"]
@@ -162,9 +171,12 @@ class Kafka(Server):
         with self.log.open("w") as log:
             if subprocess.call([*java, *tool, "-c", config], stdout=log, stderr=log):
                 raise RuntimeError(f"cannot format Kafka's storage: {self.log.read_text()}")
-            self.process = subprocess.Popen(
-                [*java, "kafka.Kafka", config], stdout=log, stderr=log, text=True
-            )
+        self.command = [*java, "kafka.Kafka", str(config)]
+        self.start()
+
+    def start(self) -> None:
+        with self.log.open("a") as log:
+            self.process = subprocess.Popen(self.command, stdout=log, stderr=log, text=True)
 
 
 class Ottla(Server):

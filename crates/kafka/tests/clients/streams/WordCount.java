@@ -23,6 +23,9 @@ public final class WordCount {
         // Every count is written, and none is left out because the next one follows soon.
         settings.put(StreamsConfig.STATESTORE_CACHE_MAX_BYTES_CONFIG, 0);
         settings.put(StreamsConfig.consumerPrefix("session.timeout.ms"), 6_000);
+        for (var setting : List.of(arguments).subList(2, arguments.length)) {
+            settings.put(setting.split("=")[0], setting.split("=")[1]);
+        }
 
         var builder = new StreamsBuilder();
         builder.<String, String>stream("sentences")

@@ -1,0 +1,177 @@
+"""Kafka and its mirror have the same records and group offsets, although both are killed."""
+
+import itertools
+import signal
+
+from beside import batches
+from beside.peer import Connection
+from beside.protocol import Protocol
+from confluent_kafka.admin import NewPartitions
+from run_in_ci import PATIENCE
+from scenarios import nemesis
+from scenarios.clients import Loop
+
+from .clients import Client, digest
+from .harness import wait_for, wait_for_copy
+from .topics import CODECS, COMPACTED, TOPICS, fill
+
+MIRROR = "old-kafka"
+
+CLEANER = """
+log.cleaner.backoff.ms=200
+log.cleaner.dedupe.buffer.size=4194304
+"""
+
+# The processes that are killed in each step: Kafka's broker, or a node.
+KILLS = [[1], ["kafka"], [2], ["kafka", 3]]
+
+# Higher than any epoch on Ottla. A Java consumer that finds it in a commit waits for that epoch.
+LEADER_EPOCH = 57
+
+
+def run(harness):
+    java, broker = harness.java(), harness.kafka(overrides=CLEANER)
+    kafka = Client(f"127.0.0.1:{broker.port}")
+    writer, opener = fill(kafka)
+    cluster = harness.cluster("ottla")
+    cli, ottla = cluster.cli, cluster.client
+
+    check = cli.json("mirror", "create", MIRROR, "--source", kafka.bootstrap)
+    assert sorted(topic["name"] for topic in check["topics"]) == sorted(TOPICS), check
+    assert not check["problems"], check
+    copy_through_kills(harness, broker, cluster, kafka, writer)
+    end_the_open_transaction(cli, ottla, opener)
+    wait_for_copy(kafka, ottla)
+    wait_for("the mirror's health", lambda: cli.health(MIRROR), ("copying", []))
+
+    compare_records(java, kafka, ottla)
+    compare_batches(harness.jars, kafka, ottla)
+    for offset in [5, 12]:
+        follow_groups(java, kafka, ottla, offset)
+    assert ottla.is_read_only("jobs"), "a mirrored topic accepts writes"
+
+    ranges = kafka.ranges()
+    promoted = cli.json("mirror", "promote", MIRROR)
+    assert sorted(topic["name"] for topic in promoted["topics"]) == sorted(TOPICS), promoted
+    write_after_promotion(java, ottla, ranges)
+    for command, group in [("consume", "readers"), ("acquire", "workers")]:
+        offsets = java.call(command, ottla, "jobs", group)
+        assert offsets[0] == "12", f"{group} should continue at offset 12: {offsets}"
+
+
+def copy_through_kills(harness, broker, cluster, kafka, writer):
+    def ends(client):
+        return {key: end for key, (_, end) in client.ranges().items() if key[0] != "open"}
+
+    def wait_for_progress():
+        wait_for("Kafka's availability", lambda: bool(ends(kafka)), True)
+        wanted = ends(kafka)
+
+        def behind():
+            writing.check()
+            found = ends(cluster.client)
+            return [key for key, end in wanted.items() if found.get(key, -1) < end]
+
+        wait_for("the partitions that are behind", behind, [])
+
+    writing = Loop(writer.round, interval=0.1)
+    harness.callback(writing.stopped.set)
+    # The first kill then interrupts the copy of the backlog.
+    wait_for("the first mirrored topic", lambda: bool(ends(cluster.client)), True)
+    for victims in KILLS:
+        for victim in victims:
+            if victim == "kafka":
+                broker.process.kill()
+                broker.process.wait()
+                broker.start()
+            else:
+                nemesis.restart(cluster, victim, signal.SIGKILL)
+        broker.wait()
+        rounds = writer.rounds + 3
+        wait_for("writes", lambda n=rounds: writing.check() or writer.rounds >= n, True)
+        wait_for_progress()
+    writing.stop()
+    kafka.admin.create_partitions([NewPartitions("transactions", 4)])["transactions"].result()
+    writer.transact(commits=True)
+
+
+def end_the_open_transaction(cli, ottla, opener):
+    """An open transaction is not copied and blocks the promotion, until it commits."""
+
+    def values():
+        return [message.value() for message in ottla.messages("open", "read_uncommitted")]
+
+    wait_for("the records before the open transaction", values, [b"committed"])
+    cli.rejects("mirror", "promote", MIRROR, "--topic", "open", cause="open transaction")
+    opener.commit_transaction(PATIENCE)
+    expected = [b"committed", b"undecided", b"behind the open transaction"]
+    wait_for("the records after the commit", values, expected)
+
+
+def compare_records(java, kafka, ottla):
+    """Each reader must also reach the end, which is a placeholder in the transactional topics."""
+    for topic in TOPICS:
+        # Each side compacts at its own pace.
+        state = final_state if topic in COMPACTED else list
+        expected = state(kafka.read(topic))
+        assert bool(expected) == (topic != "emptied"), f"{topic} has {len(expected)} records"
+        readers = {
+            "Java from Kafka": java.read(kafka, topic),
+            "Java from Ottla": java.read(ottla, topic),
+            "librdkafka from Ottla": ottla.read(topic),
+            "librdkafka from Ottla, uncommitted": ottla.read(topic, "read_uncommitted"),
+        }
+        for reader, records in readers.items():
+            for theirs, ours in itertools.zip_longest(expected, state(records)):
+                assert theirs == ours, f"{topic}: {reader}: expected {theirs}, found {ours}"
+
+
+def final_state(records):
+    """The last record of each key, tombstones included."""
+    return sorted({(record.partition, record.key): record for record in records}.values())
+
+
+def compare_batches(jars, kafka, ottla):
+    """Compressed records are copied as they are."""
+    protocol = Protocol(next(jars.glob("kafka-clients-*.jar")))
+
+    def first_batches(client, topic):
+        cluster = client.admin.list_topics(topic, PATIENCE)
+        leader = cluster.brokers[cluster.topics[topic].partitions[0].leader]
+        topics = [{"Topic": topic, "Partitions": [{"PartitionMaxBytes": 1 << 16}]}]
+        connection = Connection(protocol, leader.port)
+        response = connection.call("Fetch", 11, Topics=topics)
+        connection.close()
+        found = batches.seen(response["Responses"][0]["Partitions"][0]["Records"])
+        return [(one["base_offset"], one["attributes"], one["records"]) for one in found[:3]]
+
+    for number, codec in enumerate(CODECS):
+        theirs, ours = (first_batches(client, f"codec-{codec}") for client in [kafka, ottla])
+        assert number in [attributes for _, attributes, _ in theirs], f"no {codec} batch in Kafka"
+        assert theirs == ours, f"the {codec} batches differ: {theirs}, {ours}"
+
+
+def follow_groups(java, kafka, ottla, offset):
+    java.call("commit", kafka, "jobs", "readers", offset, LEADER_EPOCH, "note")
+    java.call("set_share_start", kafka, "jobs", "workers", offset)
+    wait_for(
+        "the group's offset",
+        lambda: java.call("committed", ottla, "jobs", "readers"),
+        [str(offset), "note"],
+    )
+    wait_for(
+        "the share group's start offset",
+        lambda: java.call("share_start", ottla, "jobs", "workers"),
+        [str(offset)],
+    )
+
+
+def write_after_promotion(java, ottla, ranges):
+    """Both clusters count producer ids from 0, so a write could be dropped as a duplicate."""
+    values = ["first", "second", "third"]
+    for topic in ["jobs", "emptied", "ends-aborted", *(f"codec-{codec}" for codec in CODECS)]:
+        end = ranges[topic, 0][1]
+        offsets = ottla.write(topic, values) + java.call("write", ottla, topic, *values)
+        assert list(map(int, offsets)) == list(range(end, end + 6)), f"{topic}: {offsets}, {end}"
+        found = [record.value for record in ottla.read(topic) if int(record.offset) >= end]
+        assert found == [digest(value.encode()) for value in values * 2], f"{topic}: {found}"
