@@ -55,6 +55,8 @@ class Librdkafka:
 
 class OttlaAtKafkaPort(Librdkafka):
     name = "ottla-kafka-port"
+    # The gRPC addresses of the running nodes.
+    bootstrap = ""
 
     def version(self) -> str:
         return subprocess.check_output([self.args.ottla, "--version"], text=True).strip()
@@ -75,6 +77,7 @@ class OttlaAtKafkaPort(Librdkafka):
             for line in nodes.stdout:
                 event = json.loads(line)
                 if event["event"] == "ready":
+                    self.bootstrap = event["bootstrap"]
                     break
                 if event["event"] == "node":
                     pids.append(event["pid"])
