@@ -9,10 +9,10 @@ mod round;
 
 use crate::Result;
 use crate::link::Link;
-use crate::source::{Source, Topology, explain};
+use crate::source::{Connection, Source, Topology, explain};
 use ottla_metadata::image::Image;
 use ottla_proto::PartitionId;
-use round::{Cursor, Lane, Round};
+use round::{Cursor, Round};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
@@ -38,7 +38,8 @@ struct Copier {
     topology: Result<Topology>,
     /// The partitions to copy, without a cursor while they are in a round.
     cursors: BTreeMap<PartitionId, Option<Cursor>>,
-    lanes: BTreeMap<i32, Lane>,
+    /// The connections of idle lanes.
+    lanes: BTreeMap<i32, Connection>,
     /// The lanes that are in a round.
     busy: BTreeMap<i32, CancellationToken>,
     rounds: JoinSet<Round>,
@@ -142,7 +143,7 @@ impl Copier {
 
     fn take_back(&mut self, round: Round) {
         self.busy.remove(&round.broker);
-        self.lanes.insert(round.broker, round.lane);
+        self.lanes.extend(round.connection.map(|connection| (round.broker, connection)));
         for cursor in round.cursors {
             let id = cursor.id;
             let is_led = self
@@ -196,7 +197,7 @@ impl Copier {
                 link: Arc::clone(&self.link),
                 broker,
                 address: topology.brokers[&broker].clone(),
-                lane: self.lanes.remove(&broker).unwrap_or_default(),
+                connection: self.lanes.remove(&broker),
                 cursors,
                 max_bytes,
                 next_fetch: Arc::clone(&self.next_fetch),

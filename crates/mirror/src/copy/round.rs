@@ -39,6 +39,8 @@ pub(super) struct Cursor {
     /// The log's end once its queued batches are appended. `None` until it is checked against the
     /// source's log.
     pub(super) position: Option<Offset>,
+    /// The previous round's appends, which commit while the next one fetches.
+    pending: Option<Pending>,
     /// When it last got records. The source fills a response in the order of the request.
     served_at: Option<Instant>,
     failures: u32,
@@ -53,6 +55,7 @@ impl Cursor {
             source: SourceLeader { broker: -1, epoch: -1 },
             leader_epoch: LeaderEpoch(0),
             position: None,
+            pending: None,
             served_at: None,
             failures: 0,
             retry_at: None,
@@ -97,18 +100,11 @@ impl Cursor {
     }
 }
 
-#[derive(Default)]
-pub(super) struct Lane {
-    connection: Option<Connection>,
-    /// The previous round's appends, which commit while this round fetches.
-    pending: Vec<Pending>,
-}
-
 pub(super) struct Round {
     pub(super) link: Arc<Link>,
     pub(super) broker: i32,
     pub(super) address: Address,
-    pub(super) lane: Lane,
+    pub(super) connection: Option<Connection>,
     pub(super) cursors: Vec<Cursor>,
     pub(super) max_bytes: usize,
     pub(super) next_fetch: Arc<Mutex<Instant>>,
@@ -135,7 +131,7 @@ impl Round {
         let result = cancel.run_until_cancelled(Box::pin(self.copy())).await;
         let gone = || Err(unavailable(format!("{} has left the source", self.address)));
         if let Err(error) = result.unwrap_or_else(gone) {
-            self.lane = Lane::default();
+            self.connection = None;
             self.cursors.iter_mut().for_each(|it| it.fail(&self.link, error.message.clone()));
         }
         self
@@ -145,15 +141,20 @@ impl Round {
         let link = Arc::clone(&self.link);
         let mut connection = self.connect().await?;
         self.cursors.sort_by_key(|cursor| cursor.served_at);
+        // A log is compared with the source's only once its end is at rest.
+        let unchecked = self.cursors.iter_mut().filter(|cursor| cursor.position.is_none());
+        let pending = unchecked.filter_map(|cursor| cursor.pending.take()).collect();
+        append::settle(&link, pending).await;
         let (image, max_bytes) = (link.node.metadata.image(), self.max_bytes_now());
         let mut observed =
             fetch::validate(&link, &image, &mut connection, &mut self.cursors).await?;
+        let pending = self.cursors.iter_mut().filter_map(|cursor| cursor.pending.take()).collect();
         let allowed_at = *self.next_fetch.lock();
         let fetch = async {
             sleep_until(allowed_at).await;
             fetch::fetch(&image, &mut connection, &self.cursors, max_bytes).await
         };
-        let settle = append::settle(&link, std::mem::take(&mut self.lane.pending));
+        let settle = append::settle(&link, pending);
         let (fetched, settled) = tokio::join!(fetch, settle);
         let at_ms = wall_clock_ms();
         for cursor in &mut self.cursors {
@@ -168,7 +169,7 @@ impl Round {
         self.charge(observed.iter().map(|(_, observation)| observation.bytes()).sum());
         let observed =
             fetch::confirm(&link, &image, &mut connection, &mut self.cursors, observed).await?;
-        self.lane.connection = Some(connection);
+        self.connection = Some(connection);
         let steps = self.decide(&image, observed, at_ms).await?;
         let steps = self.store_checkpoints(&image, steps).await?;
         let is_at_end = |it: &Fetched| it.converted.end >= it.source_stable_end;
@@ -178,7 +179,7 @@ impl Round {
             if step.fetched.as_ref().is_some_and(|it| !it.converted.batches.is_empty()) {
                 cursor.served_at = Some(Instant::now());
             }
-            self.lane.pending.extend(append::start(&link, cursor, step).await);
+            cursor.pending = append::start(&link, cursor, step).await;
         }
         if is_idle {
             sleep(LINGER).await;
@@ -187,11 +188,10 @@ impl Round {
     }
 
     async fn connect(&mut self) -> Result<Connection> {
-        match self.lane.connection.take().filter(|open| open.is_usable_for(&self.address)) {
+        match self.connection.take().filter(|open| open.is_usable_for(&self.address)) {
             Some(connection) => Ok(connection),
             None => {
                 // The broker may have restarted, and lost records.
-                append::settle(&self.link, std::mem::take(&mut self.lane.pending)).await;
                 self.cursors.iter_mut().for_each(|cursor| cursor.position = None);
                 self.link.connector.connect(&self.address).await
             }

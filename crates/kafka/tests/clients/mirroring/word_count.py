@@ -14,9 +14,8 @@ MIRROR = "old-kafka"
 # The number of sentences that are written by the end of each phase.
 COUNTED, IN_FLIGHT, UNREAD, ALL = 1_000, 1_250, 1_500, 2_500
 
-# Streams deletes repartition records right after it has processed them. That stops a mirror that is
-# a moment behind, so the application does not purge while it is mirrored.
-ON_KAFKA = ["replication.factor=1", f"repartition.purge.interval.ms={2**62}"]
+# Streams deletes repartition records right after it has processed them, which may overtake the mirror.
+ON_KAFKA = ["replication.factor=1", "repartition.purge.interval.ms=100"]
 
 
 def run(harness):
