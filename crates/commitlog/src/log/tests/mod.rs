@@ -7,6 +7,8 @@ mod every_fault;
 mod faults;
 mod figures;
 mod hot;
+mod mirrored;
+mod negative_times;
 mod producers;
 mod recovery;
 mod retention;
