@@ -259,6 +259,81 @@ fn acl() -> impl Strategy<Value = Acl> {
     )
 }
 
+fn mirror_link() -> impl Strategy<Value = MirrorLink> {
+    let source = (vec((".*", any::<u16>()), 0..3), any::<bool>(), vec(".{0,9}", 8)).prop_map(
+        |(bootstrap_servers, tls, texts)| MirrorSource {
+            bootstrap_servers,
+            tls,
+            tls_ca: texts[0].clone(),
+            tls_certificate: texts[1].clone(),
+            tls_key: texts[2].clone(),
+            sasl_mechanism: texts[3].clone(),
+            sasl_username: texts[4].clone(),
+            sasl_password: texts[5].clone(),
+            oauth_token_url: texts[6].clone(),
+            oauth_scope: texts[7].clone(),
+        },
+    );
+    let options = (vec(vec(".{0,9}", 0..3), 4), any::<(u64, bool, bool)>()).prop_map(
+        |(patterns, (bytes_per_second, acls, follow_deletes))| MirrorOptions {
+            topics: patterns[0].clone(),
+            exclude_topics: patterns[1].clone(),
+            groups: patterns[2].clone(),
+            exclude_groups: patterns[3].clone(),
+            bytes_per_second,
+            acls,
+            follow_deletes,
+        },
+    );
+    (source, options, ".*", any::<(bool, bool)>(), vec(any::<u64>(), 0..3)).prop_map(
+        |(source, options, source_cluster_id, (is_paused, is_promoted), acls)| MirrorLink {
+            source,
+            options,
+            source_cluster_id,
+            is_paused,
+            is_promoted,
+            copied_acls: acls.into_iter().collect(),
+        },
+    )
+}
+
+fn mirror_checkpoint() -> impl Strategy<Value = MirrorCheckpoint> {
+    use StopReason::{Diverged, Overtaken, Recreated, Tombstones, Unsupported, Waiting};
+    let reasons = vec![Waiting, Overtaken, Tombstones, Unsupported, Diverged, Recreated];
+    let reason = proptest::sample::select(reasons);
+    let numbers = any::<(u64, Option<u64>, u64, Option<i32>, i64)>();
+    let epochs = vec(any::<(i32, u64)>(), 0..3);
+    (numbers, epochs, option::of((reason.clone(), ".*")), option::of(reason)).prop_map(
+        |((version, start, skip_to, inherited_epoch, synced_at_ms), epochs, stopped, accepted)| {
+            MirrorCheckpoint {
+                version,
+                start,
+                skip_to,
+                epochs,
+                inherited_epoch,
+                synced_at_ms,
+                stopped,
+                accepted,
+            }
+        },
+    )
+}
+
+fn mirror() -> impl Strategy<Value = MirrorChanged> {
+    let epochs = option::of(vec(any::<u32>().prop_map(LeaderEpoch), 0..3));
+    let topic = (".*", any::<[u8; 16]>(), epochs).prop_map(|(link, source_id, promoted_epochs)| {
+        MirroredTopic { link, source_id, promoted_epochs }
+    });
+    prop_oneof![
+        (".*", option::of(mirror_link()))
+            .prop_map(|(name, link)| MirrorChanged::Link { name, link }),
+        (uuid(), option::of(topic))
+            .prop_map(|(id, topic)| MirrorChanged::Topic { id: TopicId(id), topic }),
+        (partition_id(), option::of(mirror_checkpoint()))
+            .prop_map(|(id, checkpoint)| MirrorChanged::Partition { id, checkpoint }),
+    ]
+}
+
 /// A strategy for any record.
 pub(crate) fn record() -> impl Strategy<Value = MetadataRecord> {
     prop_oneof![
@@ -310,6 +385,7 @@ pub(crate) fn record() -> impl Strategy<Value = MetadataRecord> {
                 GroupConfigChanged { group, config }.into()
             }
         ),
+        mirror().prop_map(MetadataRecord::from),
         acl().prop_map(|acl| AclAdded { acl }.into()),
         acl().prop_map(|acl| AclRemoved { acl }.into()),
         vec(any::<u8>(), 0..9).prop_map(|key| DecoyKeyDrawn { key: key.into() }.into()),

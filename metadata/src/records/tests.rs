@@ -243,6 +243,13 @@ fn users_and_acls_are_read_as_they_were_written() {
     }
 }
 
+/// A release without mirrors would accept writes to their topics.
+#[test]
+fn mirrors_need_feature_level_5() {
+    let record = MetadataRecord::from(MirrorChanged::Link { name: "east".to_owned(), link: None });
+    assert_eq!((record.encode()[0], record.level()), (13, FeatureLevel(5)));
+}
+
 /// A release that does not know which ids are allocated would allocate them again.
 #[test]
 fn producer_ids_take_a_version_of_their_own() {

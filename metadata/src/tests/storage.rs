@@ -11,8 +11,9 @@ use crate::quorum::types::{Entry, LeaderId, LogId, Membership, Proposal, TypeCon
 use crate::records::{
     AclAdded, AclRemoved, BrokerDraining, BrokerRegistered, DecoyKeyDrawn, FeatureLevel,
     FeatureLevelFinalised, FeatureLevels, GroupConfig, GroupConfigChanged, MetadataRecord,
-    PartitionCreated, ProducerIdsAllocated, Reassignment, ReplicasOffline, RequestCarriedOut,
-    TopicConfig, TopicCreated, TopicDeleted, UserChanged, UserDeleted, VoterDirectoryRecorded,
+    MirrorChanged, MirrorCheckpoint, MirrorLink, MirroredTopic, PartitionCreated,
+    ProducerIdsAllocated, Reassignment, ReplicasOffline, RequestCarriedOut, TopicConfig,
+    TopicCreated, TopicDeleted, UserChanged, UserDeleted, VoterDirectoryRecorded,
 };
 use openraft::entry::RaftEntry;
 use openraft::storage::{
@@ -195,6 +196,15 @@ async fn every_kind_of_fact_survives_a_restart() {
         let config = GroupConfig { session_timeout_ms, heartbeat_interval_ms: None };
         MetadataRecord::from(GroupConfigChanged { group: "billing".to_owned(), config })
     };
+    let mirror = |link| MetadataRecord::from(MirrorChanged::Link { name: "east".to_owned(), link });
+    let mirrored = |promoted_epochs| {
+        let entry = MirroredTopic { link: "east".to_owned(), source_id: [1; 16], promoted_epochs };
+        MetadataRecord::from(MirrorChanged::Topic { id: topic(), topic: Some(entry) })
+    };
+    let checkpoint = |version| {
+        let checkpoint = Some(MirrorCheckpoint { version, ..MirrorCheckpoint::default() });
+        MetadataRecord::from(MirrorChanged::Partition { id: partition, checkpoint })
+    };
     let history: Vec<MetadataRecord> = vec![
         broker(1, 1),
         voter(1),
@@ -214,7 +224,16 @@ async fn every_kind_of_fact_survives_a_restart() {
         BrokerDraining { node_id, draining: true }.into(),
         carried_out(1, vec![]),
         carried_out(2, vec![RequestId(uuid::Uuid::from_u128(1))]),
+        mirror(Some(MirrorLink::default())),
+        mirrored(None),
+        checkpoint(1),
+        checkpoint(2),
+        // Promotion and deletion both remove the checkpoints.
+        mirrored(Some(vec![LeaderEpoch(1)])),
+        mirrored(None),
+        checkpoint(1),
         TopicDeleted { id: topic() }.into(),
+        mirror(None),
         BrokerDraining { node_id, draining: false }.into(),
         DecoyKeyDrawn { key: bytes::Bytes::from_static(b"key") }.into(),
         UserChanged { name: user(), user: known(false) }.into(),

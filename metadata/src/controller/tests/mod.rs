@@ -3,6 +3,7 @@
 mod acts;
 mod checks;
 mod members;
+mod mirrors;
 mod parts;
 mod placement;
 mod property;

@@ -117,6 +117,7 @@ impl Stage {
             MetadataRecord::AclRemoved(r) => format!("no more: {}", r.acl),
             MetadataRecord::DecoyKeyDrawn(_) => "a secret was drawn".to_owned(),
             MetadataRecord::GroupConfigChanged(r) => format!("group {}: {:?}", r.group, r.config),
+            MetadataRecord::MirrorChanged(r) => format!("mirror: {r:?}"),
             MetadataRecord::FeatureLevelFinalised(r) => format!("feature level {}", r.level),
             MetadataRecord::SnapshotEnded(r) => format!("snapshot of {}", r.offset),
         }
@@ -125,7 +126,7 @@ impl Stage {
     pub(super) fn answer(&self, reply: &Result<Reply, ApiError>) -> String {
         match reply {
             Err(error) => failure(error),
-            Ok(Reply::Done | Reply::GroupConfigAltered) => "done".to_owned(),
+            Ok(Reply::Done | Reply::GroupConfigAltered | Reply::MirrorChanged) => "done".to_owned(),
             Ok(Reply::Registered { broker_epoch, clean_restart }) => {
                 format!("epoch {broker_epoch}{}", if *clean_restart { ", clean" } else { "" })
             }
