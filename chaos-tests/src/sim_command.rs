@@ -27,7 +27,8 @@ Examples:
   cargo run --profile sim -p ottla-chaos -- sim --seed 17 -v
   cargo run --profile sim -p ottla-chaos -- sim --seed 17 --report page.html
   cargo run --profile sim -p ottla-chaos -- sim --seeds 0..1000 --jobs 2
-  cargo run --profile sim -p ottla-chaos -- sim --fresh 300 --within 5m"
+  cargo run --profile sim -p ottla-chaos -- sim --fresh 300 --within 5m
+  cargo run --profile sim -p ottla-chaos -- sim --seeds 0..30 --mirror"
 )]
 pub(crate) struct SimArgs {
     /// One seed.
@@ -57,6 +58,10 @@ pub(crate) struct SimArgs {
     /// Faults of each run, one after the other.
     #[arg(long, default_value_t = Options::default().windows)]
     windows: usize,
+
+    /// Run two clusters, of which the second mirrors the first.
+    #[arg(long, conflicts_with_all = ["scenario", "report"])]
+    mirror: bool,
 
     /// Write what happens, line by line. For one seed.
     #[arg(long, value_name = "FILE", conflicts_with_all = ["seeds", "fresh"])]
@@ -124,6 +129,9 @@ impl SimArgs {
         if self.windows != Options::default().windows {
             command += &format!(" --windows {}", self.windows);
         }
+        if self.mirror {
+            command += " --mirror";
+        }
         command
     }
 }
@@ -141,7 +149,7 @@ fn progress(seeds: &Range<u64>) -> anyhow::Result<ProgressBar> {
 pub(crate) fn sim(args: SimArgs) -> anyhow::Result<ExitCode> {
     let seeds = args.seeds()?;
     let (nodes, windows, scenario) = (args.nodes, args.windows, args.scenario);
-    let options = Options { nodes, windows, scenario };
+    let options = Options { nodes, windows, scenario, mirror: args.mirror };
     let started = Instant::now();
     if let Some(fresh) = args.fresh {
         println!("{fresh} fresh seeds: {}..{}", seeds.start, seeds.end);
@@ -216,6 +224,7 @@ impl Report {
             command.args(["--nodes", &nodes.to_string()]);
         }
         command.args(["--windows", &args.windows.to_string()]);
+        command.args(args.mirror.then_some("--mirror"));
         let output = command.stderr(Stdio::null()).output()?;
         Ok(serde_json::from_slice(&output.stdout).unwrap_or_else(|_| Self {
             seed,

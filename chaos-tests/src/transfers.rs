@@ -256,7 +256,7 @@ impl Teller {
 }
 
 /// Commits, however often it has to ask. Returns whether the transaction counts.
-async fn commit(mut transaction: Transaction) -> anyhow::Result<bool> {
+pub(crate) async fn commit(mut transaction: Transaction) -> anyhow::Result<bool> {
     loop {
         match transaction.commit().await {
             Ok(()) => return Ok(true),

@@ -33,7 +33,7 @@ use tokio_util::sync::CancellationToken;
 use turmoil::Sim;
 
 /// Ports of every node, each of which has a host of its own.
-const GRPC_PORT: u16 = 7401;
+pub(super) const GRPC_PORT: u16 = 7401;
 const HTTP_PORT: u16 = 7501;
 
 /// The directory of the TLS files: the working directory, by a path that is the same in each run.
@@ -73,6 +73,9 @@ const CLIENT: &str = "client";
 
 /// Most nodes: placement and quorum behave as with five.
 pub(super) const MOST_NODES: u64 = 5;
+
+/// Nodes with higher ids form a second cluster, with as many voters as the first.
+pub(super) const SECOND_CLUSTER: u64 = 10;
 
 pub(super) struct Cluster {
     pub(super) sim: Sim<'static>,
@@ -182,10 +185,15 @@ fn config(
     lag_ms: u64,
     tls_options: &[(&'static str, String)],
 ) -> anyhow::Result<NodeConfig> {
-    let voters: Vec<_> = (1..=nodes).map(|id| format!("{id}={}:{GRPC_PORT}", name(id))).collect();
+    let (base, cluster_id) = match node > SECOND_CLUSTER {
+        true => (SECOND_CLUSTER, "second-simulation"),
+        false => (0, "simulation"),
+    };
+    let voters: Vec<_> =
+        (base + 1..=base + nodes).map(|id| format!("{id}={}:{GRPC_PORT}", name(id))).collect();
     let options = [
         ("node_id", node.to_string()),
-        ("cluster_id", "simulation".to_owned()),
+        ("cluster_id", cluster_id.to_owned()),
         // In the working directory of this process, by a path that is the same in each run.
         ("data_dir", format!("/proc/self/cwd/{}", name(node))),
         ("rack", super::shared::rack(node)),

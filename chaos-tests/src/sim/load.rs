@@ -27,10 +27,9 @@ use futures::future::try_join_all;
 use ottla_client::{Acks, Client, HostPort, NewTopic};
 use ottla_host::Network;
 use ottla_proto::{GROUPS_TOPIC, SHARES_TOPIC, TRANSACTIONS_TOPIC};
-use parking_lot::Mutex;
 use std::path::Path;
-use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
-use std::sync::{Arc, OnceLock};
+use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 use tokio::task::JoinSet;
 
@@ -65,7 +64,7 @@ const HABITS: Habits = Habits {
 const AGAIN_AFTER: Duration = Duration::from_millis(10);
 
 /// The load, as the part that carries out the faults sees it.
-pub(super) struct Handle(Arc<Shared>);
+pub(super) struct Handle(pub(super) Arc<Shared>);
 
 impl Handle {
     /// Whether the writers have begun.
@@ -138,15 +137,7 @@ pub(super) fn load(
     let ordered = idempotent.map(|(topic, partition, _)| writer_of(&key(topic, *partition)));
     let ordered_sends = Ordered::Only(ordered.collect());
     let run = Run { name, no_gaps: true, all_kept: true, ordered_sends, ..Run::default() };
-    let shared = Arc::new(Shared {
-        begun: AtomicBool::new(false),
-        over: AtomicBool::new(false),
-        acknowledged: Default::default(),
-        recorder: Recorder::new(run),
-        failed: Mutex::new(None),
-        mortal: Mutex::new(None),
-        kafka_progress: OnceLock::new(),
-    });
+    let shared = Arc::new(Shared::new(run));
     let clock_jumps = plan.iter().any(|window| matches!(window.fault, Fault::Clock { .. }));
     (
         Handle(Arc::clone(&shared)),
@@ -315,7 +306,7 @@ fn reader(shared: &Arc<Shared>, client: &Client, name: String, of: (&str, u32)) 
 }
 
 /// Creates a topic as soon as there are enough nodes for it.
-async fn created(client: &Client, name: &str, partitions: u32) -> anyhow::Result<()> {
+pub(super) async fn created(client: &Client, name: &str, partitions: u32) -> anyhow::Result<()> {
     let (name, replication_factor) = (name.to_owned(), 3);
     let topic = NewTopic { name, partitions, replication_factor, ..NewTopic::default() };
     let deadline = tokio::time::Instant::now() + HEALED_WITHIN;

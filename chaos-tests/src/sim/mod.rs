@@ -63,6 +63,7 @@ mod cluster;
 mod faults;
 mod interruption;
 mod load;
+mod mirror;
 mod network;
 mod operator;
 mod os;
@@ -126,11 +127,13 @@ pub struct Options {
     pub windows: usize,
     /// A scenario instead of a drawn plan. Operators then only do what it says.
     pub scenario: Option<&'static Scenario>,
+    /// Two clusters with that many nodes each, of which the second mirrors the first.
+    pub mirror: bool,
 }
 
 impl Default for Options {
     fn default() -> Self {
-        Self { nodes: None, windows: 6, scenario: None }
+        Self { nodes: None, windows: 6, scenario: None, mirror: false }
     }
 }
 
@@ -148,6 +151,8 @@ pub struct Run {
     pub took: Duration,
     /// What clients did and saw, and the faults.
     pub history: Vec<Entry>,
+    /// What clients did, in a few words.
+    pub summary: String,
     /// The checker's verdict.
     pub verdict: Verdict,
     /// A hash of everything that happened, which is the same for the same seed.
@@ -171,7 +176,7 @@ impl fmt::Display for Run {
             "seed {}: {} nodes, {}; {:.1} s in {:.1} s; {}",
             self.seed,
             self.nodes,
-            self.verdict.total,
+            self.summary,
             self.simulated.as_secs_f64(),
             self.took.as_secs_f64(),
             self.fingerprint,
@@ -227,7 +232,10 @@ pub fn run(seed: u64, options: Options, lines: Option<Lines>) -> anyhow::Result<
         os::simulate(seed);
         trace::begin(lines);
         let _logs = trace::logs();
-        let run = simulate(seed, options, dir);
+        let run = match options.mirror {
+            true => mirror::simulate(seed, options, dir),
+            false => simulate(seed, options, dir),
+        };
         // The receiver may have given up.
         let _ = done.send(run.map(|run| Run { fingerprint: trace::end(), ..run }));
     })?;
@@ -310,13 +318,23 @@ fn simulate(seed: u64, options: Options, dir: TempDir) -> anyhow::Result<Run> {
             }
         }
     });
-    let driven = AssertUnwindSafe(|| {
-        let resolver = match options.scenario {
-            Some(_) => Resolver::Quick,
-            None => plan::resolver(seed),
-        };
-        drive(&mut cluster, &Stage { view: &view, handle: &handle, desk: &desk }, &plan, resolver)
-    });
+    let resolver = match options.scenario {
+        Some(_) => Resolver::Quick,
+        None => plan::resolver(seed),
+    };
+    complete(seed, cluster, &Stage { view: &view, handle: &handle, desk: &desk }, plan, resolver)
+}
+
+/// Runs the faults, waits for the cluster's client to end, and checks the history.
+fn complete(
+    seed: u64,
+    mut cluster: Cluster,
+    stage: &Stage<'_>,
+    plan: Vec<Window>,
+    resolver: Resolver,
+) -> anyhow::Result<Run> {
+    let (nodes, handle) = (cluster.voters, stage.handle);
+    let driven = AssertUnwindSafe(|| drive(&mut cluster, stage, &plan, resolver));
     let mut trouble = match catch_unwind(driven) {
         Ok(driven) => driven.err().map(|error| format!("{error:#}")),
         Err(_) => Some("the simulation panicked".to_owned()),
@@ -329,7 +347,8 @@ fn simulate(seed: u64, options: Options, dir: TempDir) -> anyhow::Result<Run> {
     let (history, trouble) = (handle.history(), trouble.or_else(|| handle.failed()));
     let verdict = check(&history)?;
     let (took, fingerprint) = (Duration::ZERO, Fingerprint::default());
-    Ok(Run { seed, nodes, plan, simulated, took, history, verdict, fingerprint, trouble })
+    let summary = verdict.total.to_string();
+    Ok(Run { seed, nodes, plan, simulated, took, history, summary, verdict, fingerprint, trouble })
 }
 
 fn drive(

@@ -12,7 +12,7 @@ use std::time::Duration;
 
 /// Shortest and longest window, in milliseconds: an election takes some hundreds, a session up
 /// to a thousand.
-const WINDOW_MS: (u64, u64) = (300, 4_000);
+pub(super) const WINDOW_MS: (u64, u64) = (300, 4_000);
 
 /// How wrong a wall clock can be: an hour. By wall clocks producers expire after a day and
 /// records after a week, and neither must happen.

@@ -1,7 +1,7 @@
 //! What all clients of a simulated run share.
 
 use crate::crew::Worker;
-use crate::history::Recorder;
+use crate::history::{Recorder, Run};
 use crate::kafka_workload::{PROCESSORS, Progress};
 use crate::members::Member;
 use crate::sim::network::SimNetwork;
@@ -58,6 +58,18 @@ pub(crate) struct Mortal {
 }
 
 impl Shared {
+    pub(crate) fn new(run: Run) -> Self {
+        Self {
+            begun: AtomicBool::new(false),
+            over: AtomicBool::new(false),
+            acknowledged: Default::default(),
+            recorder: Recorder::new(run),
+            failed: Mutex::new(None),
+            mortal: Mutex::new(None),
+            kafka_progress: OnceLock::new(),
+        }
+    }
+
     /// Counts an acknowledged write to a partition that faults are aimed at.
     pub(crate) fn acknowledge(&self, partition: u32) {
         self.acknowledged[partition as usize].fetch_add(1, Relaxed);

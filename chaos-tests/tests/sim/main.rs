@@ -24,6 +24,18 @@ fn acknowledged_records_survive_whatever_happens() {
     assert!(good && said.contains("2 good, 0 bad"), "there are bad seeds");
 }
 
+/// Each seed has another ending. Seed 0 also runs twice, and must do the same both times.
+#[test]
+fn a_mirror_copies_everything_through_faults_on_both_sides() {
+    let (good, said) =
+        sim(&["--mirror", "--seeds", "0..3", "--nodes", "3", "--windows", "2", "--jobs", "2"]);
+    println!("{said}");
+    assert!(good && said.contains("3 good, 0 bad"), "there are bad seeds");
+    for ending in ["PlannedPromotion", "ForcedPromotion", "Reversal"] {
+        assert!(said.contains(ending), "no seed ends with {ending}");
+    }
+}
+
 #[test]
 fn a_run_leaves_a_page_and_the_same_as_json() {
     let dir = tempfile::tempdir().expect("a temporary directory");
