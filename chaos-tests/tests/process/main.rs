@@ -44,6 +44,7 @@ mod log_files;
 mod many_members;
 mod members;
 mod min_isr;
+mod mirrors;
 mod nearby;
 mod network;
 mod old_records;

@@ -7,6 +7,7 @@ mod identities;
 mod kafka;
 mod listeners;
 mod logins;
+mod mirrors;
 mod revocation;
 mod secrets;
 mod tenants;
