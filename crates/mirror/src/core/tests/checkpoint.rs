@@ -1,6 +1,6 @@
 use crate::core::batches::{Converted, Obstacle};
 use crate::core::checkpoint::{
-    Situation, diverged, expected_epoch, fetch_offset, fetched, out_of_range,
+    Situation, diverged, expected_epoch, fetch_offset, fetched, out_of_range, purged,
 };
 use ottla_commitlog::format::ValidBatch;
 use ottla_metadata::records::{MirrorCheckpoint, StopReason};
@@ -127,6 +127,16 @@ fn an_offset_that_is_in_range_after_all_changes_nothing() {
         let mut checkpoint = started();
         out_of_range(&mut checkpoint, 20, range, NOW_MS);
         assert_eq!(checkpoint, started(), "{range:?}");
+    }
+}
+
+#[test]
+fn purged_records_are_skipped_without_hiding_a_divergence() {
+    for (position, expected) in [(20, (None, 40)), (120, (Some(StopReason::Diverged), 120))] {
+        let mut checkpoint = started();
+        purged(&mut checkpoint, position, 40);
+        out_of_range(&mut checkpoint, position, (40, 100), NOW_MS);
+        assert_eq!((reason(&checkpoint), fetch_offset(&checkpoint, position)), expected);
     }
 }
 

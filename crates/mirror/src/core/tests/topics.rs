@@ -1,7 +1,9 @@
-use crate::core::topics::{Local, Options, classify, options};
+use crate::core::topics::{Local, Options, classify, follows_deletes, has_no_retention, options};
 use ottla_kafka::messages::Config;
 use ottla_metadata::image::Image;
-use ottla_metadata::records::{MAX_PARTITIONS_PER_TOPIC, MirroredTopic};
+use ottla_metadata::records::{
+    MAX_PARTITIONS_PER_TOPIC, MirrorOptions, MirroredTopic, TopicConfig,
+};
 use ottla_proto::{MAX_BATCH_BYTES, TopicId};
 use std::sync::Arc;
 
@@ -81,6 +83,18 @@ fn a_topic_with_unknown_retention_is_not_copied() {
         }
     }
     assert!(options(&[]).is_err());
+}
+
+#[test]
+fn deletions_follow_on_request_and_in_repartition_topics() {
+    let requested = MirrorOptions { follow_deletes: true, ..MirrorOptions::default() };
+    assert!(follows_deletes(&requested, "orders"));
+    assert!(follows_deletes(&MirrorOptions::default(), "app-counts-repartition"));
+    assert!(!follows_deletes(&MirrorOptions::default(), "app-repartition-changelog"));
+    for (ms, bytes, expected) in [("-1", "-1", true), ("0", "-1", false), ("-1", "0", false)] {
+        let config = TopicConfig::parse([("retention.ms", ms), ("retention.bytes", bytes)]);
+        assert_eq!(has_no_retention(&config.unwrap()), expected, "{ms}, {bytes}");
+    }
 }
 
 #[test]
