@@ -13,6 +13,7 @@ use ottla_replication::{Acks, ProduceOptions, ProduceTicket};
 use ottla_trace::{Side, Span};
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
+use tokio::time::{Instant, timeout_at};
 
 /// Puts a batch into its partition's queue. Batches are appended in the order in which these calls
 /// complete.
@@ -88,6 +89,9 @@ impl Operation for Produce {
             ProduceOptions { acks, deadline, leader_epoch: None, trace_parent: span.traceparent() };
         let queued = async {
             check_size(broker, &topic, &batch)?;
+            if broker.replicas.images().borrow().check_writable(&topic).is_err() {
+                Box::pin(await_promotion(broker, &topic, deadline)).await?;
+            }
             let mut batch = recompress(broker, &topic, batch.waiting_for(self.waits_for)).await?;
             if is_transactional {
                 let transaction = TransactionRef {
@@ -146,6 +150,18 @@ fn span(broker: &Broker, trace_parent: &str, topic: &str, partition: u32, record
         span.set("messaging.batch.message_count", i64::from(records));
     }
     span
+}
+
+/// Fails unless the topic was promoted. Clients do not retry that error, so it must not result from
+/// stale metadata.
+async fn await_promotion(broker: &Broker, topic: &str, deadline: Instant) -> Result<(), ApiError> {
+    let current = broker.metadata.current_image(deadline).await?;
+    current.check_writable(topic)?;
+    let mut images = broker.replicas.images();
+    match timeout_at(deadline, images.wait_for(|image| image.offset >= current.offset)).await {
+        Ok(Ok(_)) => Ok(()),
+        _ => Err(ApiError::new(ErrorReason::LeaderNotAvailable, "the topic is being promoted")),
+    }
 }
 
 /// Checks the size of a batch as the client sent it. The partition checks it as it is stored.

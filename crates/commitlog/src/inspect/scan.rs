@@ -138,11 +138,12 @@ pub(super) fn check_records(header: &BatchHeader, bytes: &Bytes) -> Result<(), S
     {
         return Err(error.to_string());
     }
-    // Compaction may have removed the record with this timestamp.
+    // Compaction may have removed the record with this timestamp. If all are negative, the header
+    // has the arrival time.
     let stated = header.max_timestamp;
     let whole = count == header.last_offset_delta + 1;
     match largest {
-        Some(largest) if largest > stated || (whole && largest != stated) => {
+        Some(largest) if largest > stated || (whole && (0..stated).contains(&largest)) => {
             Err(format!("max timestamp is {stated}, that of the records is {largest}"))
         }
         _ => Ok(()),
