@@ -30,6 +30,7 @@ mod hand_over;
 mod heartbeat;
 mod invariants;
 mod members;
+mod mirror_command;
 mod mirrors;
 mod offline;
 mod partitions;
@@ -64,7 +65,7 @@ pub use members::{
     MAX_MEMBER_LAG, MAX_VOTERS, Member, Quorum, check_departure, check_gone, check_promotion,
     unknown as unknown_node,
 };
-pub use mirrors::{AlterMirror, MirrorAction, MirrorCommand, SourceTopic};
+pub use mirror_command::{AlterMirror, MirrorAction, MirrorCommand, SourceTopic};
 pub use offline::MAX_OFFLINE_REPLICAS;
 pub use precondition::Precondition;
 pub use producer_ids::PRODUCER_ID_BLOCK;

@@ -3548,8 +3548,8 @@ pub mod mirror_service_client {
     use tonic::codegen::*;
     use tonic::codegen::http::Uri;
     /// Copies topics from another cluster that speaks Kafka's protocol, with the same offsets. A mirrored
-    /// topic rejects writes with `TOPIC_READ_ONLY` until it is promoted. Any node serves these calls, and
-    /// all of them can be repeated safely.
+    /// topic rejects writes with `TOPIC_READ_ONLY` until it is promoted. Any node serves these calls.
+    /// Repeating one changes nothing more.
     #[derive(Debug, Clone)]
     pub struct MirrorServiceClient<T> {
         inner: tonic::client::Grpc<T>,
@@ -3810,8 +3810,8 @@ pub mod mirror_service_server {
         >;
     }
     /// Copies topics from another cluster that speaks Kafka's protocol, with the same offsets. A mirrored
-    /// topic rejects writes with `TOPIC_READ_ONLY` until it is promoted. Any node serves these calls, and
-    /// all of them can be repeated safely.
+    /// topic rejects writes with `TOPIC_READ_ONLY` until it is promoted. Any node serves these calls.
+    /// Repeating one changes nothing more.
     #[derive(Debug)]
     pub struct MirrorServiceServer<T> {
         inner: Arc<T>,

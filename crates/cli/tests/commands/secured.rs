@@ -58,6 +58,20 @@ const COMMANDS: &[(&str, &str)] = &[
     ("acl list", "shop-"),
     ("acl remove shop write --topic jobs", "removed 1"),
     ("user delete shop --with-acls --format json", "\"removed_acls\":1"),
+    // The cluster is its own source, so a topic that matches is in the way.
+    (
+        "mirror check --source $KAFKA --source-config client.properties --topics jobs",
+        "!exists here",
+    ),
+    ("mirror create own --source $KAFKA --source-config client.properties --topics none", "own"),
+    ("mirror list", "own"),
+    ("mirror alter own --bytes-per-second 1MB", "own"),
+    ("mirror pause own", "own"),
+    ("mirror reverse own --other-bootstrap $BOOTSTRAP --kafka-address $KAFKA", "!not copying"),
+    ("mirror resume own", "own"),
+    ("mirror describe own", "SASL_SSL (SCRAM-SHA-512)"),
+    ("mirror promote own", ""),
+    ("mirror delete own", "own"),
     ("topic reassign jobs --partition 0 --replicas 1,2,3", "jobs"),
     ("cluster rebalance --dry-run", ""),
     ("cluster restart-check 2 --wait", "2"),
@@ -167,11 +181,18 @@ async fn every_command_works_on_a_secured_cluster() -> anyhow::Result<()> {
     };
     let _open = open_transaction(field("bootstrap"), credentials).await?;
     std::fs::write(dir.path().join("input"), "one\ntwo\n")?;
+    let password = std::fs::read_to_string(field("password_file"))?;
+    let properties = format!(
+        "security.protocol=SASL_SSL\nssl.ca.location=dev/certs/ca.pem\n\
+         sasl.mechanism=SCRAM-SHA-512\nsasl.username=admin\nsasl.password={password}"
+    );
+    std::fs::write(dir.path().join("client.properties"), properties)?;
 
     let mut failures = Vec::new();
     for (line, expected) in COMMANDS {
         let segment = first_segment(&dir.path().join("backup")).unwrap_or_default();
         let line = line.replace("$BOOTSTRAP", field("bootstrap")).replace("$HTTP", field("http"));
+        let line = line.replace("$KAFKA", field("kafka"));
         let mut command = ottla();
         command.args(line.replace("$SEGMENT", &segment).split(' ')).current_dir(dir.path());
         command.env("OTTLA_PROFILES", field("profiles"));

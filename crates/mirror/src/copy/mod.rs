@@ -3,8 +3,6 @@
 //! Each broker of the source has a *lane*: a connection on which one *round* runs at a time. A round
 //! owns the cursors of its partitions, so no two rounds append to the same log.
 
-mod append;
-mod fetch;
 mod round;
 
 use crate::Result;

@@ -1,13 +1,16 @@
 //! One round of a lane: validate, fetch, confirm, decide, store checkpoints, append.
 
-use super::append::{self, Pending};
-use super::fetch::{self, Observation};
+mod append;
+mod fetch;
+
 use crate::Result;
 use crate::core::batches::{Conversion, Converted};
 use crate::core::checkpoint::{self, Situation};
 use crate::core::topics::{follows_deletes, has_no_retention};
 use crate::link::Link;
 use crate::source::{Address, Connection, SourceLeader, unavailable};
+use append::Pending;
+use fetch::Observation;
 use ottla_host::{blocking, wall_clock_ms};
 use ottla_metadata::controller::MirrorAction;
 use ottla_metadata::image::Image;
@@ -33,12 +36,12 @@ const LINGER: Duration = Duration::from_millis(25);
 pub(super) struct Cursor {
     pub(super) id: PartitionId,
     pub(super) topic: Arc<str>,
-    pub(super) source: SourceLeader,
+    source: SourceLeader,
     /// The local leadership in which `position` holds.
-    pub(super) leader_epoch: LeaderEpoch,
+    leader_epoch: LeaderEpoch,
     /// The log's end once its queued batches are appended. `None` until it is checked against the
     /// source's log.
-    pub(super) position: Option<Offset>,
+    position: Option<Offset>,
     /// The previous round's appends, which commit while the next one fetches.
     pending: Option<Pending>,
     /// When it last got records. The source fills a response in the order of the request.
@@ -88,14 +91,14 @@ impl Cursor {
     }
 
     /// The source responded, and nothing is wrong with the local log.
-    pub(super) fn succeed(&mut self, link: &Link) {
+    fn succeed(&mut self, link: &Link) {
         if std::mem::take(&mut self.failures) > 0 {
             link.state.progress.lock().partitions.entry(self.id).or_default().error.clear();
         }
     }
 
     /// The local replica, while it leads.
-    pub(super) fn leading(&self, link: &Link) -> Option<ReplicaStatus> {
+    fn leading(&self, link: &Link) -> Option<ReplicaStatus> {
         link.node.replicas.status(self.id)?.leading().copied()
     }
 }
@@ -111,19 +114,19 @@ pub(super) struct Round {
 }
 
 /// What a round does with one partition.
-pub(super) struct Step {
+struct Step {
     /// Its index in the round.
-    pub(super) cursor: usize,
-    pub(super) checkpoint: MirrorCheckpoint,
-    pub(super) fetched: Option<Fetched>,
+    cursor: usize,
+    checkpoint: MirrorCheckpoint,
+    fetched: Option<Fetched>,
 }
 
-pub(super) struct Fetched {
-    pub(super) converted: Converted,
-    pub(super) source_start: Offset,
-    pub(super) source_end: Offset,
-    pub(super) source_stable_end: Offset,
-    pub(super) at_ms: i64,
+struct Fetched {
+    converted: Converted,
+    source_start: Offset,
+    source_end: Offset,
+    source_stable_end: Offset,
+    at_ms: i64,
 }
 
 impl Round {

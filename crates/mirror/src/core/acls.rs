@@ -72,10 +72,10 @@ pub(crate) fn plan<'a>(
 ) -> Plan {
     let (mut plan, mut missing) = (Plan::default(), source.clone());
     for acl in local {
-        let (is_at_source, print) = (missing.remove(acl), fingerprint(acl));
-        if copied.contains(&print) && is_at_source {
-            plan.copied.insert(print);
-        } else if copied.contains(&print) {
+        let (is_at_source, hash) = (missing.remove(acl), fingerprint(acl));
+        if copied.contains(&hash) && is_at_source {
+            plan.copied.insert(hash);
+        } else if copied.contains(&hash) {
             plan.remove.push(acl.clone());
         }
     }
@@ -92,5 +92,5 @@ fn fingerprint(Acl { kind, name, pattern, user, host, operation, permission }: &
     let codes = codes.map(i8::cast_unsigned);
     let fields = [&codes[..], host.as_bytes(), user.as_bytes(), name.as_bytes()];
     let hash = digest(&SHA256, &fields.join(&0xff));
-    hash.as_ref()[..8].iter().fold(0, |print, byte| print << 8 | u64::from(*byte))
+    hash.as_ref()[..8].iter().fold(0, |sum, byte| sum << 8 | u64::from(*byte))
 }

@@ -13,6 +13,9 @@ use crate::link::{Cluster, Link};
 use crate::source::Source;
 use crate::status::Status;
 use offsets::{Published, Snapshot};
+use ottla_metadata::image::Image;
+use ottla_metadata::records::StopReason;
+use ottla_proto::PartitionId;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
@@ -70,6 +73,8 @@ impl Syncer {
         // Before the topics: whatever a group's work has produced must be among them.
         let groups = match &self.waiting {
             Some(_) => None,
+            // Until it is promoted, the source has only an old copy of this cluster's offsets.
+            None if awaits_promotion(&link.node.metadata.image(), &link.name) => None,
             None => Some(offsets::read(link, &mut self.source, false).await),
         };
         let topology = topics::sync(link, &mut self.source, problems).await?;
@@ -105,4 +110,11 @@ impl Syncer {
         }
         progress.problems = problems;
     }
+}
+
+fn awaits_promotion(image: &Image, link: &str) -> bool {
+    image.mirrors.followers_of(link).any(|(topic, _)| {
+        let checkpoint = image.mirrors.checkpoint(PartitionId { topic, index: 0 });
+        matches!(checkpoint.stopped, Some((StopReason::Waiting, _)))
+    })
 }

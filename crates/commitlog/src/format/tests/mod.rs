@@ -149,7 +149,8 @@ fn refusals_are_named() {
     assert_eq!(refuse(&|b| b[26] = 4), E::Field { field: "last offset delta", value: 4 });
     assert_eq!(refuse(&|b| b[57] = 0x80), E::Field { field: "record count", value: -2147483646 });
     assert_eq!(refuse(&|b| b[0] = 0x80), E::Field { field: "base offset", value: i64::MIN });
-    assert!(matches!(refuse(&|b| b[27] = 0x80), E::Field { field: "timestamp", .. }));
+    let overflow = |b: &mut Vec<u8>| b[27..35].copy_from_slice(&i64::MAX.to_be_bytes());
+    assert!(matches!(refuse(&overflow), E::Field { field: "timestamp", .. }));
     assert!(matches!(refuse(&|b| b[42] += 1), E::MaxTimestamp { .. }));
     assert_eq!(refuse(&|b| b[64] = 2), E::OffsetDelta { index: 0, delta: 1 });
     assert_eq!(refuse(&|b| b[83] = 0), E::OffsetDelta { index: 1, delta: 0 });

@@ -64,7 +64,7 @@ const TABLE: [Row; 29] = [
         |bases| segment(bases[1]),
         BATCH,
         Damage,
-        "limit",
+        "truncated",
     ),
     (
         "a base offset, which no CRC covers",

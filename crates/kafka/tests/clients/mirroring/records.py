@@ -17,7 +17,10 @@ from .topics import CODECS, COMPACTED, TOPICS, fill
 
 MIRROR = "old-kafka"
 
-CLEANER = """
+# A killed Kafka forgets the log start offsets since its last checkpoint.
+OVERRIDES = """
+log.initial.task.delay.ms=200
+log.flush.start.offset.checkpoint.interval.ms=200
 log.cleaner.backoff.ms=200
 log.cleaner.dedupe.buffer.size=4194304
 """
@@ -30,7 +33,7 @@ LEADER_EPOCH = 57
 
 
 def run(harness):
-    java, broker = harness.java(), harness.kafka(overrides=CLEANER)
+    java, broker = harness.java(), harness.kafka(overrides=OVERRIDES)
     kafka = Client(f"127.0.0.1:{broker.port}")
     writer, opener = fill(kafka)
     cluster = harness.cluster("ottla")

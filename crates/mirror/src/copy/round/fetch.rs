@@ -1,6 +1,6 @@
 //! The requests of a round to the source. Results name their cursor by its index.
 
-use super::round::Cursor;
+use super::Cursor;
 use crate::Result;
 use crate::core::checkpoint::{expected_epoch, fetch_offset};
 use crate::link::Link;

@@ -1,6 +1,6 @@
 //! Appends a round's batches, and waits for them during the next round.
 
-use super::round::{Cursor, Fetched, Step};
+use super::{Cursor, Fetched, Step};
 use crate::Result;
 use crate::core::topics::follows_deletes;
 use crate::link::Link;
