@@ -4,6 +4,7 @@ use crate::admin::missing;
 use crate::channel::Connection;
 use crate::client::Asked;
 use crate::{Admin, ClientError};
+use bytes::Bytes;
 use ottla_proto::v1::{self, MirrorState};
 use std::collections::HashSet;
 
@@ -94,25 +95,23 @@ impl Admin {
             self.describe_mirrors(name, false).await?.pop().ok_or_else(|| missing("mirror"))
         };
         let (mirror, name) = (describe().await?, name.to_owned());
-        let obstacle = |topic: &&v1::MirrorTopic| topic.state() == MirrorState::Stopped;
-        let problem = match (mirror.topics.iter().find(obstacle), mirror.state()) {
-            (Some(topic), _) => Some(format!("topic `{}` is stopped", topic.name)),
-            (_, MirrorState::Paused | MirrorState::Waiting) => Some("it is not copying".to_owned()),
-            _ => None,
-        };
-        if let Some(problem) = problem {
-            let message = format!("mirror `{name}` cannot be reversed: {problem}");
+        // Whatever would prevent the promotion is checked before the source becomes read-only.
+        let cluster_id = other.cluster_info().await?.header.unwrap_or_default().cluster_id;
+        if let Some(obstacle) = obstacle(&mirror, &cluster_id, &other.topic_ids().await?) {
+            let message = format!("mirror `{name}` cannot be reversed: {obstacle}");
             return Err(ClientError::InvalidArgument(message));
         }
-        if other.cluster_info().await?.header.unwrap_or_default().cluster_id
-            != mirror.source_cluster_id
-        {
-            let message = format!("the other cluster is not the source of mirror `{name}`");
-            return Err(ClientError::InvalidArgument(message));
+        if !mirror.topics.is_empty() {
+            other.adopt(&mirror, &back).await?;
         }
-        other.adopt(&mirror, &back).await?;
         let request = v1::PromoteMirrorRequest { name: name.clone(), ..Default::default() };
-        let promoted = self.promote_mirror(request).await?;
+        let promoted = self.promote_mirror(request).await.map_err(|error| match error.api() {
+            // No new transaction can start there, so it suffices to wait.
+            Some(api) if api.metadata.contains_key("open_transaction") => {
+                api.clone().with("catching_up", true).into()
+            }
+            _ => error,
+        })?;
         // The promotion may have found new topics. If one was written since, its partition stops.
         let topics = other.adopt(&describe().await?, &back).await?;
         let reversed = |topic: v1::MirrorTopic| v1::ReversedTopic {
@@ -120,7 +119,10 @@ impl Admin {
             promoted_epochs: topic.promoted_epochs,
         };
         let reversed = topics.into_iter().map(reversed).collect();
-        other.alter_mirror(v1::AlterMirrorRequest { name, reversed, ..Default::default() }).await?;
+        let paused = Some(false);
+        other
+            .alter_mirror(v1::AlterMirrorRequest { name, paused, reversed, ..Default::default() })
+            .await?;
         Ok(promoted)
     }
 
@@ -131,15 +133,9 @@ impl Admin {
         back: &v1::MirrorSource,
     ) -> Result<Vec<v1::MirrorTopic>, ClientError> {
         // A topic that was deleted here since is copied from the start.
-        let here: HashSet<_> =
-            self.list_topics().await?.into_iter().map(|it| it.topic_id).collect();
+        let here = self.topic_ids().await?;
         let mut topics = mirror.topics.clone();
         topics.retain(|topic| here.contains(&topic.source_topic_id));
-        // Clusters may share an ID, but not topic IDs.
-        if topics.is_empty() && !mirror.topics.is_empty() {
-            let message = format!("the other cluster has no topic of mirror `{}`", mirror.name);
-            return Err(ClientError::InvalidArgument(message));
-        }
         let request = v1::CreateMirrorRequest {
             name: mirror.name.clone(),
             source: Some(back.clone()),
@@ -149,4 +145,30 @@ impl Admin {
         };
         self.create_mirror(request).await.map(|_| topics)
     }
+
+    async fn topic_ids(&self) -> Result<HashSet<Bytes>, ClientError> {
+        Ok(self.list_topics().await?.into_iter().map(|topic| topic.topic_id).collect())
+    }
+}
+
+/// Why `mirror` cannot swap roles with a cluster that has this ID and these topics.
+fn obstacle(mirror: &v1::Mirror, cluster_id: &str, topic_ids: &HashSet<Bytes>) -> Option<String> {
+    let is_there = |topic: &v1::MirrorTopic| topic_ids.contains(&topic.source_topic_id);
+    // Clusters may share an ID, but not topic IDs.
+    let has_topics = mirror.topics.is_empty() || mirror.topics.iter().any(is_there);
+    if cluster_id != mirror.source_cluster_id || !has_topics {
+        return Some("the other cluster does not have its topics".to_owned());
+    }
+    let of_topic = mirror.topics.iter().find_map(|topic| match (topic.state(), &topic.name) {
+        (MirrorState::Promoted, _) => None,
+        (MirrorState::Stopped, name) => Some(format!("topic `{name}` is stopped")),
+        (MirrorState::Paused | MirrorState::Waiting, name) => {
+            Some(format!("topic `{name}` is not being copied"))
+        }
+        (_, name) => (!is_there(topic))
+            .then(|| format!("the source's topic `{name}` was deleted; delete it here too")),
+    });
+    let is_paused = mirror.state() == MirrorState::Paused;
+    let paused = is_paused.then(|| "the mirror is paused".to_owned());
+    paused.or(of_topic).or_else(|| mirror.problems.first().cloned())
 }

@@ -117,9 +117,9 @@ fn advice(error: &ClientError) -> Option<&'static str> {
         Some(R::UnknownMirror) => "`ottla mirror list` shows the existing mirrors",
         Some(R::MirrorAlreadyExists) => "`ottla mirror alter` changes its settings",
         Some(R::MirrorNotReady) => {
-            "nothing was promoted. `ottla mirror describe NAME` shows the lag and the problems"
+            "nothing was promoted. `ottla mirror describe` shows the lag and the problems"
         }
-        Some(R::SourceUnavailable) => {
+        Some(R::SourceUnavailable) if !error.to_string().contains("login failed") => {
             "the nodes must reach the advertised Kafka address of every broker of the source, with \
              the TLS and SASL settings of its listener"
         }

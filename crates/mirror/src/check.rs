@@ -73,7 +73,7 @@ impl Check<'_> {
         }
         if self.report.topics.is_empty() && self.report.problems.is_empty() {
             let warning =
-                "no topic that the mirror may see matches; patterns are regular expressions";
+                "no visible topic at the source matches; patterns are regular expressions";
             self.report.warnings.push(warning.to_owned());
         }
         Ok(())

@@ -144,7 +144,10 @@ impl Mirrors {
         let adopt = adopt_topic_ids.iter().map(adoption).collect::<Result<_>>()?;
         if !validate_only {
             let source_cluster_id = topology.cluster_id;
-            let link = MirrorLink { source, options, source_cluster_id, ..Default::default() };
+            // Until the source is promoted, its topics and offsets are no original to follow.
+            let is_paused = !adopt_topic_ids.is_empty();
+            let link =
+                MirrorLink { source, options, source_cluster_id, is_paused, ..Default::default() };
             self.node.change(&name, MirrorAction::Create { link, adopt }, deadline).await?;
         }
         Ok(check)

@@ -164,6 +164,8 @@ impl Status {
             (_, Some(known)) => (State::Retrying, known.error.clone()),
         };
         let (records, ms) = (known.and_then(lag_records), known.and_then(|known| known.lag_ms));
+        // The source's end is not followed any more.
+        let records = records.filter(|_| state != State::Stopped);
         v1::MirrorPartition {
             partition: id.index,
             state: state.into(),

@@ -49,11 +49,16 @@ fn create(
     adopt: &[(TopicId, [u8; 16])],
 ) -> Result<(), ApiError> {
     let links = &draft.image().mirrors.links;
+    // An unfinished reversal may be repeated with other settings.
+    let is_retry = |known: &MirrorLink| {
+        known.is_paused && link.is_paused && known.source_cluster_id == link.source_cluster_id
+    };
     match links.get(name) {
         None if links.len() >= MAX_LINKS => {
             return Err(ApiError::invalid(format!("a cluster can have {MAX_LINKS} mirrors")));
         }
-        Some(known) if !known.is_promoted => {
+        Some(known) if **known == link => {}
+        Some(known) if !known.is_promoted && !is_retry(known) => {
             if (&known.source, &known.options) != (&link.source, &link.options) {
                 let message = format!("mirror `{name}` already exists with other settings");
                 return Err(ApiError::new(R::MirrorAlreadyExists, message));

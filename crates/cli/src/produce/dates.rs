@@ -33,13 +33,13 @@ impl Dates {
         let date = output::time(timestamp);
         if timestamp > now_ms.saturating_add(HOUR_MS) {
             return Some(format!(
-                "it is dated {date}, which is in the future; timestamps are milliseconds since \
+                "the record is dated {date}, which is in the future; timestamps are milliseconds since \
                  1970"
             ));
         }
         let kept = self.kept_ms.filter(|kept| now_ms.saturating_sub(timestamp) > *kept)?;
         Some(format!(
-            "it is dated {date}, and its topic deletes what is older than {kept} ms \
+            "the record is dated {date}, and its topic deletes records older than {kept} ms \
              (retention.ms); timestamps are milliseconds since 1970"
         ))
     }

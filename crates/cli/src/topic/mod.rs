@@ -86,7 +86,8 @@ Examples:
   ottla topic list --sizes
   ottla topic list --format json | jq -r '.topics[].name'")]
 pub(crate) struct List {
-    /// Also show record counts, sizes, and records per second over the last minute.
+    /// Also show record counts, sizes, and records per second over the last minute. Counts include
+    /// the offsets of compacted and aborted records, and of transaction markers.
     #[arg(long)]
     sizes: bool,
 

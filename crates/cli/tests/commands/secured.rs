@@ -67,7 +67,7 @@ const COMMANDS: &[(&str, &str)] = &[
     ("mirror list", "own"),
     ("mirror alter own --bytes-per-second 1MB", "own"),
     ("mirror pause own", "own"),
-    ("mirror reverse own --other-bootstrap $BOOTSTRAP --kafka-address $KAFKA", "!not copying"),
+    ("mirror reverse own --other-bootstrap $BOOTSTRAP --kafka-address $KAFKA", "!is paused"),
     ("mirror resume own", "own"),
     ("mirror describe own", "SASL_SSL (SCRAM-SHA-512)"),
     ("mirror promote own", ""),

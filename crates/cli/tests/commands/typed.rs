@@ -81,7 +81,7 @@ fn times_mean_what_they_say() {
     assert!(dev.ok(&read("when", "@2026-08-01 12:00"), b"").is_empty(), "that is UTC");
     told(&dev.run(&read("when", "@1785578400"), b""), "looks like seconds");
     let seconds = b"{\"value\":\"v\",\"timestamp\":1785578400}";
-    told(&dev.run(&json("day"), seconds), "line 1: it is dated 1970-01-21T");
+    told(&dev.run(&json("day"), seconds), "line 1: the record is dated 1970-01-21T");
     // Retention would never delete a log with such a record.
     let microseconds = b"{\"value\":\"v\",\"timestamp\":1785578400000000}";
     refused(&dev.run(&json("day"), microseconds), "INVALID_TIMESTAMP");

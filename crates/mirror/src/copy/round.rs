@@ -29,6 +29,9 @@ const MAX_BACKOFF: Duration = Duration::from_secs(2);
 /// A failure is reported only if it repeats this often, because every leader change causes a few.
 const REPORTED_FAILURES: u32 = 3;
 
+/// A round that fails after this long is reported immediately.
+const REPORTED_AFTER: Duration = Duration::from_secs(2);
+
 /// The pause after a round that left nothing behind, so that the next one has more to do.
 const LINGER: Duration = Duration::from_millis(25);
 
@@ -131,11 +134,17 @@ struct Fetched {
 
 impl Round {
     pub(super) async fn run(mut self, cancel: CancellationToken) -> Self {
+        let started = Instant::now();
         let result = cancel.run_until_cancelled(Box::pin(self.copy())).await;
         let gone = || Err(unavailable(format!("{} has left the source", self.address)));
         if let Err(error) = result.unwrap_or_else(gone) {
             self.connection = None;
-            self.cursors.iter_mut().for_each(|it| it.fail(&self.link, error.message.clone()));
+            let minimum =
+                if started.elapsed() > REPORTED_AFTER { REPORTED_FAILURES - 1 } else { 0 };
+            for cursor in &mut self.cursors {
+                cursor.failures = cursor.failures.max(minimum);
+                cursor.fail(&self.link, error.message.clone());
+            }
         }
         self
     }

@@ -7,7 +7,8 @@ use ottla_proto::Offset;
 /// The shortest interval at which the time of being in sync is stored.
 const MIN_SYNCED_INTERVAL_MS: u64 = 60_000;
 
-const DIVERGED_ADVICE: &str = "delete the topic here to copy it again, or promote it with --force";
+const DIVERGED_ADVICE: &str =
+    "this may be their only copy, so save them before you delete the topic here to copy it again";
 
 /// The offset at which to read the source.
 pub(crate) fn fetch_offset(checkpoint: &MirrorCheckpoint, position: Offset) -> Offset {

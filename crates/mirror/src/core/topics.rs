@@ -37,7 +37,10 @@ pub(crate) fn classify(
     match image.mirrors.topics.get(id).filter(|topic| topic.link == link) {
         Some(topic) if topic.promoted_epochs.is_some() => Ok(Local::Promoted),
         Some(_) => Ok(Local::Following),
-        None => Err("a topic with this name exists here; delete it, or exclude it".to_owned()),
+        None => {
+            Err("a topic with this name exists here; exclude it, or delete one of the two"
+                .to_owned())
+        }
     }
 }
 

@@ -13,14 +13,11 @@ use crate::link::{Cluster, Link};
 use crate::source::Source;
 use crate::status::Status;
 use offsets::{Published, Snapshot};
-use ottla_metadata::image::Image;
-use ottla_metadata::records::StopReason;
-use ottla_proto::PartitionId;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
 
-/// The pause between cycles. A slow cycle lengthens it, which bounds the load on the source.
+/// The pause between cycles. Slow cycles lengthen it, which bounds the load on the source.
 const PAUSE: std::ops::RangeInclusive<Duration> = Duration::from_secs(1)..=Duration::from_secs(30);
 const PAUSE_FACTOR: u32 = 4;
 
@@ -57,13 +54,16 @@ pub(crate) async fn run(link: Arc<Link>, cluster: Arc<dyn Cluster>) {
 
 impl Syncer {
     async fn run(&mut self) {
+        let mut previous = Duration::ZERO;
         loop {
             let (started, mut problems) = (Instant::now(), Vec::new());
-            if let Err(error) = self.cycle(&mut problems).await {
-                problems.push(error.message);
-            }
+            let result = self.cycle(&mut problems).await;
+            let has_failed = result.map_err(|error| problems.push(error.message)).is_err();
             self.report(problems);
-            sleep((started.elapsed() * PAUSE_FACTOR).clamp(*PAUSE.start(), *PAUSE.end())).await;
+            // A timeout says nothing about the cost of a cycle.
+            let took = if has_failed { Duration::ZERO } else { started.elapsed() };
+            let usual = std::mem::replace(&mut previous, took).min(took);
+            sleep((usual * PAUSE_FACTOR).clamp(*PAUSE.start(), *PAUSE.end())).await;
         }
     }
 
@@ -73,8 +73,6 @@ impl Syncer {
         // Before the topics: whatever a group's work has produced must be among them.
         let groups = match &self.waiting {
             Some(_) => None,
-            // Until it is promoted, the source has only an old copy of this cluster's offsets.
-            None if awaits_promotion(&link.node.metadata.image(), &link.name) => None,
             None => Some(offsets::read(link, &mut self.source, false).await),
         };
         let topology = topics::sync(link, &mut self.source, problems).await?;
@@ -110,11 +108,4 @@ impl Syncer {
         }
         progress.problems = problems;
     }
-}
-
-fn awaits_promotion(image: &Image, link: &str) -> bool {
-    image.mirrors.followers_of(link).any(|(topic, _)| {
-        let checkpoint = image.mirrors.checkpoint(PartitionId { topic, index: 0 });
-        matches!(checkpoint.stopped, Some((StopReason::Waiting, _)))
-    })
 }

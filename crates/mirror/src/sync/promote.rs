@@ -75,7 +75,7 @@ pub(crate) async fn forced(
     {
         let since = |what: &str, age_ms: Option<u64>| match age_ms {
             Some(ms) => format!("{what} in the last {} s may be missing", ms.div_ceil(1000)),
-            None => format!("{what} may be missing; it is unknown since when"),
+            None => format!("{what} may be missing; the time of the last copy is unknown"),
         };
         warnings.push(since("records that the source accepted", longest));
         warnings.push(since("offsets that groups committed", mirror.offsets_age_ms));
@@ -180,7 +180,7 @@ async fn read(
         names.find(|name| is_requested(name) && !topology.topics.contains_key(*name))
     {
         return Err(not_ready(format!(
-            "the source no longer has topic `{name}`: delete it here, or promote it with --force"
+            "the source's topic `{name}` was deleted: delete it here, or promote it with --force"
         )));
     }
     let ends = source.ends(&topology, false).await?;
@@ -193,7 +193,8 @@ async fn read(
             return Err(not_ready(format!(
                 "{topic}-{index} has an open transaction at the source: stop its producer, and \
                  wait for the transaction to end"
-            )));
+            ))
+            .with("open_transaction", true));
         }
     }
     Ok(Reading { groups, topology, ends })

@@ -25,8 +25,8 @@ pub(crate) fn upgrade(
     for (id, value, assignment) in classic.members {
         let subscription = metadata::subscription(&classic.protocol_type, &value.protocols, topics)
             .map_err(GroupError::Incompatible)?;
-        let assigned =
-            metadata::assignment(assignment, topics).map_err(GroupError::Incompatible)?;
+        let assigned = metadata::assignment(assignment, &value.protocols, topics)
+            .map_err(GroupError::Incompatible)?;
         let record = MemberRecord {
             instance_id: value.instance_id,
             rack: subscription.rack,

@@ -64,6 +64,7 @@ pub(super) fn subscription(
 /// Reads an assignment that a leader computed. It is empty if the leader omitted the member.
 pub(super) fn assignment(
     bytes: Bytes,
+    protocols: &[Protocol],
     topics: &dyn Topics,
 ) -> Result<BTreeSet<PartitionId>, String> {
     if bytes.is_empty() {
@@ -71,7 +72,9 @@ pub(super) fn assignment(
     }
     let assignment = ConsumerAssignment::decode(bytes)
         .map_err(|error| format!("an assignment is malformed: {error}"))?;
-    if has_content(assignment.user_data.as_ref()) {
+    // librdkafka echoes a subscription's user data in the assignment.
+    let is_sticky = protocols.iter().all(|it| STICKY_ASSIGNORS.contains(&it.name.as_str()));
+    if has_content(assignment.user_data.as_ref()) && !is_sticky {
         return Err("the group's assignor needs user data".to_owned());
     }
     Ok(partition_ids(&assignment.topics, topics))

@@ -61,7 +61,7 @@ CLUSTER_DELETE = "deleting a topic requires Delete on the topic, not on the clus
 EXISTENCE = "Delete is checked before whether the topic exists"
 SAME_MESSAGE = "the error message does not show whether a hidden topic exists"
 NO_HANDSHAKE = "SaslAuthenticate without a handshake gets ILLEGAL_SASL_STATE; Kafka disconnects"
-GROUP_CONFIGS = "groups have no configs in the Kafka API, so all users get INVALID_REQUEST"
+TOPIC_ID = "the id of a topic is not revealed to a user who may not read it"
 SHARE_START = "a new share group starts at the earliest offset"
 SHARE_TOPICS = "a member without Read on a topic creates no offsets for it"
 SHARE_MISSING = "offsets of a missing share group are an error, and topics without any are omitted"
@@ -123,7 +123,7 @@ ALL = [
     Accepted("acl Fetch as a follower", "cluster admin*.ErrorCode", FOLLOWERS, ours=29),
     Accepted("acl OffsetForLeaderEpoch", "cluster admin*.ErrorCode", FOLLOWERS, ours=29),
     Accepted("acl WriteTxnMarkers", "all but Alter cluster*.ErrorCode", MARKERS, ours=31),
-    Accepted("acl *Configs of a group", "*.ErrorCode", GROUP_CONFIGS, ours=42),
+    Accepted("acl AlterShareGroupOffsets", "*.TopicIdOf", TOPIC_ID),
     Accepted("acl DeleteTopics*", "cluster admin*.ErrorCode", CLUSTER_DELETE, 3, 29),
     Accepted("acl DeleteTopics by cluster ACL", "required*.ErrorCode", CLUSTER_DELETE, 3, 29),
     Accepted("acl DeleteTopics by cluster ACL", "hidden *.ErrorCode", CLUSTER_DELETE, ours=29),

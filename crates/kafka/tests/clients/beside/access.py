@@ -146,8 +146,7 @@ class Fixture:
     def topics(self) -> None:
         """Creates the topics, with one record each."""
         for name in existing("topic"):
-            # The records are dated 1970, so the default retention could delete them.
-            topic = self.admin.topic(name, retention_ms="-1")
+            topic = self.admin.topic(name)
             self.topic_ids[topic] = self.admin.topic_id(topic)
             self.produce(topic)
 

@@ -181,6 +181,8 @@ class Peer:
     def topic(self, name: str = "t", partitions: int = 1, **configs: str) -> str:
         """Creates a topic, whose partitions have leaders then. `_` in options stands for a dot."""
         topic = self.named(name)
+        # The records are dated 1970, so the default retention could delete them.
+        configs = {"retention_ms": "-1"} | configs
         options = [{"Name": k.replace("_", "."), "Value": v} for k, v in configs.items()]
         wanted = {"Name": topic, "NumPartitions": partitions, "ReplicationFactor": 1}
         wanted["Configs"] = options
