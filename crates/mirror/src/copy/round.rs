@@ -32,8 +32,11 @@ const REPORTED_FAILURES: u32 = 3;
 /// A round that fails after this long is reported immediately.
 const REPORTED_AFTER: Duration = Duration::from_secs(2);
 
-/// The pause after a round that left nothing behind, so that the next one has more to do.
-const LINGER: Duration = Duration::from_millis(25);
+/// The pause after a round that left nothing behind, so that the next one has more to do. A round's
+/// cost grows with its partitions, whether or not they have records, and so does the pause.
+const LINGER: std::ops::RangeInclusive<Duration> =
+    Duration::from_millis(25)..=Duration::from_millis(200);
+const LINGER_PER_PARTITION: Duration = Duration::from_millis(2);
 
 /// Where a partition's copy stands.
 pub(super) struct Cursor {
@@ -194,7 +197,8 @@ impl Round {
             cursor.pending = append::start(&link, cursor, step).await;
         }
         if is_idle {
-            sleep(LINGER).await;
+            let linger = LINGER_PER_PARTITION.saturating_mul(self.cursors.len() as u32);
+            sleep(linger.clamp(*LINGER.start(), *LINGER.end())).await;
         }
         Ok(())
     }
