@@ -1,6 +1,6 @@
 //! Generates `web/schema.js`, the page's view of the protocol, from the .proto files. It is checked
 //! in, so the page needs no build tool. It has only the methods whose names a script quotes, so
-//! regenerate it also when the page calls a new one:
+//! also regenerate it when the page calls a new one:
 //!
 //! ```sh
 //! OTTLA_GENERATE=1 cargo test -p ottla-console schema

@@ -52,7 +52,7 @@ pub enum Command {
     /// Changes options of the cluster or of a node. Answered by [`Reply::ConfigAltered`], also
     /// if nothing changes.
     AlterConfig(AlterConfig),
-    /// Changes options of a consumer group. Answered by [`Reply::GroupConfigAltered`], also if
+    /// Changes options of a consumer group. The reply is [`Reply::GroupConfigAltered`], even if
     /// nothing changes.
     AlterGroupConfig(AlterGroupConfig),
     /// Adds partitions to a topic. Answered by [`Reply::PartitionsCreated`], also if it has as many
@@ -116,7 +116,7 @@ pub enum Command {
     DeleteUser { name: String },
     /// Adds and removes ACLs. Answered by [`Reply::AclsAltered`].
     AlterAcls(AlterAcls),
-    /// Changes a mirror. Answered by [`Reply::MirrorChanged`], also if nothing changes.
+    /// Changes a mirror. The reply is [`Reply::MirrorChanged`], even if nothing changes.
     Mirror(Box<super::MirrorCommand>),
     /// An operator's command that is executed once, however often it is sent with this id.
     /// Answered like the command itself.
