@@ -12,6 +12,7 @@ import grpc
 from google.rpc import error_details_pb2, status_pb2
 
 from ottla.v1 import (
+    error_pb2 as errors,
     group_service_pb2 as groups,
     group_service_pb2_grpc as groups_grpc,
     log_service_pb2_grpc as log_grpc,
@@ -64,6 +65,15 @@ class OttlaError(Exception):
         self.numbers = {}
 
 
+def error_in(message: errors.Error) -> OttlaError:
+    """Converts the `Error` field of a response."""
+    reason = errors.ErrorReason.DESCRIPTOR.values_by_number.get(message.reason)
+    name = reason.name.removeprefix("ERROR_REASON_") if reason else str(message.reason)
+    error = OttlaError(name, message.message, message.retriable, message.indefinite)
+    error.retry_after, error.numbers = message.retry_after_ms / 1000, dict(message.metadata)
+    return error
+
+
 def error_of(rpc_error):
     """Reads an OttlaError out of a gRPC error."""
     for key, value in rpc_error.trailing_metadata() or ():
@@ -113,13 +123,16 @@ class Backoff:
 class Node:
     """The services of one node, over one connection."""
 
-    def __init__(self, address):
+    def __init__(self, address, keepalive_ms=10_000):
         options = [
             ("grpc.max_receive_message_length", MAX_MESSAGE_BYTES),
             ("grpc.max_send_message_length", MAX_MESSAGE_BYTES),
-            # A host that vanished without a word is noticed.
-            ("grpc.keepalive_time_ms", 10_000),
+            # Pings detect a frozen or unreachable node. By default gRPC waits a minute for the
+            # reply to a ping, and stops pinging on a stream that sends no data.
+            ("grpc.keepalive_time_ms", keepalive_ms),
             ("grpc.keepalive_timeout_ms", 2_000),
+            ("grpc.http2.ping_timeout_ms", 2_000),
+            ("grpc.http2.max_pings_without_data", 0),
             # A node that comes back is connected to soon, not after gRPC's usual minutes.
             ("grpc.max_reconnect_backoff_ms", 1_000),
             # Nodes are told apart by their addresses: no connection is shared.

@@ -15,73 +15,15 @@ import signal
 import subprocess
 import sys
 import tempfile
-import threading
 import time
 
-HERE = pathlib.Path(__file__).resolve().parent
-ROOT = HERE.parents[1]
-TARGET = pathlib.Path(os.environ.get("CARGO_TARGET_DIR", ROOT / "target"))
-REQUIREMENTS = HERE / "requirements.txt"
+from checks.processes import PATIENCE, ROOT, TARGET, Dev, Lines, binary
 
-# A state is waited for so long, in seconds: many times what it takes on a slow machine.
-PATIENCE = 120
+HERE = pathlib.Path(__file__).resolve().parent
+REQUIREMENTS = HERE / "requirements.txt"
 
 TOPIC, GROUP, PARTITIONS = "orders", "billing", 4
 RECORDS = 3_000
-
-
-def binary():
-    if "OTTLA" in os.environ:
-        return os.environ["OTTLA"]
-    subprocess.run(["cargo", "build", "--quiet", "--locked", "-p", "ottla"], cwd=ROOT, check=True)
-    return str(TARGET / "debug" / "ottla")
-
-
-class Lines:
-    """JSON lines of a process that was started, as they come."""
-
-    def __init__(self, command, env=None):
-        self.process = subprocess.Popen(
-            command, stdout=subprocess.PIPE, env=env, text=True, start_new_session=True
-        )
-        self.queue = queue.Queue()
-        self.reader = threading.Thread(target=self._read, daemon=True)
-        self.reader.start()
-
-    def _read(self):
-        for line in self.process.stdout:
-            self.queue.put(json.loads(line))
-        self.queue.put(None)
-
-    def next(self, deadline):
-        """The next line; None at the end."""
-        return self.queue.get(timeout=max(0.01, deadline - time.monotonic()))
-
-    def stop(self):
-        """Asks it to end, and waits until it has."""
-        if self.process.poll() is None:
-            self.process.send_signal(signal.SIGTERM)
-            try:
-                self.process.wait(timeout=30)
-            except subprocess.TimeoutExpired:
-                self.process.kill()
-                self.process.wait()
-
-
-class Dev(Lines):
-    """`ottla dev`: three nodes, each a process that may be killed."""
-
-    def __init__(self, ottla, directory):
-        super().__init__([ottla, "dev", "--any-port", "--dir", directory, "--format", "json"])
-        self.pids, self.bootstrap = {}, None
-        deadline = time.monotonic() + PATIENCE
-        while self.bootstrap is None:
-            event = self.next(deadline)
-            assert event is not None, "`ottla dev` ended"
-            if event["event"] == "node":
-                self.pids[event["node"]] = event["pid"]
-            elif event["event"] == "ready":
-                self.bootstrap = event["bootstrap"]
 
 
 class Member(Lines):
@@ -97,12 +39,13 @@ class Member(Lines):
         """Takes in what it has said meanwhile."""
         while True:
             try:
-                said = self.queue.get_nowait()
+                line = self.queue.get_nowait()
             except queue.Empty:
                 return
-            if said is None:
+            if line is None:
                 assert self.left, "a member ended by itself"
                 return
+            said = json.loads(line)
             if "reads" in said:
                 self.reads = set(said["reads"])
             elif "lost" in said:
@@ -181,27 +124,6 @@ def transfers(cluster):
         seen += [(read.key, read.value) for read in found.records.records]
         offset = found.next_offset
     assert seen == [(b"alice", b"-12"), (b"bob", b"12"), (b"bob", b"-5"), (b"alice", b"5")], seen
-
-
-def jobs(cluster):
-    """Each job goes to one of two workers."""
-    from ottla.v1 import log_service_pb2 as log, topic_service_pb2 as topics, types_pb2 as types
-    from worker import Worker
-
-    request = topics.CreateTopicRequest(name="mails", partitions=1, request_id=os.urandom(16))
-    cluster.ask_any(lambda node, seconds: node.topics.CreateTopic(request, timeout=seconds))
-    records = types.RecordSet(records=[types.Record(value=b"%d" % n) for n in range(40)])
-    write = log.ProduceRequest(topic="mails", acks=log.ACKS_ALL, records=records)
-    cluster.ask_leader("mails", 0, lambda node, seconds: node.log.Produce(write, timeout=seconds))
-    workers = [Worker(cluster, "mails", "mails") for _ in range(2)]
-    streams, done = [worker.jobs() for worker in workers], []
-    while len(done) < 40:
-        for worker, stream in zip(workers, streams, strict=True):
-            if len(done) < 40:
-                job = next(stream)
-                worker.accept(job)
-                done.append(int(job.record.value))
-    assert sorted(done) == list(range(40)), done
 
 
 def typed_errors(cluster):
@@ -305,13 +227,14 @@ def check_it_is_there_once(dev, env):
 
 
 def story(ottla, dev, members, env):
+    from checks.queues import check_queues
     from cluster import Cluster
 
     cluster = Cluster(dev.bootstrap)
     friendly_records(cluster)
     typed_errors(cluster)
     transfers(cluster)
-    jobs(cluster)
+    check_queues(dev, env)
     create_topic(cluster)
     members += [Member(dev, env), Member(dev, env)]
     everything = set(range(PARTITIONS))
@@ -348,7 +271,8 @@ def main():
         generate(generated)
         sys.path.append(str(generated))
         env = {**os.environ, "PYTHONPATH": f"{HERE}{os.pathsep}{generated}"}
-        members, dev = [], Dev(ottla, str(pathlib.Path(directory) / "cluster"))
+        push = {"OTTLA_PUSH_ALLOW": "http://127.0.0.1:*"}
+        members, dev = [], Dev(ottla, pathlib.Path(directory) / "cluster", env=push)
         try:
             story(ottla, dev, members, env)
         finally:
