@@ -63,6 +63,7 @@ struct Topic {
 struct Node {
     endpoint: HostPort,
     rack: Option<String>,
+    is_fenced: bool,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -92,6 +93,19 @@ impl MetadataCache {
 
     pub(crate) fn nodes(&self) -> Vec<HostPort> {
         self.state.lock().nodes.values().map(|node| node.endpoint.clone()).collect()
+    }
+
+    pub(crate) fn is_fenced(&self, endpoint: &HostPort) -> bool {
+        self.state.lock().nodes.values().any(|node| node.is_fenced && node.endpoint == *endpoint)
+    }
+
+    /// Completes when a node becomes fenced. One that is fenced now must be unfenced first.
+    pub(crate) async fn until_fenced(&self, endpoint: &HostPort) {
+        let mut version = self.version();
+        for is_fenced in [false, true] {
+            // The sender lives as long as `self`.
+            while self.is_fenced(endpoint) != is_fenced && version.changed().await.is_ok() {}
+        }
     }
 
     pub(crate) fn topic(&self, name: &str) -> Option<TopicShape> {
@@ -180,7 +194,7 @@ impl MetadataCache {
         state.offset = header.metadata_offset;
         let endpoint = |node: &v1::NodeMetadata| {
             let endpoint = HostPort::from_wire(node.endpoint.as_ref()?)?;
-            Some((node.node_id, Node { endpoint, rack: node.rack.clone() }))
+            Some((node.node_id, Node { endpoint, rack: node.rack.clone(), is_fenced: node.fenced }))
         };
         state.nodes = answer.nodes.iter().filter_map(endpoint).collect();
         for name in asked {
@@ -214,7 +228,7 @@ impl MetadataCache {
         let endpoint = HostPort::new(leader.host.clone(), leader.port);
         match state.nodes.get_mut(&node) {
             Some(known) => known.endpoint = endpoint,
-            None => drop(state.nodes.insert(node, Node { endpoint, rack: None })),
+            None => drop(state.nodes.insert(node, Node { endpoint, rack: None, is_fenced: false })),
         }
         drop(state);
         self.version.send_modify(|version| *version += 1);

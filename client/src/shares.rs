@@ -34,6 +34,19 @@ async fn fenced<Q: Clone, A, F: Future<Output = Result<A, Status>>>(
     }
 }
 
+/// Returns the function that makes one [`fenced`] attempt at a call.
+macro_rules! fenced_call {
+    ($method:ident($request:ty)) => {
+        |connection: Connection, request: Request<$request>| {
+            fenced(request, move |mut request, token| {
+                request.get_mut().fencing_token = Some(token);
+                let mut service = connection.shares();
+                async move { service.$method(request).await }
+            })
+        }
+    };
+}
+
 impl Admin {
     /// Lists all share groups, sorted by name.
     ///
@@ -116,14 +129,62 @@ impl Admin {
     }
 
     async fn alter_shares(&self, request: v1::AlterShareGroupRequest) -> Result<(), ClientError> {
-        let call = |connection: Connection, request: Request<v1::AlterShareGroupRequest>| {
-            fenced(request, move |mut request, token| {
-                request.get_mut().fencing_token = Some(token);
-                let mut service = connection.shares();
-                async move { service.alter_share_group(request).await }
-            })
-        };
+        let call = fenced_call!(alter_share_group(v1::AlterShareGroupRequest));
         self.ask("changing the share group", Asked::ToChange, request, call).await.map(drop)
+    }
+
+    /// Changes which records of a topic are a share group's jobs, and returns the topic's filters.
+    /// Creates the group if it does not exist.
+    ///
+    /// The change applies to records written afterwards or, if the topic is new to the group, to all.
+    ///
+    /// # Errors
+    ///
+    /// Fails with `INVALID_REQUEST`, and changes nothing, if a filter is invalid.
+    pub async fn bind_share_group(
+        &self,
+        change: v1::BindShareGroupRequest,
+    ) -> Result<Vec<v1::RecordFilter>, ClientError> {
+        let call = fenced_call!(bind_share_group(v1::BindShareGroupRequest));
+        Ok(self.ask("changing bindings", Asked::ToChange, change, call).await?.filters)
+    }
+
+    /// Sets where a share group's jobs are pushed. Unset fields keep their values, and `None` stops
+    /// pushing.
+    ///
+    /// # Errors
+    ///
+    /// Fails with `INVALID_CONFIG` if the node's `push_allow` does not permit the URL.
+    pub async fn alter_push(&self, group: &str, push: Option<v1::Push>) -> Result<(), ClientError> {
+        let request = v1::AlterPushRequest { group: group.to_owned(), push, fencing_token: None };
+        let call = fenced_call!(alter_push(v1::AlterPushRequest));
+        self.ask("changing the push", Asked::ToChange, request, call).await.map(drop)
+    }
+
+    /// Returns one page of the unfinished jobs that a share group has read in a partition.
+    ///
+    /// # Errors
+    ///
+    /// Fails with an error such as `UNKNOWN_GROUP`.
+    pub async fn list_jobs(
+        &self,
+        request: v1::ListJobsRequest,
+    ) -> Result<v1::ListJobsResponse, ClientError> {
+        let call = async |to: Connection, request| to.shares().list_jobs(request).await;
+        self.ask("listing jobs", Asked::ToTell, request, call).await
+    }
+
+    /// Restores part of a share group's state. The group must have no workers.
+    ///
+    /// # Errors
+    ///
+    /// Fails with an error such as `GROUP_NOT_EMPTY`.
+    pub async fn restore_share_group(
+        &self,
+        request: v1::RestoreShareGroupRequest,
+    ) -> Result<(), ClientError> {
+        let call = fenced_call!(restore_share_group(v1::RestoreShareGroupRequest));
+        self.ask("restoring the share group", Asked::ToChange, request, call).await.map(drop)
     }
 
     /// Cancels jobs in a share group and returns the number cancelled.
@@ -146,14 +207,9 @@ impl Admin {
             partition: one.map(|(partition, _)| partition),
             offset: one.map(|(_, offset)| offset),
             fencing_token: None,
+            request_id: ottla_proto::RequestId::random().0.as_u64_pair().1,
         };
-        let call = |connection: Connection, request: Request<v1::CancelJobsRequest>| {
-            fenced(request, move |mut request, token| {
-                request.get_mut().fencing_token = Some(token);
-                let mut service = connection.shares();
-                async move { service.cancel_jobs(request).await }
-            })
-        };
+        let call = fenced_call!(cancel_jobs(v1::CancelJobsRequest));
         let answer = self.ask("cancelling jobs", Asked::ToChange, request, call).await?;
         Ok(answer.cancelled)
     }
@@ -197,13 +253,7 @@ impl Admin {
     /// Fails with an error such as `UNKNOWN_GROUP` or `GROUP_NOT_EMPTY`.
     pub async fn delete_share_group(&self, group: &str) -> Result<(), ClientError> {
         let request = v1::DeleteShareGroupRequest { group: group.to_owned(), fencing_token: None };
-        let call = |connection: Connection, request: Request<v1::DeleteShareGroupRequest>| {
-            fenced(request, move |mut request, token| {
-                request.get_mut().fencing_token = Some(token);
-                let mut service = connection.shares();
-                async move { service.delete_share_group(request).await }
-            })
-        };
+        let call = fenced_call!(delete_share_group(v1::DeleteShareGroupRequest));
         self.ask("deleting the share group", Asked::ToChange, request, call).await.map(drop)
     }
 }

@@ -8,6 +8,7 @@ use ottla_access::token::Expected;
 use ottla_broker::admin::NodeSettings;
 use ottla_broker::auth::{AuthOptions, CertificateRules, TokenOptions};
 use ottla_coordinator::group::consumer::GroupOptions;
+use ottla_http_api::push;
 use ottla_metadata::records::FeatureLevel;
 use ottla_proto::NodeId;
 use ottla_proto::v1::ConfigSource;
@@ -40,6 +41,7 @@ pub(crate) fn settings(
     config: &NodeConfig,
     voters: BTreeMap<NodeId, (String, u16)>,
     certificates: Certificates,
+    guard: Arc<push::Guard>,
 ) -> NodeSettings {
     let source = |origin| match origin {
         Origin::Default => ConfigSource::Default,
@@ -64,6 +66,7 @@ pub(crate) fn settings(
             }
             warnings
         }),
+        check_push: Box::new(move |settings| push::check(&guard, settings)),
         auto_create_topics: config.auto_create_topics,
         num_partitions: Box::new(move |image| InForce::of(&own, image).num_partitions),
     }

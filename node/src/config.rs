@@ -115,6 +115,11 @@ pub struct NodeConfig {
     pub http_listen: SocketAddr,
     /// The listener whose certificate and authentication it uses.
     pub http_listener: Option<String>,
+    /// Address of the REST API, if it is served.
+    pub rest_listen: Option<SocketAddr>,
+    /// Where jobs may be pushed.
+    #[serde(default)]
+    pub push_allow: Vec<String>,
     /// Users that may read the metrics without an ACL.
     #[serde(default)]
     pub metrics_users: Vec<String>,
@@ -402,6 +407,9 @@ impl NodeConfig {
             );
         }
         self.check_listeners()?;
+        if let Err(message) = ottla_http_api::push::Guard::new(&self.push_allow) {
+            return invalid("push_allow", message);
+        }
         if let Some(host) = self.console_hosts.iter().find(|host| host.contains('/')) {
             return invalid("console_hosts", format!("expected HOST or HOST:PORT, not `{host}`"));
         }

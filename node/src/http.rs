@@ -105,6 +105,18 @@ pub(crate) async fn serve(
     axum::serve(Served(listener), router).with_graceful_shutdown(stop.cancelled_owned()).await
 }
 
+/// Serves the REST API until `stop`. Its long polls must not use up the connections for probes.
+pub(crate) async fn serve_rest(
+    listener: LimitedListener,
+    api: axum::Router,
+    stop: CancellationToken,
+) -> std::io::Result<()> {
+    let router = api
+        .layer(middleware::map_request(add_session))
+        .into_make_service_with_connect_info::<HttpSession>();
+    axum::serve(Served(listener), router).with_graceful_shutdown(stop.cancelled_owned()).await
+}
+
 /// The connection of a request.
 #[derive(Clone)]
 struct HttpSession(Arc<Session>);

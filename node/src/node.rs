@@ -13,6 +13,7 @@ use ottla_commitlog::vfs::{RealVfs, Vfs};
 use ottla_coordinator::transaction::TransactionOptions;
 use ottla_grpc_api::GrpcPeers;
 use ottla_host::{Network, Tcp};
+use ottla_http_api::push::{Egress, Guard};
 use ottla_metadata::records::FeatureLevels;
 use ottla_metadata::{Databases, LogLimits, Metadata, MetadataOptions, SledDatabases, Timings};
 use ottla_proto::{IncarnationId, NodeId};
@@ -64,6 +65,7 @@ pub(crate) struct Node {
     pub(crate) in_force: InForce,
     pub(crate) certificates: Certificates,
     pub(crate) ports: Ports,
+    pub(crate) egress: Egress,
 }
 
 impl Node {
@@ -137,6 +139,7 @@ impl Node {
             limits: in_force.limits,
         });
         let peers = Arc::new(GrpcPeers::new(network));
+        let guard = Arc::new(Guard::new(&config.push_allow).map_err(anyhow::Error::msg)?);
         let max_timeout_ms = config.transaction_max_timeout_ms;
         let runtime = Arc::new(BrokerRuntime::start(BrokerOptions {
             cluster_id: config.cluster_id.clone(),
@@ -144,15 +147,23 @@ impl Node {
             metadata: metadata.clone(),
             replicas: replicas.clone(),
             peers: peers.clone(),
-            external_network,
+            external_network: Arc::clone(&external_network),
             quotas: Arc::clone(&quotas),
             tracer,
             auth: broker::auth(&config)?,
-            settings: broker::settings(&config, voters(&config)?, certificates.clone()),
+            settings: broker::settings(
+                &config,
+                voters(&config)?,
+                certificates.clone(),
+                Arc::clone(&guard),
+            ),
             groups: broker::group_options(&config),
             transactions: TransactionOptions { max_timeout_ms, ..TransactionOptions::default() },
             max_lag_partitions: config.max_lag_partitions as usize,
         }));
+        let broker = Arc::clone(&runtime.broker);
+        let egress =
+            Egress { broker, network: external_network, guard, own_ports: ports.numbers() };
         Ok(Self {
             config,
             data_dirs,
@@ -167,6 +178,7 @@ impl Node {
             in_force,
             certificates,
             ports,
+            egress,
         })
     }
 }

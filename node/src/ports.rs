@@ -17,6 +17,7 @@ pub(crate) struct Ports {
     pub(crate) grpc: Vec<Port>,
     pub(crate) kafka: Vec<Port>,
     pub(crate) http: Port,
+    pub(crate) rest: Option<Port>,
 }
 
 /// The certificates of each listener that has TLS.
@@ -95,9 +96,24 @@ impl Ports {
         if policy.nodes == NodeAuth::Network {
             policy.nodes = NodeAuth::Never;
         }
+        let mut rest = None;
+        if let Some(address) = config.rest_listen {
+            let bound = bind(network, address, "REST", "rest_listen").await?;
+            rest = Some(secure(
+                bound,
+                policy.clone(),
+                Protocol::Http,
+                plain(&config.listener_of_http()),
+            ));
+        }
         let plain = if config.http_tls == HttpTls::Allow { Plain::Allowed } else { Plain::Refused };
         let http = bind(network, config.http_listen, "HTTP", "http_listen").await?;
-        Ok(Self { grpc, kafka, http: secure(http, policy, Protocol::Http, plain) })
+        Ok(Self { grpc, kafka, http: secure(http, policy, Protocol::Http, plain), rest })
+    }
+
+    pub(crate) fn numbers(&self) -> Vec<u16> {
+        let all = self.grpc.iter().chain(&self.kafka).chain(&self.rest).chain([&self.http]);
+        all.map(|(listener, _)| listener.local_addr().port()).collect()
     }
 }
 

@@ -189,6 +189,18 @@ impl Node {
                 clients.clone(),
             ));
         }
+        if let Some(port) = self.ports.rest {
+            info!(address = %port.0.local_addr(), "node serves the REST API");
+            let requires_certificate = self.config.console_requires_certificate();
+            let api = ottla_http_api::rest::router(
+                Arc::clone(broker),
+                requires_certificate,
+                stop.clone(),
+            );
+            tokio::spawn(http::serve_rest(limited(port), api, clients.clone()));
+        }
+        // Detached, so that it settles its jobs while the node hands its partitions over.
+        tokio::spawn(ottla_http_api::push::run(self.egress, clients.clone()));
         let followers = Followers {
             replicas: self.replicas.clone(),
             shared: self.shared.clone(),

@@ -3,6 +3,12 @@
 /// Nobody gets the job before this time, in milliseconds since the Unix epoch.
 pub const DELIVER_AT: &str = "ottla-deliver-at";
 
+/// The job becomes a dead letter at this time, in milliseconds since the Unix epoch.
+pub const EXPIRES_AT: &str = "ottla-expires-at";
+
+/// The text that filters route on, instead of the record's key.
+pub const ROUTING_KEY: &str = "ottla-routing-key";
+
 /// 0, as without it, to 9. Jobs with a higher one go first, if the share group has priorities.
 pub const PRIORITY: &str = "ottla-priority";
 

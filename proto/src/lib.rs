@@ -31,6 +31,40 @@ pub use topics::{AUDIT_TOPIC, GROUPS_TOPIC, SHARES_TOPIC, TRANSACTIONS_TOPIC, is
 pub mod v1 {
     include!("generated/ottla.v1.rs");
 
+    impl SharedJob {
+        /// A settlement of this job's lease.
+        #[must_use]
+        pub fn settlement(&self, verdict: Verdict) -> Settlement {
+            Settlement {
+                topic: self.topic.clone(),
+                partition: self.partition,
+                offset: self.record.as_ref().map_or(0, |record| record.offset),
+                deliveries: self.deliveries,
+                lease_id: self.lease_id,
+                verdict: verdict.into(),
+                ..Default::default()
+            }
+        }
+    }
+
+    impl RestoreShareGroupRequest {
+        /// The topics that the request refers to.
+        pub fn topics(&self) -> impl Iterator<Item = &String> {
+            let bound = self.bindings.iter().map(|bindings| &bindings.topic);
+            bound.chain(self.jobs.as_ref().map(|_| &self.topic))
+        }
+    }
+
+    /// Omits the secrets, and the URL because it may contain a token.
+    impl std::fmt::Debug for Push {
+        fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+            let url = self.url.as_deref().map(crate::url_origin);
+            let mut push = f.debug_struct("Push");
+            push.field("origin", &url).field("secrets", &self.secrets.len());
+            push.field("paused", &self.paused).finish_non_exhaustive()
+        }
+    }
+
     /// Omits the credentials.
     impl std::fmt::Debug for MirrorSource {
         fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
@@ -90,6 +124,14 @@ macro_rules! service_client {
     ($client:ident, $channel:expr) => {
         $client::new($channel).max_decoding_message_size($crate::MAX_GRPC_MESSAGE_BYTES)
     };
+}
+
+/// Returns the scheme, host and port of a URL.
+#[must_use]
+pub fn url_origin(url: &str) -> String {
+    let (scheme, rest) = url.split_once("://").unwrap_or_default();
+    let authority = rest.split(['/', '?', '#']).next().unwrap_or_default();
+    format!("{scheme}://{}", authority.rsplit('@').next().unwrap_or_default())
 }
 
 /// Request header with the client id, by which quotas apply: at most [`MAX_CLIENT_ID_BYTES`]

@@ -4,7 +4,22 @@
 //! and when the coordinator's release predates that call.
 
 use crate::v1;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
+
+/// The longest topic name that leaves space for the suffix of its dead-letter topic.
+const MAX_STEM_BYTES: usize = 244;
+
+/// The default dead-letter topic of a topic.
+#[must_use]
+pub fn dead_letter_topic(topic: &str) -> String {
+    format!("{}-dead", &topic[..topic.floor_char_boundary(MAX_STEM_BYTES)])
+}
+
+/// A producer id for dead letters or redriven jobs, far above those that the controller assigns.
+#[must_use]
+pub fn producer_id(random: u64) -> i64 {
+    (random >> 2 | 1 << 62).cast_signed()
+}
 
 /// The consumer group that stores a queue's [`Progress`].
 #[must_use]
@@ -23,19 +38,19 @@ pub fn check_filter(filter: &str) -> Result<(), &'static str> {
     Ok(())
 }
 
-/// The topic that a letter in `dead_letter_topic` returns to, given the `origin` in its headers.
-/// `None` if that is not one of the queue's topics.
+/// The topic that a letter in `letter_topic` returns to, given the `origin` in its headers. `None`
+/// if that is not one of the queue's topics.
 #[must_use]
 pub fn destination<'a>(
     queue: &'a v1::DescribeShareGroupResponse,
-    dead_letter_topic: &str,
+    letter_topic: &str,
     origin: &str,
 ) -> Option<&'a str> {
-    let own = |name: &str| queue.partitions.iter().map(|one| &*one.topic).find(|own| *own == name);
+    let own = || queue.partitions.iter().map(|one| &*one.topic);
     // Headers can be forged, so the name of a default dead-letter topic takes precedence.
     let is_default = queue.options.as_ref().is_none_or(|set| set.dead_letter_topic.is_none());
-    let source = dead_letter_topic.strip_suffix("-dead").filter(|_| is_default);
-    source.and_then(own).or_else(|| own(origin))
+    let sources = own().filter(|own| is_default && dead_letter_topic(own) == letter_topic);
+    sources.max_by_key(|source| *source == origin).or_else(|| own().find(|own| *own == origin))
 }
 
 /// The original timestamp of a replayed record, if at least half of its topic's retention time
@@ -53,6 +68,32 @@ pub struct Progress {
     offset: u64,
     /// Beyond `offset`: for each cause filter, the offset before which its matches were replayed.
     by_filter: BTreeMap<String, u64>,
+    /// Letters that their topic rejected. They count as replayed, and are retried separately.
+    pub skipped: BTreeSet<u64>,
+    /// The letter that may or may not have been written.
+    pub in_flight: Option<InFlight>,
+}
+
+/// A letter's write. Repeating it with the same producer id and epoch creates no duplicate.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct InFlight {
+    pub producer_id: i64,
+    pub producer_epoch: i16,
+    pub offset: u64,
+    /// The cause filter that selected it.
+    pub filter: String,
+}
+
+impl InFlight {
+    fn parse(line: &str) -> Option<Self> {
+        let mut fields = line.strip_prefix("sending ")?.splitn(4, ' ');
+        Some(Self {
+            producer_id: fields.next()?.parse().ok()?,
+            producer_epoch: fields.next()?.parse().ok()?,
+            offset: fields.next()?.parse().ok()?,
+            filter: fields.next()?.to_owned(),
+        })
+    }
 }
 
 impl Progress {
@@ -63,7 +104,14 @@ impl Progress {
             let (offset, filter) = line.split_once(' ')?;
             Some((filter.to_owned(), offset.parse().ok()?))
         };
-        Self { offset, by_filter: metadata.split('\n').filter_map(line).collect() }
+        let lines = || metadata.split('\n');
+        let skipped = |line: &str| line.strip_prefix("skipped ")?.parse().ok();
+        Self {
+            offset,
+            by_filter: lines().filter_map(line).collect(),
+            skipped: lines().filter_map(skipped).collect(),
+            in_flight: lines().find_map(InFlight::parse),
+        }
     }
 
     /// The offset to commit: every letter before it has been handled.
@@ -72,10 +120,29 @@ impl Progress {
         self.offset
     }
 
-    /// The metadata to commit: a line `OFFSET FILTER` for each filter.
+    /// The metadata to commit: a line `OFFSET FILTER` for each filter. Earlier releases ignore the
+    /// lines that start with a word.
     #[must_use]
     pub fn metadata(&self) -> String {
-        self.by_filter.iter().map(|(filter, offset)| format!("{offset} {filter}\n")).collect()
+        let filters = self.by_filter.iter().map(|(filter, offset)| format!("{offset} {filter}\n"));
+        let skipped = self.skipped.iter().map(|offset| format!("skipped {offset}\n"));
+        let in_flight = self.in_flight.iter().map(|letter| {
+            let InFlight { producer_id, producer_epoch, offset, filter } = letter;
+            format!("sending {producer_id} {producer_epoch} {offset} {filter}\n")
+        });
+        filters.chain(skipped).chain(in_flight).collect()
+    }
+
+    /// Translates the offsets for a restored topic. Its producers are not restored, so the letter in
+    /// flight is sent again.
+    #[must_use]
+    pub fn map_offsets(&self, mut map: impl FnMut(u64) -> u64) -> Self {
+        Self {
+            offset: map(self.offset),
+            by_filter: self.by_filter.iter().map(|(text, at)| (text.clone(), map(*at))).collect(),
+            skipped: self.skipped.iter().copied().map(map).collect(),
+            in_flight: None,
+        }
     }
 
     /// The offset at which a replay with this filter resumes.
@@ -114,6 +181,20 @@ mod tests {
         assert!(!progress.is_pending("disk", 9, "spam"));
         progress.advance("", 5);
         assert_eq!((progress.offset(), &*progress.metadata()), (5, "9 disk full\n"));
+    }
+
+    #[test]
+    fn skipped_and_in_flight_letters_are_stored() {
+        let text = "9 disk full\nskipped 2\nsending 77 3 9 disk full\n";
+        let progress = Progress::parse(3, text);
+        assert_eq!(progress.in_flight.as_ref().map(|it| &*it.filter), Some("disk full"));
+        assert_eq!(progress.metadata(), text);
+        assert_eq!(progress.map_offsets(|at| at - 1).metadata(), "8 disk full\nskipped 1\n");
+    }
+
+    #[test]
+    fn the_longest_topic_name_has_a_dead_letter_topic() {
+        assert_eq!(dead_letter_topic(&"x".repeat(249)).len(), 249);
     }
 
     #[test]

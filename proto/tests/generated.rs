@@ -48,7 +48,11 @@ fn generate(out: &Path) -> Result<(), Error> {
         // Released with these traits, which prost omits once a message has a list of messages.
         .type_attribute(".ottla.v1.ClusterNode", "#[derive(Eq, Hash)]")
         // They carry credentials. `lib.rs` implements `Debug` for the first without them.
-        .skip_debug([".ottla.v1.MirrorSource", ".ottla.internal.v1.AdministerRequest"])
+        .skip_debug([
+            ".ottla.v1.MirrorSource",
+            ".ottla.v1.Push",
+            ".ottla.internal.v1.AdministerRequest",
+        ])
         .out_dir(out)
         .compile_fds(descriptors)?;
     Ok(())

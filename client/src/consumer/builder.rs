@@ -3,6 +3,7 @@
 use super::options::ConsumerOptions;
 use super::types::{IsolationLevel, OffsetReset, Subscription, TopicPartition};
 use crate::{Client, StartPosition};
+use ottla_proto::v1;
 use std::time::Duration;
 
 /// A builder for a [`Consumer`](crate::Consumer).
@@ -11,6 +12,7 @@ pub struct ConsumerBuilder {
     pub(super) client: Client,
     pub(super) options: ConsumerOptions,
     pub(super) group: Option<String>,
+    pub(super) filter: Option<v1::RecordFilter>,
     pub(super) subscription: Option<Subscription>,
     pub(super) assigned: Vec<(TopicPartition, Option<StartPosition>)>,
     /// The clock of the member's lease.
@@ -24,6 +26,7 @@ impl ConsumerBuilder {
             client: client.clone(),
             options: ConsumerOptions { client_id, ..ConsumerOptions::default() },
             group: None,
+            filter: None,
             subscription: None,
             assigned: Vec::new(),
             clock: ottla_host::boottime,
@@ -76,6 +79,13 @@ impl ConsumerBuilder {
     /// Sets the isolation level for transactional records. Defaults to `ReadUncommitted`.
     pub fn isolation(mut self, isolation: IsolationLevel) -> Self {
         self.options.isolation = isolation;
+        self
+    }
+
+    /// Makes the nodes send only the records that match. The others count as processed, so the
+    /// committed offset advances even if nothing matches.
+    pub fn filter(mut self, filter: v1::RecordFilter) -> Self {
+        self.filter = Some(filter);
         self
     }
 

@@ -62,7 +62,7 @@ impl ConsumerBuilder {
     /// Returns `Invalid` if the configuration is invalid. With manually assigned partitions, also
     /// fails with `NoOffset`, or if the coordinator is unreachable.
     pub async fn build(self) -> Result<Consumer, ConsumerError> {
-        let Self { client, options, group, subscription, assigned, clock } = self;
+        let Self { client, options, group, subscription, assigned, clock, filter } = self;
         options.check()?;
         let is_member = subscription.is_some();
         if is_member && group.is_none() {
@@ -81,6 +81,7 @@ impl ConsumerBuilder {
             client: client.clone(),
             window: watch::Sender::new(options.window(1)),
             options,
+            filter,
             group: group.clone(),
             shelf: Mutex::default(),
             news: Notify::new(),

@@ -42,6 +42,7 @@ pub(super) struct Shared {
     pub(super) client: Client,
     pub(super) options: ConsumerOptions,
     pub(super) group: Option<Arc<str>>,
+    pub(super) filter: Option<v1::RecordFilter>,
     pub(super) shelf: Mutex<Shelf>,
     /// Notified when the application may get something new.
     pub(super) news: Notify,

@@ -288,8 +288,7 @@ pub async fn replay_dead_letters_to(
 /// the number sent.
 ///
 /// Only dead letters whose cause contains `cause` are sent; an empty string matches all. The others
-/// can be redriven by a later call. Each is sent once, except that a failover or an interrupted
-/// call can duplicate the one in flight.
+/// can be redriven by a later call. Each is sent once, even by concurrent or interrupted calls.
 ///
 /// Dead letters are sent only to the queue's own topics. Any that originate from another topic are
 /// skipped with a warning.
@@ -308,6 +307,35 @@ pub async fn redrive(
     topic: &str,
     cause: &str,
 ) -> Result<u64, ProcessingError> {
+    let report = redrive_with_report(client, producer, queue, topic, cause).await?;
+    for error in &report.skipped {
+        tracing::warn!(topic, error, "skipped a dead letter");
+    }
+    Ok(report.sent)
+}
+
+/// The result of [`redrive_with_report`].
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct RedriveReport {
+    /// The number of dead letters sent.
+    pub sent: u64,
+    /// An error message for each dead letter that its topic rejected. The next redrive retries them.
+    pub skipped: Vec<String>,
+}
+
+/// Like [`redrive`], but returns the errors of skipped dead letters instead of logging them.
+///
+/// # Errors
+///
+/// Fails like [`redrive`].
+pub async fn redrive_with_report(
+    client: &Client,
+    producer: &Producer,
+    queue: &str,
+    topic: &str,
+    cause: &str,
+) -> Result<RedriveReport, ProcessingError> {
     check_filter(cause).map_err(|why| ClientError::InvalidArgument(why.to_owned()))?;
     let mut request = v1::RedriveDeadLettersRequest {
         group: queue.to_owned(),
@@ -315,16 +343,17 @@ pub async fn redrive(
         cause: cause.to_owned(),
         cursor: None,
     };
-    let mut sent = 0;
+    let mut report = RedriveReport::default();
     loop {
         let response = match client.admin().redrive_dead_letters(&request).await {
             Err(error) if error.is(ErrorReason::FeatureLevelTooLow) => break,
             response => response?,
         };
-        sent += response.sent;
+        report.sent += response.sent;
+        report.skipped.extend(response.skipped);
         request.cursor = response.cursor;
         if request.cursor.is_none() {
-            return Ok(sent);
+            return Ok(report);
         }
     }
     let described = client.admin().describe_share_group(queue).await?;
@@ -336,7 +365,8 @@ pub async fn redrive(
         }
         to.map(str::to_owned)
     };
-    Ok(sent + replay(client, producer, &progress_group(queue), topic, cause, route).await?)
+    report.sent += replay(client, producer, &progress_group(queue), topic, cause, route).await?;
+    Ok(report)
 }
 
 /// `route` returns a letter's destination. Letters without one are skipped permanently, those of

@@ -52,7 +52,8 @@ pub(super) fn now_ms() -> u64 {
 mod tests;
 
 pub use dead_letters::{
-    Failure, FailureTopics, redrive, replay_dead_letters, replay_dead_letters_to, replayed_for,
+    Failure, FailureTopics, RedriveReport, redrive, redrive_with_report, replay_dead_letters,
+    replay_dead_letters_to, replayed_for,
 };
 pub use exactly_once::exactly_once;
 pub use parallel::Parallel;

@@ -4,7 +4,7 @@ use crate::{ClientError, RecordHeader};
 use bytes::Bytes;
 use futures::FutureExt;
 use futures::future::Shared;
-use ottla_proto::headers::{DELIVER_AT, JOB_ID, PRIORITY};
+use ottla_proto::headers::{DELIVER_AT, EXPIRES_AT, JOB_ID, PRIORITY, ROUTING_KEY};
 use ottla_proto::v1;
 use serde::Serialize;
 use std::pin::Pin;
@@ -78,6 +78,21 @@ impl ProducerRecord {
     #[must_use]
     pub fn deliver_after(self, delay: Duration) -> Self {
         self.deliver_at(SystemTime::now() + delay)
+    }
+
+    /// Makes the job a dead letter if no worker has it when `ttl` from now has passed.
+    #[must_use]
+    pub fn expires_after(self, ttl: Duration) -> Self {
+        self.with_header(
+            EXPIRES_AT,
+            ottla_host::unix_time().saturating_add(ttl).as_millis().to_string(),
+        )
+    }
+
+    /// Sets the text that filters route on. Defaults to the record's key.
+    #[must_use]
+    pub fn routing_key(self, key: impl Into<Bytes>) -> Self {
+        self.with_header(ROUTING_KEY, key.into())
     }
 
     /// Sets the job's priority, from 0 (the default) to 9. If the share group has priorities

@@ -36,12 +36,17 @@ impl Job {
     pub(super) fn new(key: Key, record: Record, asks: Asks) -> Self {
         let partition = TopicPartition::new(&*key.topic, key.partition);
         let deliveries = key.deliveries;
-        let lease = Arc::new(Lease { key, asks, is_settled: AtomicBool::new(false) });
+        let lease =
+            Arc::new(Lease { key, asks, is_settled: false.into(), is_started: false.into() });
         Self { partition, deliveries, record, lease }
     }
 
     pub(super) fn lease(&self) -> Arc<Lease> {
         Arc::clone(&self.lease)
+    }
+
+    pub(super) fn mark_started(&self) {
+        self.lease.is_started.store(true, Relaxed);
     }
 
     /// Marks the job as done, and waits until the acknowledgement is durable.
@@ -75,6 +80,17 @@ impl Job {
         self.lease.settle(Verdict::Release, Some(pause_ms), "").within().await
     }
 
+    /// Returns the job for redelivery after the given delay, without counting this delivery. Use it
+    /// for rate limits and other reasons that are not the job's fault.
+    ///
+    /// # Errors
+    ///
+    /// Fails like [`accept`](Self::accept).
+    pub async fn postpone(&self, delay: Duration) -> Result<(), ClientError> {
+        let pause_ms = u64::try_from(delay.as_millis()).unwrap_or(u64::MAX);
+        self.lease.settle(Verdict::Return, Some(pause_ms), "").within().await
+    }
+
     /// Rejects the job permanently. It becomes a dead letter with the given cause.
     ///
     /// # Errors
@@ -90,6 +106,8 @@ pub(super) struct Lease {
     key: Key,
     asks: Asks,
     is_settled: AtomicBool,
+    /// Whether the application has received the job.
+    is_started: AtomicBool,
 }
 
 /// What the coordinator says. Dropped, it is not waited for.
@@ -128,6 +146,7 @@ impl Lease {
 
 impl Drop for Lease {
     fn drop(&mut self) {
-        drop(self.settle(Verdict::Release, Some(0), ""));
+        let verdict = if *self.is_started.get_mut() { Verdict::Release } else { Verdict::Return };
+        drop(self.settle(verdict, Some(0), ""));
     }
 }

@@ -12,7 +12,7 @@ use crate::{Client, ClientError, HostPort, Record, RecordHeader};
 use ottla_proto::{ApiError, v1};
 use std::collections::{HashMap, HashSet};
 use std::time::Duration;
-use tokio::sync::{mpsc, oneshot};
+use tokio::sync::{mpsc, oneshot, watch};
 use tokio::time::{Instant, Interval, MissedTickBehavior, interval, sleep, timeout};
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::Streaming;
@@ -38,8 +38,8 @@ struct Unanswered {
 
 pub(super) struct Link {
     client: Client,
-    group: String,
-    topics: Vec<String>,
+    start: v1::WorkStart,
+    pub(super) has_connected: watch::Sender<bool>,
     at_once: usize,
     /// The node that decides, as another one has said.
     coordinator: Option<HostPort>,
@@ -77,12 +77,12 @@ impl Open {
 }
 
 impl Link {
-    pub(super) fn new(client: Client, group: &str, topics: &[String], at_once: usize) -> Self {
+    pub(super) fn new(client: Client, start: v1::WorkStart, at_once: usize) -> Self {
         let (asker, asks) = mpsc::unbounded_channel();
         Self {
             client,
-            group: group.to_owned(),
-            topics: topics.to_vec(),
+            start,
+            has_connected: watch::Sender::new(false),
             at_once,
             coordinator: None,
             lease: LAST_WORDS,
@@ -118,7 +118,7 @@ impl Link {
                 let _ = jobs.send(Err(error)).await;
                 return;
             }
-            tracing::debug!(group = self.group, %error, "reopening the job stream");
+            tracing::debug!(group = self.start.group, %error, "reopening the job stream");
             if jobs.is_closed() && closed_at.get_or_insert_with(Instant::now).elapsed() > LAST_WORDS
             {
                 return;
@@ -135,11 +135,14 @@ impl Link {
             return Ok(stream);
         }
         let mut last = None;
-        for endpoint in self.client.endpoints() {
+        let mut endpoints = self.client.endpoints();
+        endpoints.sort_by_key(|endpoint| self.client.metadata().is_fenced(endpoint));
+        for endpoint in endpoints {
             match self.open_at(&endpoint).await {
                 Ok((stream, elsewhere)) => {
-                    if let Some(coordinator) = elsewhere.filter(|other| *other != endpoint)
-                        && let Ok((better, _)) = self.open_at(&coordinator).await
+                    if let Some(coordinator) = elsewhere.filter(|other| {
+                        *other != endpoint && !self.client.metadata().is_fenced(other)
+                    }) && let Ok((better, _)) = self.open_at(&coordinator).await
                     {
                         return Ok(better);
                     }
@@ -178,8 +181,7 @@ impl Link {
         let endpoint = connection.endpoint().clone();
         let failed = |status: tonic::Status| ClientError::from_status(&status, &endpoint);
         let (requests, outgoing) = mpsc::channel(2 * self.at_once + MORE_REQUESTS);
-        let start = v1::WorkStart { group: self.group.clone(), topics: self.topics.clone() };
-        let first = v1::WorkRequest { start: Some(start), ..Default::default() };
+        let first = v1::WorkRequest { start: Some(self.start.clone()), ..Default::default() };
         // There is room.
         let _ = requests.try_send(first);
         let answers = connection.shares().work(ReceiverStream::new(outgoing)).await;
@@ -187,6 +189,9 @@ impl Link {
         let hello = answers.message().await.map_err(failed)?;
         let hello = hello.ok_or_else(|| lost(&endpoint, "closed by the node"))?;
         self.lease = Duration::from_millis(hello.lease_ms.max(1).into());
+        // Any watched topic makes the client learn of fenced nodes.
+        hello.topics.iter().take(1).for_each(|topic| self.client.follow(topic));
+        self.has_connected.send_replace(true);
         let coordinator = hello.coordinator.as_ref().and_then(HostPort::from_wire);
         Ok((Open { requests, answers, endpoint }, coordinator))
     }
@@ -206,6 +211,8 @@ impl Link {
         }
         let mut extending = self.extensions();
         let mut asked = Vec::new();
+        let (client, endpoint) = (self.client.clone(), stream.endpoint.clone());
+        let mut fenced = std::pin::pin!(client.metadata().until_fenced(&endpoint));
         loop {
             if jobs.is_closed() && self.held.is_empty() && self.unanswered.is_empty() {
                 return Ended::ForGood;
@@ -238,6 +245,8 @@ impl Link {
                         return full(&stream);
                     }
                 }
+                // A frozen node is fenced sooner than its connection times out.
+                () = &mut fenced => return Ended::Broken(lost(&endpoint, "it is unresponsive")),
                 () = jobs.closed(), if !jobs.is_closed() => {}
             }
         }

@@ -16,12 +16,15 @@ use crate::queue::link::Link;
 use crate::{Client, ClientError};
 use futures::FutureExt as _;
 use futures::stream::{FuturesUnordered, StreamExt as _};
-use ottla_proto::v1::ErrorReason;
+use ottla_proto::RequestId;
+use ottla_proto::v1::{self, ErrorReason};
 use std::fmt::Display;
-use tokio::sync::mpsc;
+use tokio::sync::{mpsc, watch};
 
 /// Jobs that one worker has at the same time, unless it says otherwise.
 const AT_ONCE: usize = 10;
+
+const CLOSE_TIMEOUT: std::time::Duration = std::time::Duration::from_secs(5);
 
 /// A worker that processes a topic's records as jobs. Created by [`Client::work_queue`].
 ///
@@ -33,8 +36,7 @@ const AT_ONCE: usize = 10;
 #[derive(Clone, Debug)]
 pub struct WorkQueue {
     client: Client,
-    group: String,
-    topics: Vec<String>,
+    start: v1::WorkStart,
     at_once: usize,
 }
 
@@ -56,8 +58,35 @@ impl Client {
     #[must_use]
     pub fn work_queue(&self, topic: impl Into<String>) -> WorkQueue {
         let topic = topic.into();
-        let (client, group) = (self.clone(), topic.clone());
-        WorkQueue { client, group, topics: vec![topic], at_once: AT_ONCE }
+        self.queue(topic.clone()).and_topic(topic)
+    }
+
+    /// Creates a worker for an existing queue. It takes jobs from whichever topics the queue has,
+    /// including those bound later. A queue without topics uses the topic with its name.
+    #[must_use]
+    pub fn queue(&self, name: impl Into<String>) -> WorkQueue {
+        let start = v1::WorkStart { group: name.into(), ..Default::default() };
+        WorkQueue { client: self.clone(), start, at_once: AT_ONCE }
+    }
+
+    /// Creates a worker with its own temporary queue, which receives the topic's new records that
+    /// match any of the filters, or all if there are none.
+    ///
+    /// The queue is created when the worker connects (see [`Jobs::connected`]), keeps no dead
+    /// letters, and is deleted a minute after the worker stops.
+    #[must_use]
+    pub fn temporary_queue(
+        &self,
+        topic: impl Into<String>,
+        filters: Vec<v1::RecordFilter>,
+    ) -> WorkQueue {
+        let mut queue = self.queue(format!("temporary-{}", RequestId::random().0.simple()));
+        queue.start.temporary.push(v1::TopicBindings {
+            topic: topic.into(),
+            filters,
+            earlier: Vec::new(),
+        });
+        queue
     }
 }
 
@@ -66,14 +95,14 @@ impl WorkQueue {
     /// distributes the jobs among its workers.
     #[must_use]
     pub fn group(mut self, name: impl Into<String>) -> Self {
-        self.group = name.into();
+        self.start.group = name.into();
         self
     }
 
     /// Adds another topic to take jobs from.
     #[must_use]
     pub fn and_topic(mut self, name: impl Into<String>) -> Self {
-        self.topics.push(name.into());
+        self.start.topics.push(name.into());
         self
     }
 
@@ -88,9 +117,10 @@ impl WorkQueue {
     #[must_use]
     pub fn open(&self) -> Jobs {
         let (sender, jobs) = mpsc::channel(self.at_once);
-        let link = Link::new(self.client.clone(), &self.group, &self.topics, self.at_once);
+        let link = Link::new(self.client.clone(), self.start.clone(), self.at_once);
+        let has_connected = link.has_connected.subscribe();
         tokio::spawn(link.run(sender));
-        Jobs(jobs)
+        Jobs { jobs, has_connected }
     }
 
     /// Runs `handle` on each job, processing several jobs concurrently.
@@ -147,7 +177,10 @@ impl WorkQueue {
 /// # }
 /// ```
 #[derive(Debug)]
-pub struct Jobs(mpsc::Receiver<Result<Job, ClientError>>);
+pub struct Jobs {
+    jobs: mpsc::Receiver<Result<Job, ClientError>>,
+    has_connected: watch::Receiver<bool>,
+}
 
 impl Jobs {
     /// Waits for the next job. A job that is dropped without being acknowledged is released for
@@ -157,7 +190,28 @@ impl Jobs {
     ///
     /// Fails with a non-retriable error such as `ACCESS_DENIED`. Later calls return `None`.
     pub async fn next(&mut self) -> Result<Option<Job>, ClientError> {
-        self.0.recv().await.transpose()
+        Ok(self.jobs.recv().await.transpose()?.inspect(Job::mark_started))
+    }
+
+    /// Waits until the worker has joined its queue for the first time.
+    ///
+    /// # Errors
+    ///
+    /// Fails like [`next`](Self::next).
+    pub async fn connected(&mut self) -> Result<(), ClientError> {
+        if self.has_connected.wait_for(|has| *has).await.is_ok() {
+            return Ok(());
+        }
+        self.next().await.and(Err(ClientError::Closed))
+    }
+
+    /// Returns the jobs that `next` has not returned yet, and waits a few seconds for pending
+    /// settlements. Call it before the process exits, so that no job has to wait for its lease.
+    pub async fn close(self) {
+        let Self { jobs, mut has_connected } = self;
+        drop(jobs);
+        // Fails when the link has stopped.
+        let _ = tokio::time::timeout(CLOSE_TIMEOUT, has_connected.wait_for(|_| false)).await;
     }
 }
 

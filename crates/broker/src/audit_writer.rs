@@ -48,5 +48,13 @@ async fn write(partitions: &Partitions, records: v1::RecordSet) -> Result<(), Ap
         ..Default::default()
     };
     let image = internal_topics::ensure_with(&partitions.metadata, AUDIT_TOPIC, topic, deadline);
-    partitions.write(&*image.await?, AUDIT_TOPIC, 0, records, deadline).await
+    partitions
+        .write(
+            &*image.await?,
+            AUDIT_TOPIC,
+            0,
+            v1::produce_request::Payload::Records(records),
+            deadline,
+        )
+        .await
 }

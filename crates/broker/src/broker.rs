@@ -113,6 +113,13 @@ impl Broker {
         })
     }
 
+    /// Describes this node's coordinators that repeatedly fail to load or write their state.
+    pub fn stuck_coordinators(&self) -> Vec<String> {
+        let (shares, transactions) =
+            (&self.shares.router.coordinator, &self.transactions.router.coordinator);
+        [self.groups.stuck(), transactions.stuck(), shares.stuck()].concat()
+    }
+
     /// This node's image if `local`, and otherwise one with every change committed so far.
     pub(crate) async fn image(
         &self,

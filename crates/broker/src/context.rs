@@ -6,6 +6,7 @@ use crate::connection::Connection;
 use crate::quotas::{Quota, QuotaAccount, Throttle};
 use ottla_access::{Operation, Resource, Rights};
 use ottla_metadata::records::{Addresses, DEFAULT_LISTENER};
+use ottla_proto::internal::v1::ShareUser;
 use ottla_proto::{ApiError, Leader, v1};
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -43,6 +44,11 @@ impl RequestContext {
     pub(crate) fn acl_user(&self) -> Option<String> {
         let is_exempt = self.authorizer.is_disabled() || self.principal.is_node();
         (!is_exempt).then(|| self.principal.name().to_owned())
+    }
+
+    /// The caller, to be stored with a setting that nodes act on later.
+    pub(crate) fn share_user(&self) -> ShareUser {
+        ShareUser { name: self.principal.name().to_owned(), host: self.host() }
     }
 
     /// A node's addresses on the listener that the client came through.

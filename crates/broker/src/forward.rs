@@ -7,7 +7,7 @@ use ottla_coordinator::{Coordinator, Request};
 use ottla_metadata::Metadata;
 use ottla_metadata::image::Image;
 use ottla_proto::v1::ErrorReason as R;
-use ottla_proto::{ApiError, Leader};
+use ottla_proto::{ApiError, Leader, PartitionId};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
@@ -27,7 +27,7 @@ type PeerCall<Q, A> = fn(&dyn Peers, &Leader, Q, Duration) -> PeerResponse<A>;
 
 /// A coordinator that other nodes call.
 pub(crate) trait Remote: Coordinator {
-    /// How long a replaced coordinator may still take to respond.
+    /// How long a replaced coordinator may still take to respond. A fenced one gets a fifth.
     const HANDOVER: Duration;
     const SEND: PeerCall<Self::WireRequest, Self::WireResponse>;
 }
@@ -46,6 +46,12 @@ impl Remote for ShareCoordinator {
         |peers, node, request, timeout| {
             peers.share(node, request, timeout + Duration::from_secs(5))
         };
+}
+
+/// Whether a partition has been taken from a leader.
+pub(crate) fn leader_changed(image: &Image, id: PartitionId, from: &Leader) -> bool {
+    let now = image.partitions.get(&id);
+    now.is_some_and(|now| now.leader_epoch > from.epoch && now.leader != Some(from.node_id))
 }
 
 #[derive(Clone)]
@@ -122,15 +128,14 @@ impl<C: Remote> Router<C> {
         deadline: Instant,
     ) -> Result<C::WireResponse, ApiError> {
         let is_replaced = |image: &Arc<Image>| {
-            let partition = C::partition_of(image, key).and_then(|id| image.partitions.get(&id));
-            partition.is_some_and(|now| {
-                now.leader_epoch > node.epoch && now.leader != Some(node.node_id)
-            })
+            C::partition_of(image, key).is_some_and(|id| leader_changed(image, id, node))
         };
         // Waiting for a frozen coordinator would delay the retry until the client has moved on.
         let replaced = async {
             drop(self.metadata.images().wait_for(is_replaced).await);
-            sleep(C::HANDOVER).await;
+            let is_fenced =
+                self.metadata.image().brokers.get(&node.node_id).is_none_or(|it| it.fenced);
+            sleep(if is_fenced { C::HANDOVER / 5 } else { C::HANDOVER }).await;
         };
         let response = tokio::select! {
             biased;

@@ -23,6 +23,7 @@ macro_rules! peers {
 }
 
 peers! {
+    get_cluster_info(v1::GetClusterInfoRequest) -> v1::GetClusterInfoResponse;
     produce(v1::ProduceRequest) -> v1::ProduceResponse;
     fetch(v1::FetchRequest) -> v1::FetchResponse;
     list_offsets(v1::ListOffsetsRequest) -> v1::ListOffsetsResponse;

@@ -43,6 +43,7 @@ macro_rules! policies {
 policies! { op =>
     // Records
     Produce: produce(&op.request), not_audited;
+    ProduceAnywhere: produce(&op.0), not_audited;
     Fetch: P::topic(Read, &op.0.topic), not_audited;
     Consume: P::topic(Read, &op.0.topic), not_audited;
     FetchMany<'_>: P::PerResource, not_audited;
@@ -153,7 +154,9 @@ policies! { op =>
     v1::PauseCommitsRequest: P::cluster(Alter), not_audited;
 
     // Share groups. Each job also needs Read on its topic.
-    v1::WorkStart: P::group(Read, &op.group).and_topics(Read, &op.topics), not_audited;
+    v1::WorkStart: P::group(Read, &op.group)
+        .and_topics(Read, op.topics.iter().chain(op.temporary.iter().map(|one| &one.topic))),
+        not_audited;
     CheckShareGroup: P::group(Read, &op.0), not_audited;
     JoinShareGroup: P::group(Read, &op.0.group).and_topics(Describe, &op.1), not_audited;
     LeaveShareGroup: P::group(Read, &op.0.group), not_audited;
@@ -163,7 +166,15 @@ policies! { op =>
     ListShareGroups: P::PerResource, not_audited;
     v1::DescribeShareGroupRequest: P::group(Describe, &op.group), not_audited;
     DescribeShareGroup: P::group(Describe, &op.0), not_audited;
-    v1::AlterShareGroupRequest: alter_share_group(op), audited;
+    v1::AlterShareGroupRequest: alter_share_group(&op.group, op.options.as_ref(), &op.topics),
+        audited;
+    v1::BindShareGroupRequest: P::group(Alter, &op.group).and(P::topic(Read, &op.topic)), audited;
+    // A new destination also needs Read on each of the group's topics.
+    v1::AlterPushRequest: P::group(Alter, &op.group).and(P::group(Read, &op.group)), audited;
+    v1::ListJobsRequest: P::group(Describe, &op.group).and(P::topic(Read, &op.topic)), not_audited;
+    v1::RestoreShareGroupRequest: alter_share_group(&op.group, op.options.as_ref(), op.topics()),
+        audited("RestoreShareGroupRequest {{ group: {:?}, options: {:?}, topics: {:?} }}",
+            op.group, op.options, Vec::from_iter(op.topics()));
     v1::CancelJobsRequest: P::group(Read, &op.group).and(named_topics(slice::from_ref(&op.topic))),
         audited;
     // It also needs Read on its progress group and dead-letter topic, and Write on each destination.
@@ -215,9 +226,13 @@ fn named_topics(topics: &[String]) -> P<'_> {
 }
 
 /// The nodes write dead letters on the caller's behalf.
-fn alter_share_group(request: &v1::AlterShareGroupRequest) -> P<'_> {
-    let dead_letters = request.options.iter().filter_map(|set| set.dead_letter_topic.as_ref());
-    P::group(Alter, &request.group)
+fn alter_share_group<'a>(
+    group: &'a str,
+    options: Option<&'a v1::ShareGroupOptions>,
+    topics: impl IntoIterator<Item = &'a String>,
+) -> P<'a> {
+    let dead_letters = options.and_then(|set| set.dead_letter_topic.as_ref());
+    P::group(Alter, group)
         .and_topics(Write, dead_letters.filter(|topic| !topic.is_empty()))
-        .and_topics(Read, &request.topics)
+        .and_topics(Read, topics)
 }

@@ -105,7 +105,12 @@ impl BrokerRuntime {
             lag_history: Default::default(),
             transactions,
             markers,
-            shares: Shares { router, records, redrives: Default::default() },
+            shares: Shares {
+                router,
+                records,
+                redrives: Default::default(),
+                full: Default::default(),
+            },
             mirrors,
             mirrored_commits: Default::default(),
             config_changes: Default::default(),
@@ -124,6 +129,8 @@ impl BrokerRuntime {
         }
         let broker = Arc::clone(&self.broker);
         tasks.spawn(async move { share::retention::run(&broker).await });
+        let broker = Arc::clone(&self.broker);
+        tasks.spawn(async move { share::full::run(&broker).await });
         let broker = Arc::clone(&self.broker);
         tasks.spawn(async move { broker.mirrors.run(broker.clone()).await });
         let authorizer = Arc::clone(&self.broker.authorizer);

@@ -14,6 +14,7 @@ mod connection;
 mod consume;
 mod dev;
 mod escapes;
+mod filter;
 mod group;
 mod hints;
 mod leading;

@@ -110,13 +110,13 @@ mod tests {
             }
         }
         rejected.sort();
-        let writes = "AbortTransaction AddVoter AlterAcls AlterConfig AlterMirror AlterShareGroup \
-            AlterTopicConfig AlterUser CancelJobs CancelReassignments CommitOffsets \
+        let writes = "AbortTransaction AddVoter AlterAcls AlterConfig AlterMirror AlterPush AlterShareGroup \
+            AlterTopicConfig AlterUser BindShareGroup CancelJobs CancelReassignments CommitOffsets \
             CreateMirror CreatePartitions CreateTopic DeleteGroup DeleteMirror \
             DeleteRecords DeleteShareGroup DeleteTopic \
             DeleteUser DrainNode ElectLeader EndTransaction Heartbeat InitProducerId \
             InitTransactions PauseCommits Produce ProduceStream PromoteMirror ReassignPartitions \
-            RedriveDeadLetters RemoveNode ReplaceDisk UpgradeFeatures Work";
+            RedriveDeadLetters RemoveNode ReplaceDisk RestoreShareGroup UpgradeFeatures Work";
         assert_eq!(rejected.join(" "), writes);
     }
 

@@ -61,6 +61,7 @@ function problems(health, disks) {
     if (health[key].length) found.push([describePartitions(health[key], state), runbook]);
   }
   for (const problem of health.address_problems) found.push([problem]);
+  for (const problem of health.stuck_coordinators) found.push([problem]);
   for (const { name, room, state, reason } of disks) {
     if (state === "OFFLINE") found.push([`${name}: offline, ${reason}`, "OttlaDiskOffline"]);
     if (FULL[room]) found.push([`${name}: ${FULL[room]}`, "OttlaDiskRefusesWrites"]);

@@ -12,6 +12,41 @@ const waiting = (one) => one.ready + one.unread;
 const age = ({ oldest_ms: at }) =>
   at === undefined ? "" : duration(Math.max(0, Date.now() - at) / 1000);
 
+/** What needs an operator's attention. */
+function problems({ full, lost, unparsable, problems: reported }) {
+  return [
+    full && "The queue is full, so writes to its topics are rejected.",
+    lost > 0 && `Offsets that were deleted from the log before they were done: ${number(lost)}.`,
+    unparsable > 0 && `Records that were skipped because the value is not a JSON object: ${number(unparsable)}.`,
+    ...reported,
+  ].filter(Boolean);
+}
+
+function describeFilter({ key, pattern, headers, value }) {
+  const parts = [
+    key !== undefined && `routing key "${key}"`,
+    pattern !== undefined && `routing pattern "${pattern}"`,
+    headers && `headers ${headers}`,
+    value && `value ${value}`,
+  ];
+  return parts.filter(Boolean).join(" and ") || "all records";
+}
+
+function bindings({ bindings: all, group }) {
+  if (!all.length) return [];
+  const rows = all.flatMap(({ topic, filters }) =>
+    (filters.length ? filters.map(describeFilter) : ["no records"]).map((text) => ({ topic, text })),
+  );
+  const columns = [
+    { title: "Topic", cell: (one) => one.topic },
+    { title: "Matches", cell: (one) => one.text },
+  ];
+  return [
+    table("Bindings", columns, rows, { key: (one) => `${one.topic}/${one.text}` }),
+    h("p", {}, `${count(group.skipped, "record")} matched no binding.`),
+  ];
+}
+
 export async function queues(page) {
   let all = [];
   let silent = [];
@@ -31,6 +66,7 @@ export async function queues(page) {
     const empty = "No queues found. A queue is created when its first worker connects.";
     return [
       silentNodes(silent, "The list"),
+      shown.flatMap((one) => problems(one).map((text) => h("p", { class: "warn" }, `${one.group}: ${text}`))),
       controls,
       table("Queues", columns, shown, { key: (one) => one.group, empty }),
     ];
@@ -48,7 +84,7 @@ export async function queues(page) {
 function deadLetterTopics({ options, partitions }) {
   const set = options.dead_letter_topic;
   if (set !== undefined) return set ? [set] : [];
-  return [...new Set(partitions.map((one) => `${one.topic}-dead`))];
+  return [...new Set(partitions.map((one) => `${one.topic.slice(0, 244)}-dead`))];
 }
 
 export async function queue(page, name) {
@@ -70,16 +106,19 @@ export async function queue(page, name) {
     page.act(async () => {
       const options = { leads: `group/${name}-redrive`, signal: page.signal };
       let sent = 0;
+      const skipped = [];
       for (const { topic } of dead) {
         let cursor;
         do {
           const response = await call("RedriveDeadLetters", { group: name, topic, cause, cursor }, options);
           cursor = response.cursor;
           sent += response.sent;
+          skipped.push(...response.skipped);
           if (cursor) page.say(`${count(sent, "job")} redriven…`);
         } while (cursor);
       }
-      return `${count(sent, "job")} redriven.`;
+      const rest = skipped.length ? ` ${count(skipped.length, "dead letter")} skipped: ${skipped[0]}` : "";
+      return `${count(sent, "job")} redriven.${rest}`;
     });
   const letters = () => [
     h("h2", {}, "Dead letters"),
@@ -102,12 +141,15 @@ export async function queue(page, name) {
   ];
   page.show(name, () => {
     if (!found) return [];
-    const { group, options } = found;
+    const { group, options, push } = found;
     const wait = `${count(waiting(group), "job")} waiting`;
     const since = group.oldest_ms === undefined ? "" : `, the oldest for ${age(group)}`;
     const limits = `Lease: ${duration(options.lease_ms / 1000)}. Delivery limit: ${number(options.max_deliveries)}.`;
     return [
       h("p", {}, `${wait}${since}. ${limits}`),
+      problems(group).map((text) => h("p", { class: "warn" }, text)),
+      push && h("p", {}, `Jobs are pushed to ${push.url}${push.paused ? " (paused)" : ""}.`),
+      bindings(found),
       table("Partitions", partitions, found.partitions, { key: (one) => `${one.topic}/${one.partition}` }),
       table("Workers", workers, found.workers, { key: (one) => one.member_id, empty: "No workers are connected." }),
       letters(),

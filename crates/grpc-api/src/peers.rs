@@ -7,6 +7,7 @@ use ottla_proto::internal::v1 as internal;
 use ottla_proto::internal::v1::mirror_node_service_client::MirrorNodeServiceClient;
 use ottla_proto::internal::v1::share_coordinator_service_client::ShareCoordinatorServiceClient;
 use ottla_proto::internal::v1::transaction_service_client::TransactionServiceClient;
+use ottla_proto::v1::cluster_service_client::ClusterServiceClient;
 use ottla_proto::v1::group_service_client::GroupServiceClient;
 use ottla_proto::v1::log_service_client::LogServiceClient;
 use ottla_proto::v1::share_group_service_client::ShareGroupServiceClient;
@@ -74,6 +75,7 @@ macro_rules! calls {
 }
 
 calls! {
+    ClusterServiceClient::get_cluster_info(v1::GetClusterInfoRequest) -> v1::GetClusterInfoResponse;
     LogServiceClient::produce(v1::ProduceRequest) -> v1::ProduceResponse;
     LogServiceClient::fetch(v1::FetchRequest) -> v1::FetchResponse;
     LogServiceClient::list_offsets(v1::ListOffsetsRequest) -> v1::ListOffsetsResponse;

@@ -11,6 +11,10 @@ service! {
     [
         describe_share_group(v1::DescribeShareGroupRequest) -> v1::DescribeShareGroupResponse;
         alter_share_group(v1::AlterShareGroupRequest) -> v1::AlterShareGroupResponse;
+        bind_share_group(v1::BindShareGroupRequest) -> v1::BindShareGroupResponse;
+        alter_push(v1::AlterPushRequest) -> v1::AlterPushResponse;
+        list_jobs(v1::ListJobsRequest) -> v1::ListJobsResponse;
+        restore_share_group(v1::RestoreShareGroupRequest) -> v1::RestoreShareGroupResponse;
         cancel_jobs(v1::CancelJobsRequest) -> v1::CancelJobsResponse;
         redrive_dead_letters(v1::RedriveDeadLettersRequest) -> v1::RedriveDeadLettersResponse;
         delete_share_group(v1::DeleteShareGroupRequest) -> v1::DeleteShareGroupResponse;

@@ -101,7 +101,9 @@ impl Stream<'_> {
         let mut lease_ms = self.worker.lease_ms();
         let header = self.broker.header();
         let coordinator = self.worker.coordinator();
-        let hello = v1::WorkResponse { header, lease_ms, coordinator, ..Default::default() };
+        let topics = self.worker.topics();
+        let hello =
+            v1::WorkResponse { header, lease_ms, coordinator, topics, ..Default::default() };
         if !self.send_one(hello).await {
             return Ok(());
         }

@@ -34,6 +34,15 @@ impl NodeConfig {
                 "the console at {address} (`http_listen`) shows records without authentication"
             ));
         }
+        if let Some(address) = self.rest_listen.filter(|address| !address.ip().is_loopback()) {
+            let has_tls = self.listener_of_http().mode == TlsMode::Require;
+            let lacks = if has_tls { "authentication" } else { "TLS" };
+            if !(has_tls && is_guarded) {
+                open.push(format!(
+                    "the REST port {address} (`rest_listen`) is open to other hosts without {lacks}"
+                ));
+            }
+        }
         open
     }
 

@@ -120,7 +120,16 @@ impl NodeConfig {
                 format!("no listener is named `{name}`"),
             ));
         }
-        let mut bound = vec![self.http_listen];
+        if self
+            .rest_listen
+            .is_some_and(|address| address.port() != 0 && address == self.http_listen)
+        {
+            return Err(ConfigError::invalid(
+                "rest_listen",
+                format!("another port uses {}", self.http_listen),
+            ));
+        }
+        let mut bound = Vec::from_iter(self.rest_listen.into_iter().chain([self.http_listen]));
         for listener in self.listeners() {
             let checked =
                 listener.check_ports(&mut bound).and_then(|()| listener.check_security(self));

@@ -38,7 +38,7 @@ const LISTENER: &str = "\
 ";
 
 /// Examples for optional options without a default.
-const EXAMPLES: [(&str, &str); 24] = [
+const EXAMPLES: [(&str, &str); 26] = [
     ("advertise", "\"ottla-1.example.net:7401\""),
     ("authentication", "[\"scram\", \"certificate\"]"),
     ("console", "true"),
@@ -53,7 +53,9 @@ const EXAMPLES: [(&str, &str); 24] = [
     ("oauth_issuer", "\"https://id.example.net/realms/staff\""),
     ("oauth_jwks", "\"https://id.example.net/realms/staff/protocol/openid-connect/certs\""),
     ("otlp_endpoint", "\"http://localhost:4317\""),
+    ("push_allow", "[\"https://*.example.net\", \"10.1.0.0/16\"]"),
     ("rack", "\"rack-1\""),
+    ("rest_listen", "\"0.0.0.0:7601\""),
     ("schema_registry_credentials", "\"/etc/ottla/registry-credentials\""),
     ("schema_registry_url", "\"http://localhost:8081\""),
     ("tls_ca", "\"/etc/ottla/certs/ca.pem\""),

@@ -24,6 +24,22 @@ pub(super) fn encode(to: &mut Encoder<'_>, groups: &[v1::ListedShareGroup]) -> f
     });
     let help = "How long the next job has been waiting; 0 if no job is waiting";
     to.gauges(("share_group_oldest_job", help, SECONDS), ages)?;
-    let dead = groups.iter().map(|group| ([("group", &*group.group)], group.dead_letters));
+    let by_group = |value: fn(&v1::ListedShareGroup) -> u64| {
+        groups.iter().map(move |group| ([("group", &*group.group)], value(group)))
+    };
+    let help = "1 if a share group is at its length limit and rejects writes";
+    to.gauges(("share_group_full", help, None), by_group(|group| group.full.into()))?;
+    let help = "1 if a share group cannot write dead letters or push jobs";
+    to.gauges(
+        ("share_group_failing", help, None),
+        by_group(|group| (!group.problems.is_empty()).into()),
+    )?;
+    let help = "Records that matched no binding";
+    to.counters(("share_group_skipped", help, None), by_group(|group| group.skipped))?;
+    let help = "Skipped records whose value is not a JSON object";
+    to.counters(("share_group_unparsable", help, None), by_group(|group| group.unparsable))?;
+    let help = "Offsets that were deleted from the log before they were done";
+    to.counters(("share_group_lost", help, None), by_group(|group| group.lost))?;
+    let dead = by_group(|group| group.dead_letters);
     to.counters(("share_group_dead_letters", "Jobs that became dead letters", None), dead)
 }

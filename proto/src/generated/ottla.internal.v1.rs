@@ -3260,7 +3260,7 @@ pub mod replication_service_server {
 pub struct ShareRecordKey {
     #[prost(string, tag = "1")]
     pub group: ::prost::alloc::string::String,
-    #[prost(oneof = "share_record_key::Fact", tags = "2, 3, 4, 5")]
+    #[prost(oneof = "share_record_key::Fact", tags = "2, 3, 4, 5, 6, 7, 8")]
     pub fact: ::core::option::Option<share_record_key::Fact>,
 }
 /// Nested message and enum types in `ShareRecordKey`.
@@ -3279,6 +3279,15 @@ pub mod share_record_key {
         /// ShareTopicValue, by the topic's name. From feature level 5.
         #[prost(string, tag = "5")]
         TopicOf(::prost::alloc::string::String),
+        /// ShareBindingsValue, by the topic's name. From feature level 5.
+        #[prost(string, tag = "6")]
+        BindingsOf(::prost::alloc::string::String),
+        /// SharePushValue. From feature level 5.
+        #[prost(message, tag = "7")]
+        PushOf(super::ShareOptionsKey),
+        /// The ShareUser who set the length limit. From feature level 5.
+        #[prost(message, tag = "8")]
+        LimitOf(super::ShareOptionsKey),
     }
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -3307,7 +3316,7 @@ pub struct ShareTopicValue {
     #[prost(uint32, tag = "2")]
     pub partitions: u32,
 }
-#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ShareQueueValue {
     /// The first record that was not read yet.
     #[prost(uint64, tag = "1")]
@@ -3315,6 +3324,46 @@ pub struct ShareQueueValue {
     /// Jobs that became dead letters.
     #[prost(uint64, tag = "2")]
     pub dead_letters: u64,
+    /// From feature level 5. See ottla.v1.ListedShareGroup.
+    #[prost(uint64, tag = "3")]
+    pub skipped: u64,
+    #[prost(uint64, tag = "4")]
+    pub unparsable: u64,
+    #[prost(uint64, tag = "5")]
+    pub lost: u64,
+    /// The dead letters in flight, and the producer id and epoch that they are written with.
+    #[prost(uint64, repeated, tag = "6")]
+    pub letters: ::prost::alloc::vec::Vec<u64>,
+    #[prost(int64, tag = "7")]
+    pub producer_id: i64,
+    #[prost(int32, tag = "8")]
+    pub producer_epoch: i32,
+    /// Dead jobs that are done, although their blocks may not say so yet.
+    #[prost(uint64, repeated, tag = "9")]
+    pub written_letters: ::prost::alloc::vec::Vec<u64>,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ShareBindingsValue {
+    /// The topic that the offsets in `bindings` belong to.
+    #[prost(bytes = "bytes", tag = "1")]
+    pub topic_id: ::prost::bytes::Bytes,
+    #[prost(message, optional, tag = "2")]
+    pub bindings: ::core::option::Option<super::super::v1::TopicBindings>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct SharePushValue {
+    #[prost(message, optional, tag = "1")]
+    pub push: ::core::option::Option<super::super::v1::Push>,
+    #[prost(message, optional, tag = "2")]
+    pub user: ::core::option::Option<ShareUser>,
+}
+/// A user whose ACLs limit what a node does for the group later.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ShareUser {
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub host: ::prost::alloc::string::String,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ShareBlockValue {
@@ -3324,13 +3373,13 @@ pub struct ShareBlockValue {
     #[prost(message, repeated, tag = "2")]
     pub ids: ::prost::alloc::vec::Vec<JobId>,
 }
-#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct OpenJob {
     #[prost(uint64, tag = "1")]
     pub offset: u64,
     #[prost(uint32, tag = "2")]
     pub deliveries: u32,
-    /// Hash of its key; 0: its order does not matter.
+    /// Hash of its key, or 0. Below feature level 5, only in an ordered group.
     #[prost(fixed64, tag = "3")]
     pub key: u64,
     #[prost(uint64, tag = "4")]
@@ -3343,6 +3392,14 @@ pub struct OpenJob {
     /// With OPEN_JOB_STATE_LEASED, from feature level 5; 0: unknown.
     #[prost(fixed32, tag = "7")]
     pub lease_id: u32,
+    /// From feature level 5; 0: never.
+    #[prost(uint64, tag = "8")]
+    pub expires_ms: u64,
+    /// With OPEN_JOB_STATE_DEAD, from feature level 5.
+    #[prost(enumeration = "DeathReason", tag = "9")]
+    pub reason: i32,
+    #[prost(string, tag = "10")]
+    pub error: ::prost::alloc::string::String,
 }
 /// The id of a job, to know one that is sent again.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -3354,6 +3411,50 @@ pub struct JobId {
     pub hash: ::prost::bytes::Bytes,
     #[prost(uint64, tag = "3")]
     pub sent_ms: u64,
+}
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+#[repr(i32)]
+pub enum DeathReason {
+    Failed = 0,
+    Abandoned = 1,
+    Expired = 2,
+    Overflow = 3,
+    InvalidDeliverAt = 4,
+    InvalidExpiresAt = 5,
+    InvalidPriority = 6,
+    DueTooLate = 7,
+}
+impl DeathReason {
+    /// String value of the enum field names used in the ProtoBuf definition.
+    ///
+    /// The values are not transformed in any way and thus are considered stable
+    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+    pub fn as_str_name(&self) -> &'static str {
+        match self {
+            Self::Failed => "DEATH_REASON_FAILED",
+            Self::Abandoned => "DEATH_REASON_ABANDONED",
+            Self::Expired => "DEATH_REASON_EXPIRED",
+            Self::Overflow => "DEATH_REASON_OVERFLOW",
+            Self::InvalidDeliverAt => "DEATH_REASON_INVALID_DELIVER_AT",
+            Self::InvalidExpiresAt => "DEATH_REASON_INVALID_EXPIRES_AT",
+            Self::InvalidPriority => "DEATH_REASON_INVALID_PRIORITY",
+            Self::DueTooLate => "DEATH_REASON_DUE_TOO_LATE",
+        }
+    }
+    /// Creates an enum from field names used in the ProtoBuf definition.
+    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+        match value {
+            "DEATH_REASON_FAILED" => Some(Self::Failed),
+            "DEATH_REASON_ABANDONED" => Some(Self::Abandoned),
+            "DEATH_REASON_EXPIRED" => Some(Self::Expired),
+            "DEATH_REASON_OVERFLOW" => Some(Self::Overflow),
+            "DEATH_REASON_INVALID_DELIVER_AT" => Some(Self::InvalidDeliverAt),
+            "DEATH_REASON_INVALID_EXPIRES_AT" => Some(Self::InvalidExpiresAt),
+            "DEATH_REASON_INVALID_PRIORITY" => Some(Self::InvalidPriority),
+            "DEATH_REASON_DUE_TOO_LATE" => Some(Self::DueTooLate),
+            _ => None,
+        }
+    }
 }
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
 #[repr(i32)]
@@ -3400,9 +3501,12 @@ pub struct ShareRequest {
     /// With `alter`, `cancel` and `delete`: see ottla.v1.AlterShareGroupRequest.
     #[prost(fixed64, optional, tag = "12")]
     pub fencing_token: ::core::option::Option<u64>,
+    /// With `alter` and `restore`.
+    #[prost(message, optional, tag = "19")]
+    pub user: ::core::option::Option<ShareUser>,
     #[prost(
         oneof = "share_request::Request",
-        tags = "2, 3, 4, 5, 6, 7, 8, 9, 10, 13, 14"
+        tags = "2, 3, 4, 5, 6, 7, 8, 9, 10, 13, 14, 15, 16, 17, 18"
     )]
     pub request: ::core::option::Option<share_request::Request>,
 }
@@ -3433,12 +3537,56 @@ pub mod share_request {
         SetStart(super::ShareSetStart),
         #[prost(message, tag = "14")]
         Unsubscribe(super::ShareTopics),
+        #[prost(message, tag = "15")]
+        Bind(super::ShareBind),
+        #[prost(message, tag = "16")]
+        AlterPush(super::ShareAlterPush),
+        #[prost(message, tag = "17")]
+        ListJobs(super::ShareListJobs),
+        #[prost(message, tag = "18")]
+        Restore(super::super::super::v1::RestoreShareGroupRequest),
     }
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ShareBind {
+    #[prost(message, optional, tag = "1")]
+    pub change: ::core::option::Option<super::super::v1::BindShareGroupRequest>,
+    /// All partitions of the topic.
+    #[prost(message, repeated, tag = "2")]
+    pub partitions: ::prost::alloc::vec::Vec<ShareOffsets>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ShareAlterPush {
+    #[prost(message, optional, tag = "1")]
+    pub change: ::core::option::Option<super::super::v1::AlterPushRequest>,
+    /// Absent: the user stays the same.
+    #[prost(message, optional, tag = "2")]
+    pub user: ::core::option::Option<ShareUser>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ShareListJobs {
+    #[prost(message, optional, tag = "1")]
+    pub partition: ::core::option::Option<SharePartitionKey>,
+    #[prost(uint64, tag = "2")]
+    pub offset: u64,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct HoldRequest {
     #[prost(message, repeated, tag = "3")]
     pub coordinators: ::prost::alloc::vec::Vec<HeldByCoordinator>,
+    #[prost(message, optional, tag = "4")]
+    pub full: ::core::option::Option<FullTopics>,
+}
+/// The topics of a node's queues that have reached their length limit.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct FullTopics {
+    #[prost(uint64, tag = "1")]
+    pub node_id: u64,
+    /// Orders the reports of a node.
+    #[prost(uint64, tag = "2")]
+    pub sequence: u64,
+    #[prost(bytes = "bytes", repeated, tag = "3")]
+    pub topic_ids: ::prost::alloc::vec::Vec<::prost::bytes::Bytes>,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct HeldByCoordinator {
@@ -3464,6 +3612,9 @@ pub struct HeldPartition {
     /// Older ones may be deleted all the same.
     #[prost(uint64, tag = "3")]
     pub longest_ms: u64,
+    /// The start and end of each range above `from` that no group needs, in ascending order.
+    #[prost(uint64, repeated, tag = "4")]
+    pub finished: ::prost::alloc::vec::Vec<u64>,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct HoldResponse {}
@@ -3480,6 +3631,9 @@ pub struct ShareJoin {
     /// The user whose ACLs apply to the member, if any do.
     #[prost(string, optional, tag = "5")]
     pub user: ::core::option::Option<::prost::alloc::string::String>,
+    /// The member must join again when the group's topics change.
+    #[prost(bool, tag = "6")]
+    pub follows_topics: bool,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ShareTake {
@@ -3530,6 +3684,9 @@ pub struct ShareSettlement {
     /// With VERDICT_EXTEND: the member does not take the lease over from another one.
     #[prost(bool, tag = "8")]
     pub keeps_owner: bool,
+    /// With VERDICT_ACCEPT: the job's record is no longer in the log.
+    #[prost(bool, tag = "9")]
+    pub is_lost: bool,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ShareSubscribe {
@@ -3573,10 +3730,13 @@ pub struct ShareCancel {
     /// All jobs before the offset, too.
     #[prost(bool, tag = "3")]
     pub all_before: bool,
+    /// See ottla.v1.CancelJobsRequest.
+    #[prost(fixed64, tag = "4")]
+    pub request_id: u64,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ShareResponse {
-    #[prost(oneof = "share_response::Answer", tags = "1, 2, 3, 4, 5, 6")]
+    #[prost(oneof = "share_response::Answer", tags = "1, 2, 3, 4, 5, 6, 7, 8")]
     pub answer: ::core::option::Option<share_response::Answer>,
 }
 /// Nested message and enum types in `ShareResponse`.
@@ -3597,6 +3757,10 @@ pub mod share_response {
         /// The requested topics that the group had.
         #[prost(message, tag = "6")]
         Unsubscribed(super::ShareTopics),
+        #[prost(message, tag = "7")]
+        Bound(super::super::super::v1::BindShareGroupResponse),
+        #[prost(message, tag = "8")]
+        Jobs(super::super::super::v1::ListJobsResponse),
     }
 }
 #[derive(Clone, PartialEq, ::prost::Message)]

@@ -78,6 +78,25 @@ pub struct ConsumedRecordSet {
     #[prost(message, repeated, tag = "1")]
     pub records: ::prost::alloc::vec::Vec<ConsumedRecord>,
 }
+/// Selects records. A record must match every part that is set, so an empty filter matches all.
+///
+/// A record's routing key is its `ottla-routing-key` header or, without that, its key.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RecordFilter {
+    /// The exact routing key.
+    #[prost(string, optional, tag = "1")]
+    pub key: ::core::option::Option<::prost::alloc::string::String>,
+    /// Words separated by dots, as in an AMQP topic exchange. `*` matches one word of the routing key,
+    /// and `#` any number of words.
+    #[prost(string, optional, tag = "2")]
+    pub pattern: ::core::option::Option<::prost::alloc::string::String>,
+    /// An SNS filter policy, in JSON, on the headers.
+    #[prost(string, tag = "3")]
+    pub headers: ::prost::alloc::string::String,
+    /// An SNS filter policy, in JSON, on the value, which must be a JSON object.
+    #[prost(string, tag = "4")]
+    pub value: ::prost::alloc::string::String,
+}
 /// The format in which records are returned.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
 #[repr(i32)]
@@ -1292,6 +1311,9 @@ pub struct GetClusterInfoResponse {
     pub produced_bytes: u64,
     #[prost(uint64, tag = "14")]
     pub fetched_bytes: u64,
+    /// The coordinators on this node that repeatedly fail to load or write their state.
+    #[prost(string, repeated, tag = "15")]
+    pub stuck_coordinators: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 /// The number of replicas on one node, by current state.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -1565,6 +1587,9 @@ pub struct GetClusterHealthResponse {
     /// Advertised addresses that are missing on some nodes or shared by several, a sentence each.
     #[prost(string, repeated, tag = "12")]
     pub address_problems: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// See `GetClusterInfoResponse`.
+    #[prost(string, repeated, tag = "13")]
+    pub stuck_coordinators: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct CheckRestartRequest {
@@ -6043,13 +6068,37 @@ pub struct WorkRequest {
     #[prost(message, repeated, tag = "3")]
     pub settlements: ::prost::alloc::vec::Vec<Settlement>,
 }
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct WorkStart {
     #[prost(string, tag = "1")]
     pub group: ::prost::alloc::string::String,
-    /// The topics need not exist yet.
+    /// The topics need not exist yet. Empty: the group's topics, or else the topic with its name.
     #[prost(string, repeated, tag = "2")]
     pub topics: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// Creates the group as a temporary queue with these bindings, unless it already is one. It starts
+    /// at the end of its topics, keeps no dead letters, and is deleted after a minute without workers.
+    #[prost(message, repeated, tag = "3")]
+    pub temporary: ::prost::alloc::vec::Vec<TopicBindings>,
+}
+/// The records of a topic that are jobs.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct TopicBindings {
+    #[prost(string, tag = "1")]
+    pub topic: ::prost::alloc::string::String,
+    /// A record is a job if it matches at least one.
+    #[prost(message, repeated, tag = "2")]
+    pub filters: ::prost::alloc::vec::Vec<RecordFilter>,
+    /// Replaced filters that still apply to unread records, oldest first.
+    #[prost(message, repeated, tag = "3")]
+    pub earlier: ::prost::alloc::vec::Vec<EarlierBindings>,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct EarlierBindings {
+    #[prost(message, repeated, tag = "1")]
+    pub filters: ::prost::alloc::vec::Vec<RecordFilter>,
+    /// For each partition, the offset at which the next filters take over.
+    #[prost(uint64, repeated, tag = "2")]
+    pub until: ::prost::alloc::vec::Vec<u64>,
 }
 /// Topic, partition, offset, `deliveries` and `lease_id` identify a lease across streams and nodes.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -6068,7 +6117,8 @@ pub struct Settlement {
     pub deliveries: u32,
     #[prost(enumeration = "Verdict", tag = "6")]
     pub verdict: i32,
-    /// The backoff for `VERDICT_RELEASE`. Absent: the group's, which doubles with each delivery.
+    /// The delay for `VERDICT_RELEASE` and `VERDICT_RETURN`. Absent: a released job waits for the
+    /// group's backoff, which doubles with each delivery.
     #[prost(uint64, optional, tag = "7")]
     pub pause_ms: ::core::option::Option<u64>,
     /// A human-readable failure reason, stored in the dead letter.
@@ -6094,6 +6144,9 @@ pub struct WorkResponse {
     /// The group's coordinator. Connecting to it saves a network hop per job.
     #[prost(message, optional, tag = "5")]
     pub coordinator: ::core::option::Option<Endpoint>,
+    /// The worker's topics. Set in the first response.
+    #[prost(string, repeated, tag = "6")]
+    pub topics: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct SharedJob {
@@ -6125,7 +6178,8 @@ pub struct ShareGroupOptions {
     /// How long a worker holds a job unless it extends the lease. Default: 30,000 ms.
     #[prost(uint32, optional, tag = "1")]
     pub lease_ms: ::core::option::Option<u32>,
-    /// A job becomes a dead letter after this many failed deliveries. Default: 5.
+    /// A job becomes a dead letter after this many failed deliveries. Default: 5, or 84 with push,
+    /// which takes about three days.
     #[prost(uint32, optional, tag = "2")]
     pub max_deliveries: ::core::option::Option<u32>,
     /// The initial retry backoff, doubled with each delivery. Default: 1,000 ms.
@@ -6137,8 +6191,7 @@ pub struct ShareGroupOptions {
     /// Processes jobs with the same key one at a time, in order. Default: false.
     #[prost(bool, optional, tag = "5")]
     pub ordered: ::core::option::Option<bool>,
-    /// Delivers jobs of higher priority first. Each level lower delays a job by at most one more
-    /// minute. Default: false.
+    /// Delivers jobs of higher priority first. Default: false.
     #[prost(bool, optional, tag = "6")]
     pub priorities: ::core::option::Option<bool>,
     /// Skips a job if one with the same `ottla-job-id` was sent to its partition within this window.
@@ -6154,6 +6207,21 @@ pub struct ShareGroupOptions {
     /// Protects unfinished jobs from retention up to this age, in milliseconds. Default: 366 days.
     #[prost(uint64, optional, tag = "10")]
     pub keep_ms: ::core::option::Option<u64>,
+    /// A job becomes a dead letter this long after it is due, unless it is leased. Default: 0 (never).
+    #[prost(uint64, optional, tag = "11")]
+    pub ttl_ms: ::core::option::Option<u64>,
+    /// The maximum number of waiting jobs, at most 1,000,000. Default: 0 (no limit).
+    #[prost(uint32, optional, tag = "12")]
+    pub max_length: ::core::option::Option<u32>,
+    /// What happens at `max_length`.
+    #[prost(enumeration = "Overflow", optional, tag = "13")]
+    pub overflow: ::core::option::Option<i32>,
+    /// Deletes the group after this long without workers or leases. Default: 0 (never).
+    #[prost(uint64, optional, tag = "14")]
+    pub idle_timeout_ms: ::core::option::Option<u64>,
+    /// One level of priority outweighs this much waiting time. Default: 60,000 ms.
+    #[prost(uint32, optional, tag = "15")]
+    pub priority_step_ms: ::core::option::Option<u32>,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ListShareGroupsRequest {}
@@ -6182,7 +6250,7 @@ pub struct ListedShareGroup {
     /// Jobs whose dead letters have yet to be written.
     #[prost(uint64, tag = "6")]
     pub dead: u64,
-    /// Records not yet read.
+    /// Records not yet read. Bindings may exclude some of them.
     #[prost(uint64, tag = "7")]
     pub unread: u64,
     /// When the next job was sent, in milliseconds since the Unix epoch. Absent if none is waiting.
@@ -6191,6 +6259,21 @@ pub struct ListedShareGroup {
     /// Total dead letters since the group was created.
     #[prost(uint64, tag = "9")]
     pub dead_letters: u64,
+    /// Total records that matched no binding.
+    #[prost(uint64, tag = "10")]
+    pub skipped: u64,
+    /// Those of them whose value a binding could not parse as a JSON object.
+    #[prost(uint64, tag = "11")]
+    pub unparsable: u64,
+    /// Total offsets that were deleted from the log before they were done.
+    #[prost(uint64, tag = "12")]
+    pub lost: u64,
+    /// The group has reached `max_length`, and rejects writes.
+    #[prost(bool, tag = "13")]
+    pub full: bool,
+    /// Why dead letters cannot be written, or jobs cannot be pushed.
+    #[prost(string, repeated, tag = "14")]
+    pub problems: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct DescribeShareGroupRequest {
@@ -6212,6 +6295,12 @@ pub struct DescribeShareGroupResponse {
     pub workers: ::prost::alloc::vec::Vec<ShareWorker>,
     #[prost(uint64, tag = "6")]
     pub coordinator_id: u64,
+    /// All records of the other topics are jobs.
+    #[prost(message, repeated, tag = "7")]
+    pub bindings: ::prost::alloc::vec::Vec<TopicBindings>,
+    /// Without secrets.
+    #[prost(message, optional, tag = "8")]
+    pub push: ::core::option::Option<Push>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct SharePartition {
@@ -6235,9 +6324,12 @@ pub struct SharePartition {
     pub dead: u64,
     #[prost(uint64, tag = "9")]
     pub unread: u64,
-    /// Offset of the next job to deliver, if one is ready.
+    /// Offset of the next job to deliver, if one is waiting.
     #[prost(uint64, optional, tag = "10")]
     pub first_ready: ::core::option::Option<u64>,
+    /// Cancelled jobs at or above `next`. They are not counted in `unread`.
+    #[prost(uint64, tag = "11")]
+    pub cancelled: u64,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ShareWorker {
@@ -6276,6 +6368,167 @@ pub struct AlterShareGroupResponse {
     #[prost(message, optional, tag = "1")]
     pub header: ::core::option::Option<ResponseHeader>,
 }
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct BindShareGroupRequest {
+    #[prost(string, tag = "1")]
+    pub group: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub topic: ::prost::alloc::string::String,
+    #[prost(message, repeated, tag = "3")]
+    pub add: ::prost::alloc::vec::Vec<RecordFilter>,
+    /// Filters that are not bound are ignored. A topic without filters has no jobs.
+    #[prost(message, repeated, tag = "4")]
+    pub remove: ::prost::alloc::vec::Vec<RecordFilter>,
+    /// Removes all filters first.
+    #[prost(bool, tag = "5")]
+    pub replace: bool,
+    /// As in `AlterShareGroupRequest`.
+    #[prost(fixed64, optional, tag = "6")]
+    pub fencing_token: ::core::option::Option<u64>,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct BindShareGroupResponse {
+    #[prost(message, optional, tag = "1")]
+    pub header: ::core::option::Option<ResponseHeader>,
+    /// The topic's filters after the change.
+    #[prost(message, repeated, tag = "2")]
+    pub filters: ::prost::alloc::vec::Vec<RecordFilter>,
+}
+/// Where a group's jobs are sent, as Standard Webhooks. An absent field keeps its current value.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+#[prost(skip_debug)]
+pub struct Push {
+    /// An `http` or `https` URL that `push_allow` permits.
+    #[prost(string, optional, tag = "1")]
+    pub url: ::core::option::Option<::prost::alloc::string::String>,
+    /// One signing secret, or two during a rotation: `whsec_` and 24 to 64 bytes in base64.
+    #[prost(string, repeated, tag = "2")]
+    pub secrets: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// Also set when the receiver responds with 410.
+    #[prost(bool, optional, tag = "3")]
+    pub paused: ::core::option::Option<bool>,
+    /// The maximum number of requests in flight, from 1 to 256. Default: 16.
+    #[prost(uint32, optional, tag = "4")]
+    pub max_concurrency: ::core::option::Option<u32>,
+    /// The CAs of the receiver, in PEM. Default: those of the system.
+    #[prost(string, optional, tag = "5")]
+    pub ca: ::core::option::Option<::prost::alloc::string::String>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct AlterPushRequest {
+    #[prost(string, tag = "1")]
+    pub group: ::prost::alloc::string::String,
+    /// Absent: stops pushing, and deletes the secrets.
+    #[prost(message, optional, tag = "2")]
+    pub push: ::core::option::Option<Push>,
+    /// As in `AlterShareGroupRequest`.
+    #[prost(fixed64, optional, tag = "3")]
+    pub fencing_token: ::core::option::Option<u64>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct AlterPushResponse {
+    #[prost(message, optional, tag = "1")]
+    pub header: ::core::option::Option<ResponseHeader>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ListJobsRequest {
+    #[prost(string, tag = "1")]
+    pub group: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub topic: ::prost::alloc::string::String,
+    #[prost(uint32, tag = "3")]
+    pub partition: u32,
+    /// 0, or `resume_offset` from the previous response.
+    #[prost(uint64, tag = "4")]
+    pub offset: u64,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ListJobsResponse {
+    #[prost(message, optional, tag = "1")]
+    pub header: ::core::option::Option<ResponseHeader>,
+    #[prost(message, optional, tag = "2")]
+    pub jobs: ::core::option::Option<PartitionJobs>,
+    /// Absent: the list is complete.
+    #[prost(uint64, optional, tag = "3")]
+    pub resume_offset: ::core::option::Option<u64>,
+    #[prost(bytes = "bytes", tag = "4")]
+    pub topic_id: ::prost::bytes::Bytes,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct PartitionJobs {
+    /// Offset of the next record to read. Earlier jobs that are not listed are done.
+    #[prost(uint64, tag = "1")]
+    pub next: u64,
+    /// Sorted by offset.
+    #[prost(message, repeated, tag = "2")]
+    pub jobs: ::prost::alloc::vec::Vec<ListedJob>,
+    /// The ids within `repeat_window_ms`.
+    #[prost(message, repeated, tag = "3")]
+    pub ids: ::prost::alloc::vec::Vec<ListedJobId>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ListedJob {
+    #[prost(uint64, tag = "1")]
+    pub offset: u64,
+    #[prost(enumeration = "JobState", tag = "2")]
+    pub state: i32,
+    #[prost(uint32, tag = "3")]
+    pub deliveries: u32,
+    /// With `JOB_STATE_SCHEDULED`, in milliseconds since the Unix epoch.
+    #[prost(uint64, tag = "4")]
+    pub due_ms: u64,
+    /// 0: never.
+    #[prost(uint64, tag = "5")]
+    pub expires_ms: u64,
+    /// With `JOB_STATE_DEAD`.
+    #[prost(string, tag = "6")]
+    pub cause: ::prost::alloc::string::String,
+    /// The hash of the record's key, or 0.
+    #[prost(fixed64, tag = "7")]
+    pub key_hash: u64,
+    /// Jobs with a lower rank are delivered first.
+    #[prost(uint64, tag = "8")]
+    pub rank: u64,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ListedJobId {
+    #[prost(uint64, tag = "1")]
+    pub offset: u64,
+    /// 16 bytes.
+    #[prost(bytes = "bytes", tag = "2")]
+    pub hash: ::prost::bytes::Bytes,
+    #[prost(uint64, tag = "3")]
+    pub sent_ms: u64,
+}
+/// Send the options and bindings first, and then the jobs of each partition in offset order.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct RestoreShareGroupRequest {
+    #[prost(string, tag = "1")]
+    pub group: ::prost::alloc::string::String,
+    /// If set, replaces all options.
+    #[prost(message, optional, tag = "2")]
+    pub options: ::core::option::Option<ShareGroupOptions>,
+    #[prost(message, repeated, tag = "3")]
+    pub bindings: ::prost::alloc::vec::Vec<TopicBindings>,
+    #[prost(string, tag = "4")]
+    pub topic: ::prost::alloc::string::String,
+    #[prost(uint32, tag = "5")]
+    pub partition: u32,
+    /// If set, replaces the partition's jobs.
+    #[prost(message, optional, tag = "6")]
+    pub jobs: ::core::option::Option<PartitionJobs>,
+    /// Adds `jobs` to those of the previous request instead.
+    #[prost(bool, tag = "7")]
+    pub append: bool,
+    /// As in `AlterShareGroupRequest`.
+    #[prost(fixed64, optional, tag = "8")]
+    pub fencing_token: ::core::option::Option<u64>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RestoreShareGroupResponse {
+    #[prost(message, optional, tag = "1")]
+    pub header: ::core::option::Option<ResponseHeader>,
+}
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct CancelJobsRequest {
     #[prost(string, tag = "1")]
@@ -6290,6 +6543,9 @@ pub struct CancelJobsRequest {
     /// As in `AlterShareGroupRequest`.
     #[prost(fixed64, optional, tag = "5")]
     pub fencing_token: ::core::option::Option<u64>,
+    /// A random number. A retry with the same one also counts the jobs that earlier attempts cancelled.
+    #[prost(fixed64, tag = "6")]
+    pub request_id: u64,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct CancelJobsResponse {
@@ -6323,6 +6579,9 @@ pub struct RedriveDeadLettersResponse {
     /// Absent: the redrive is complete.
     #[prost(message, optional, tag = "3")]
     pub cursor: ::core::option::Option<RedriveCursor>,
+    /// An error message for each letter that its topic rejected. The next redrive retries them.
+    #[prost(string, repeated, tag = "4")]
+    pub skipped: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct RedriveCursor {
@@ -6359,7 +6618,7 @@ pub enum Verdict {
     Reject = 3,
     /// Renews the lease.
     Extend = 4,
-    /// Returns an unstarted job; the delivery does not count.
+    /// Returns an unstarted job, or postpones it by `pause_ms`. The delivery does not count.
     Return = 5,
 }
 impl Verdict {
@@ -6390,6 +6649,79 @@ impl Verdict {
         }
     }
 }
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+#[repr(i32)]
+pub enum Overflow {
+    /// Defaults to `OVERFLOW_REJECT`.
+    Unspecified = 0,
+    /// All writes to the group's topics fail with `OVERLOADED`. Needs Alter on these topics.
+    Reject = 1,
+    /// The oldest waiting jobs become dead letters.
+    DeadLetter = 2,
+}
+impl Overflow {
+    /// String value of the enum field names used in the ProtoBuf definition.
+    ///
+    /// The values are not transformed in any way and thus are considered stable
+    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+    pub fn as_str_name(&self) -> &'static str {
+        match self {
+            Self::Unspecified => "OVERFLOW_UNSPECIFIED",
+            Self::Reject => "OVERFLOW_REJECT",
+            Self::DeadLetter => "OVERFLOW_DEAD_LETTER",
+        }
+    }
+    /// Creates an enum from field names used in the ProtoBuf definition.
+    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+        match value {
+            "OVERFLOW_UNSPECIFIED" => Some(Self::Unspecified),
+            "OVERFLOW_REJECT" => Some(Self::Reject),
+            "OVERFLOW_DEAD_LETTER" => Some(Self::DeadLetter),
+            _ => None,
+        }
+    }
+}
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+#[repr(i32)]
+pub enum JobState {
+    Unspecified = 0,
+    Waiting = 1,
+    Scheduled = 2,
+    /// Restored as waiting.
+    Leased = 3,
+    /// Its dead letter is not written yet.
+    Dead = 4,
+    /// Cancelled before it was read.
+    Cancelled = 5,
+}
+impl JobState {
+    /// String value of the enum field names used in the ProtoBuf definition.
+    ///
+    /// The values are not transformed in any way and thus are considered stable
+    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+    pub fn as_str_name(&self) -> &'static str {
+        match self {
+            Self::Unspecified => "JOB_STATE_UNSPECIFIED",
+            Self::Waiting => "JOB_STATE_WAITING",
+            Self::Scheduled => "JOB_STATE_SCHEDULED",
+            Self::Leased => "JOB_STATE_LEASED",
+            Self::Dead => "JOB_STATE_DEAD",
+            Self::Cancelled => "JOB_STATE_CANCELLED",
+        }
+    }
+    /// Creates an enum from field names used in the ProtoBuf definition.
+    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+        match value {
+            "JOB_STATE_UNSPECIFIED" => Some(Self::Unspecified),
+            "JOB_STATE_WAITING" => Some(Self::Waiting),
+            "JOB_STATE_SCHEDULED" => Some(Self::Scheduled),
+            "JOB_STATE_LEASED" => Some(Self::Leased),
+            "JOB_STATE_DEAD" => Some(Self::Dead),
+            "JOB_STATE_CANCELLED" => Some(Self::Cancelled),
+            _ => None,
+        }
+    }
+}
 /// Generated client implementations.
 pub mod share_group_service_client {
     #![allow(
@@ -6407,8 +6739,11 @@ pub mod share_group_service_client {
     /// Record headers that control a job:
     ///
     /// * `ottla-deliver-at`: the earliest delivery time, in milliseconds since the Unix epoch.
+    /// * `ottla-expires-at`: the job becomes a dead letter if it is not leased at this time.
     /// * `ottla-priority`: 0 to 9. Higher goes first, if the group enables `priorities`.
     /// * `ottla-job-id`: duplicates within the group's `repeat_window_ms` are skipped.
+    ///
+    /// A job with a malformed time or priority becomes a dead letter.
     #[derive(Debug, Clone)]
     pub struct ShareGroupServiceClient<T> {
         inner: tonic::client::Grpc<T>,
@@ -6595,6 +6930,109 @@ pub mod share_group_service_client {
                 );
             self.inner.unary(req, path, codec).await
         }
+        /// Changes which records of a topic are a group's jobs, creating the group if necessary. The change
+        /// applies to records that are written afterwards or, if the topic is new to the group, to all.
+        pub async fn bind_share_group(
+            &mut self,
+            request: impl tonic::IntoRequest<super::BindShareGroupRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::BindShareGroupResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/ottla.v1.ShareGroupService/BindShareGroup",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("ottla.v1.ShareGroupService", "BindShareGroup"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Makes the group's coordinator send its jobs to a URL, with the caller's permissions.
+        pub async fn alter_push(
+            &mut self,
+            request: impl tonic::IntoRequest<super::AlterPushRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::AlterPushResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/ottla.v1.ShareGroupService/AlterPush",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("ottla.v1.ShareGroupService", "AlterPush"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Lists the unfinished jobs that the group has read in one partition, without their records.
+        pub async fn list_jobs(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ListJobsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ListJobsResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/ottla.v1.ShareGroupService/ListJobs",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("ottla.v1.ShareGroupService", "ListJobs"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Restores a group that has no workers from the results of `DescribeShareGroup` and `ListJobs`.
+        pub async fn restore_share_group(
+            &mut self,
+            request: impl tonic::IntoRequest<super::RestoreShareGroupRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::RestoreShareGroupResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/ottla.v1.ShareGroupService/RestoreShareGroup",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(
+                    GrpcMethod::new("ottla.v1.ShareGroupService", "RestoreShareGroup"),
+                );
+            self.inner.unary(req, path, codec).await
+        }
         /// Cancels one job, or all jobs of a topic. Leased jobs are not cancelled.
         pub async fn cancel_jobs(
             &mut self,
@@ -6621,9 +7059,9 @@ pub mod share_group_service_client {
             self.inner.unary(req, path, codec).await
         }
         /// Sends a group's dead letters back to the group's own topics. A call works for about a second:
-        /// repeat it with the returned cursor until there is none. Progress is committed after each letter
+        /// repeat it with the returned cursor until there is none. Progress is committed with each letter
         /// in the consumer group `<group>-redrive`, and only that group's coordinator accepts the call;
-        /// other nodes return `NOT_COORDINATOR`. After a failed call, one letter may be sent twice.
+        /// other nodes return `NOT_COORDINATOR`. A failed call can be repeated without duplicates.
         ///
         /// Needs Describe on the group, Read on `<group>-redrive` and on the dead-letter topic, and Write
         /// on the topics that letters return to.
@@ -6730,6 +7168,39 @@ pub mod share_group_service_server {
             tonic::Response<super::AlterShareGroupResponse>,
             tonic::Status,
         >;
+        /// Changes which records of a topic are a group's jobs, creating the group if necessary. The change
+        /// applies to records that are written afterwards or, if the topic is new to the group, to all.
+        async fn bind_share_group(
+            &self,
+            request: tonic::Request<super::BindShareGroupRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::BindShareGroupResponse>,
+            tonic::Status,
+        >;
+        /// Makes the group's coordinator send its jobs to a URL, with the caller's permissions.
+        async fn alter_push(
+            &self,
+            request: tonic::Request<super::AlterPushRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::AlterPushResponse>,
+            tonic::Status,
+        >;
+        /// Lists the unfinished jobs that the group has read in one partition, without their records.
+        async fn list_jobs(
+            &self,
+            request: tonic::Request<super::ListJobsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ListJobsResponse>,
+            tonic::Status,
+        >;
+        /// Restores a group that has no workers from the results of `DescribeShareGroup` and `ListJobs`.
+        async fn restore_share_group(
+            &self,
+            request: tonic::Request<super::RestoreShareGroupRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::RestoreShareGroupResponse>,
+            tonic::Status,
+        >;
         /// Cancels one job, or all jobs of a topic. Leased jobs are not cancelled.
         async fn cancel_jobs(
             &self,
@@ -6739,9 +7210,9 @@ pub mod share_group_service_server {
             tonic::Status,
         >;
         /// Sends a group's dead letters back to the group's own topics. A call works for about a second:
-        /// repeat it with the returned cursor until there is none. Progress is committed after each letter
+        /// repeat it with the returned cursor until there is none. Progress is committed with each letter
         /// in the consumer group `<group>-redrive`, and only that group's coordinator accepts the call;
-        /// other nodes return `NOT_COORDINATOR`. After a failed call, one letter may be sent twice.
+        /// other nodes return `NOT_COORDINATOR`. A failed call can be repeated without duplicates.
         ///
         /// Needs Describe on the group, Read on `<group>-redrive` and on the dead-letter topic, and Write
         /// on the topics that letters return to.
@@ -6767,8 +7238,11 @@ pub mod share_group_service_server {
     /// Record headers that control a job:
     ///
     /// * `ottla-deliver-at`: the earliest delivery time, in milliseconds since the Unix epoch.
+    /// * `ottla-expires-at`: the job becomes a dead letter if it is not leased at this time.
     /// * `ottla-priority`: 0 to 9. Higher goes first, if the group enables `priorities`.
     /// * `ottla-job-id`: duplicates within the group's `repeat_window_ms` are skipped.
+    ///
+    /// A job with a malformed time or priority becomes a dead letter.
     #[derive(Debug)]
     pub struct ShareGroupServiceServer<T> {
         inner: Arc<T>,
@@ -7017,6 +7491,191 @@ pub mod share_group_service_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = AlterShareGroupSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/ottla.v1.ShareGroupService/BindShareGroup" => {
+                    #[allow(non_camel_case_types)]
+                    struct BindShareGroupSvc<T: ShareGroupService>(pub Arc<T>);
+                    impl<
+                        T: ShareGroupService,
+                    > tonic::server::UnaryService<super::BindShareGroupRequest>
+                    for BindShareGroupSvc<T> {
+                        type Response = super::BindShareGroupResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::BindShareGroupRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as ShareGroupService>::bind_share_group(&inner, request)
+                                    .await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = BindShareGroupSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/ottla.v1.ShareGroupService/AlterPush" => {
+                    #[allow(non_camel_case_types)]
+                    struct AlterPushSvc<T: ShareGroupService>(pub Arc<T>);
+                    impl<
+                        T: ShareGroupService,
+                    > tonic::server::UnaryService<super::AlterPushRequest>
+                    for AlterPushSvc<T> {
+                        type Response = super::AlterPushResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::AlterPushRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as ShareGroupService>::alter_push(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = AlterPushSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/ottla.v1.ShareGroupService/ListJobs" => {
+                    #[allow(non_camel_case_types)]
+                    struct ListJobsSvc<T: ShareGroupService>(pub Arc<T>);
+                    impl<
+                        T: ShareGroupService,
+                    > tonic::server::UnaryService<super::ListJobsRequest>
+                    for ListJobsSvc<T> {
+                        type Response = super::ListJobsResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ListJobsRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as ShareGroupService>::list_jobs(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ListJobsSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/ottla.v1.ShareGroupService/RestoreShareGroup" => {
+                    #[allow(non_camel_case_types)]
+                    struct RestoreShareGroupSvc<T: ShareGroupService>(pub Arc<T>);
+                    impl<
+                        T: ShareGroupService,
+                    > tonic::server::UnaryService<super::RestoreShareGroupRequest>
+                    for RestoreShareGroupSvc<T> {
+                        type Response = super::RestoreShareGroupResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::RestoreShareGroupRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as ShareGroupService>::restore_share_group(
+                                        &inner,
+                                        request,
+                                    )
+                                    .await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = RestoreShareGroupSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
@@ -8561,6 +9220,10 @@ pub struct FetchRequest {
     pub topic_id: ::prost::bytes::Bytes,
     #[prost(enumeration = "IsolationLevel", tag = "9")]
     pub isolation: i32,
+    /// Returns only matching records. `max_bytes` and quotas apply to the bytes that are scanned, and
+    /// `next_offset` advances even if nothing matches.
+    #[prost(message, optional, tag = "10")]
+    pub filter: ::core::option::Option<RecordFilter>,
 }
 /// The producer's transactional batches between these offsets were aborted.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -8596,6 +9259,9 @@ pub struct FetchResponse {
     /// Sorted by first offset. Set only with `READ_COMMITTED` and `record_batches`.
     #[prost(message, repeated, tag = "10")]
     pub aborted: ::prost::alloc::vec::Vec<AbortedTransaction>,
+    /// The request's filter was applied. Earlier releases ignore it.
+    #[prost(bool, tag = "11")]
+    pub filtered: bool,
     #[prost(oneof = "fetch_response::Payload", tags = "6, 7")]
     pub payload: ::core::option::Option<fetch_response::Payload>,
 }
@@ -8637,6 +9303,8 @@ pub struct ConsumeStart {
     pub topic_id: ::prost::bytes::Bytes,
     #[prost(enumeration = "IsolationLevel", tag = "7")]
     pub isolation: i32,
+    #[prost(message, optional, tag = "8")]
+    pub filter: ::core::option::Option<RecordFilter>,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ConsumeResponse {
@@ -8660,6 +9328,8 @@ pub struct ConsumeResponse {
     pub last_stable_offset: ::core::option::Option<u64>,
     #[prost(message, repeated, tag = "10")]
     pub aborted: ::prost::alloc::vec::Vec<AbortedTransaction>,
+    #[prost(bool, tag = "11")]
+    pub filtered: bool,
     #[prost(oneof = "consume_response::Payload", tags = "6, 7")]
     pub payload: ::core::option::Option<consume_response::Payload>,
 }

@@ -1,4 +1,4 @@
-//! Records that share groups still need: retention leaves them for a while.
+//! Records that share groups still need: retention and compaction leave them for a while.
 //!
 //! What a partition of `__share_group_state` needs holds until its leader says something else. So
 //! nothing is let go while that leader changes, or while there is none.
@@ -12,7 +12,7 @@ use std::collections::BTreeMap;
 /// Without an end, one that is lost for good would fill the disks.
 const UNHEARD_MS: Millis = 3_600_000;
 
-const EVERYTHING: Held = Held { from: 0, longest_ms: u64::MAX };
+const EVERYTHING: Held = Held::new(0, u64::MAX);
 
 /// What coordinators need, each by the index of its partition of `__share_group_state`.
 pub type Needs = BTreeMap<u32, HoldReport>;
@@ -29,10 +29,10 @@ pub struct HoldReport {
 
 impl HoldReport {
     fn of(&self, id: PartitionId) -> Option<Held> {
-        self.partitions.get(&id).copied().or_else(|| {
+        self.partitions.get(&id).cloned().or_else(|| {
             // The partition was added after the report: its topic's queues need all of it.
             let (_, sibling) = self.partitions.range(PartitionId { index: 0, ..id }..id).next()?;
-            Some(Held { from: 0, ..*sibling })
+            Some(Held::new(0, sibling.longest_ms))
         })
     }
 }
@@ -58,7 +58,7 @@ impl Holds {
             Some(report) => report.of(id),
             None => (uptime < UNHEARD_MS).then_some(EVERYTHING),
         };
-        (0..coordinators).filter_map(needed).reduce(Held::and)
+        (0..coordinators).filter_map(needed).reduce(|one, other| one.and(&other))
     }
 }
 
@@ -68,7 +68,7 @@ mod tests {
     use ottla_proto::TopicId;
 
     fn report(position: Option<(LeaderEpoch, Offset)>, held: &[(PartitionId, Held)]) -> HoldReport {
-        HoldReport { position, partitions: held.iter().copied().collect() }
+        HoldReport { position, partitions: held.iter().cloned().collect() }
     }
 
     #[test]
@@ -85,7 +85,7 @@ mod tests {
     #[test]
     fn records_are_held_until_their_coordinator_lets_them_go() {
         let id = PartitionId { topic: TopicId::from_wire(&[7; 16]).expect("an id"), index: 0 };
-        let held = |from, longest_ms| Held { from, longest_ms };
+        let held = Held::new;
         let mut holds = Holds::default();
         assert_eq!(holds.of(id, 0, 0), None, "there are no share groups");
         holds.hear([(0, report(None, &[(id, held(5, 10))]))].into());

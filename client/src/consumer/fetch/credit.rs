@@ -37,6 +37,7 @@ pub(crate) struct ConsumeStream {
     /// Whether any message has arrived.
     pub(crate) delivered: bool,
     pub(crate) from_follower: bool,
+    has_filter: bool,
 }
 
 impl ConsumeStream {
@@ -47,7 +48,7 @@ impl ConsumeStream {
         window: Credit,
         kept: Credit,
     ) -> Result<Self, ClientError> {
-        let from_follower = start.allow_follower;
+        let (from_follower, has_filter) = (start.allow_follower, start.filter.is_some());
         let credit = Granted::default().missing(window, kept);
         let endpoint = &leader.endpoint;
         let connection = client.pool().get(endpoint).await?;
@@ -73,6 +74,7 @@ impl ConsumeStream {
                     opened: Instant::now(),
                     delivered: false,
                     from_follower,
+                    has_filter,
                 });
             }
             Ok(Err(status)) => ClientError::from_status(&status, endpoint),
@@ -124,6 +126,9 @@ impl ConsumeStream {
             None => self.answers.message().await,
         };
         match message {
+            Ok(Some(answer)) if self.has_filter && !answer.filtered => Err(
+                ClientError::UnexpectedAnswer(format!("{endpoint} runs a release without filters")),
+            ),
             Ok(Some(answer)) => {
                 self.delivered = true;
                 read_message(answer)

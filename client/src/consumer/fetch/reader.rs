@@ -69,6 +69,7 @@ pub struct PartitionReader {
     /// Offset of the next record to hand out.
     position: u64,
     until: Option<u64>,
+    filter: Option<v1::RecordFilter>,
     stream: Option<ConsumeStream>,
     /// The current failure, since the last working stream ended.
     trouble: Option<Trouble>,
@@ -105,6 +106,7 @@ impl PartitionReader {
             options,
             position,
             until: None,
+            filter: None,
             stream: None,
             trouble: None,
             follower_failed: None,
@@ -117,6 +119,14 @@ impl PartitionReader {
     #[must_use]
     pub fn read_until(mut self, offset: u64) -> Self {
         self.until = Some(offset);
+        self
+    }
+
+    /// Makes the node send only the records that match. Batches can then be empty, and only advance
+    /// the position.
+    #[must_use]
+    pub fn filter(mut self, filter: v1::RecordFilter) -> Self {
+        (self.filter, self.stream) = (Some(filter), None);
         self
     }
 
@@ -199,7 +209,7 @@ impl PartitionReader {
             stream.received(credit);
             self.kept.add(credit);
             self.position = batch.next_offset;
-            if !batch.records.is_empty() {
+            if !batch.records.is_empty() || self.filter.is_some() {
                 return Ok(Some((batch, credit)));
             }
             self.give_back(credit);
@@ -327,6 +337,7 @@ impl PartitionReader {
             allow_follower,
             topic_id: self.options.topic_id.map(|id| id.to_wire().into()).unwrap_or_default(),
             isolation: self.options.isolation.to_wire().into(),
+            filter: self.filter.clone(),
         };
         ConsumeStream::open(&self.client, from, start, self.window(), self.kept).await
     }

@@ -128,10 +128,33 @@ impl Shelf {
     pub(crate) fn put(&mut self, held: &Held, feed: u64, batch: ReadBatch, credit: Credit) -> bool {
         let Some(slot) = self.slot(held).filter(|slot| slot.feed == feed) else { return false };
         let (next_offset, high_watermark) = (batch.next_offset, batch.high_watermark);
+        if batch.records.is_empty() {
+            slot.credits.give(credit);
+            self.skip(held, feed, next_offset);
+            return true;
+        }
         let records = batch.records.into_iter();
         slot.shelved.push_back(Shelved { records, next_offset, high_watermark, credit });
         self.queue(&held.partition);
         true
+    }
+
+    /// Advances over records that a filter removed, once those before them are processed.
+    fn skip(&mut self, held: &Held, feed: u64, next_offset: u64) {
+        let Some(slot) =
+            self.slots.get_mut(&held.partition).filter(|slot| slot.phase == Phase::Reading)
+        else {
+            return;
+        };
+        if let Some(last) = slot.shelved.back_mut() {
+            last.next_offset = next_offset;
+            return;
+        }
+        slot.position = Some(next_offset);
+        match self.handed.as_mut().filter(|handed| handed.held == *held && handed.feed == feed) {
+            Some(handed) => handed.next_offset = next_offset,
+            None => slot.processed = Some(next_offset),
+        }
     }
 
     fn slot(&mut self, held: &Held) -> Option<&mut Slot> {

@@ -84,8 +84,10 @@ impl Feed {
             isolation: shared.options.isolation,
             ..ReaderOptions::default()
         };
+        let filter = shared.filter.clone();
         drop(shared);
         let reader = PartitionReader::open(&self.client, topic, *partition, at, options).await?;
+        let reader = filter.into_iter().fold(reader, PartitionReader::filter);
         self.topic_id = reader.topic_id();
         if !matches!(at, StartPosition::Offset(_)) {
             self.begun(at, reader.position()).await;

@@ -4,16 +4,17 @@ use super::addresses;
 use super::metadata::describe;
 use crate::operation::{Call, Operation};
 use crate::{Broker, RequestContext};
+use futures::future::join_all;
 use ottla_commitlog::data_dir::DirectoryState;
 use ottla_metadata::controller::MAX_MEMBER_LAG;
 use ottla_metadata::image::{Image, Partition};
 use ottla_metadata::{QuorumStatus, listener_to_wire};
-use ottla_proto::{ApiError, NodeId, PartitionId, restart, v1};
+use ottla_proto::{ApiError, Leader, LeaderEpoch, NodeId, PartitionId, restart, v1};
 use ottla_replication::{DiskStatus, LocalLog, ReplicaCounts, Room};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
-use tokio::time::Instant;
+use tokio::time::{Instant, timeout};
 
 /// Timeout for the quorum when a response is possible without it. Longer than an election, and
 /// shorter than the timeout of a health check.
@@ -42,6 +43,7 @@ impl Operation for v1::GetClusterInfoRequest {
             warnings: (broker.settings.warnings)(&image),
             produced_bytes: broker.metrics.produced_bytes.load(Relaxed),
             fetched_bytes: broker.metrics.fetched_bytes.load(Relaxed),
+            stuck_coordinators: broker.stuck_coordinators(),
             local_replicas: Some(local_replicas(broker.replicas.counts())),
         })
     }
@@ -97,7 +99,8 @@ impl Operation for v1::GetClusterHealthRequest {
         });
         let deadline = Instant::now() + QUORUM_TIMEOUT;
         let described = broker.metadata.administer(v1::DescribeQuorumRequest {}, deadline);
-        let described = described.await;
+        let (described, stuck_coordinators) =
+            tokio::join!(described, stuck_coordinators(broker, &image));
         // False if there is no active controller, or it does not respond.
         let has_controller = controller_id.is_some() && described.is_ok();
         let described = described.unwrap_or_default();
@@ -111,6 +114,7 @@ impl Operation for v1::GetClusterHealthRequest {
         let address_problems = addresses::problems(listeners);
         let healthy = has_controller
             && address_problems.is_empty()
+            && stuck_coordinators.is_empty()
             && silent.is_empty()
             && behind.is_empty()
             && starting.is_empty()
@@ -131,8 +135,31 @@ impl Operation for v1::GetClusterHealthRequest {
             learners_behind: behind,
             starting_nodes: starting,
             address_problems,
+            stuck_coordinators,
         })
     }
+}
+
+/// Collects the stuck coordinators of all nodes that respond in time.
+async fn stuck_coordinators(broker: &Broker, image: &Image) -> Vec<String> {
+    let nodes = image.brokers.values().filter(|node| !node.fenced).map(|node| async move {
+        let (node_id, host, port, epoch) =
+            (node.node_id, node.host.clone(), node.port, LeaderEpoch(0));
+        let stuck = if node_id == broker.node_id {
+            broker.stuck_coordinators()
+        } else {
+            let (peer, request) =
+                (Leader { node_id, epoch, host, port }, v1::GetClusterInfoRequest { local: true });
+            let info = timeout(
+                QUORUM_TIMEOUT,
+                broker.peers.get_cluster_info(&peer, request, QUORUM_TIMEOUT),
+            )
+            .await;
+            info.ok().and_then(Result::ok).map(|info| info.stuck_coordinators).unwrap_or_default()
+        };
+        stuck.into_iter().map(move |problem| format!("node {node_id}: {problem}"))
+    });
+    join_all(nodes).await.into_iter().flatten().collect()
 }
 
 /// Returns the data directories of this node, and its logs.

@@ -27,7 +27,12 @@ impl<'a> Permission<'a> {
     }
 
     pub(crate) fn topic(operation: Operation, name: &'a str) -> Self {
-        Self::On(operation, Resource::topic(name))
+        let on_topic = Self::On(operation, Resource::topic(name));
+        // It has the secrets of webhooks, which a wildcard on topics must not reveal.
+        match operation == Operation::Read && name == ottla_proto::SHARES_TOPIC {
+            true => on_topic.and(Self::cluster(Operation::Alter)),
+            false => on_topic,
+        }
     }
 
     pub(crate) fn create_topic(name: &'a str) -> Self {

@@ -1,6 +1,6 @@
 //! Reads of one partition for a client, within its quota and its connection's memory budget.
 
-use super::{FetchParams, Format, payload};
+use super::{FetchParams, Format, filter, payload};
 use crate::auth::Permission;
 use crate::connection::{Budget, LARGE_MESSAGE_BYTES, Reservation};
 use crate::metrics::RequestKind;
@@ -9,6 +9,7 @@ use crate::quotas::Quota;
 use crate::{Broker, RequestContext};
 use ottla_access::Operation::Read;
 use ottla_commitlog::AbortedTxn;
+use ottla_filter::Filter;
 use ottla_proto::ApiError;
 use ottla_proto::v1::{self, ErrorReason, fetch_response::Payload};
 use ottla_replication::{Fetched, Isolation};
@@ -19,11 +20,23 @@ use tokio::time::Instant;
 /// The backoff for a client that does not read its responses.
 const BUDGET_BACKOFF: Duration = Duration::from_millis(100);
 
+/// Which records a client gets, and in which format.
+pub struct Selection {
+    format: Format,
+    filter: Option<Arc<Filter>>,
+}
+
+impl Selection {
+    pub fn new(format: Format, filter: Option<&v1::RecordFilter>) -> Result<Self, ApiError> {
+        Ok(Self { format, filter: filter.map(Filter::parse).transpose()?.map(Arc::new) })
+    }
+}
+
 /// One read. It is rejected if the client ignores its quota.
-pub struct Fetch(pub FetchParams, pub Format);
+pub struct Fetch(pub FetchParams, pub Selection);
 
 /// Opens a [`Consumer`].
-pub struct Consume(pub FetchParams, pub Format);
+pub struct Consume(pub FetchParams, pub Selection);
 
 pub struct FetchResult {
     pub response: v1::FetchResponse,
@@ -37,10 +50,10 @@ impl Operation for Fetch {
     type Response = FetchResult;
 
     async fn execute(self, call: Call<'_>) -> Result<FetchResult, ApiError> {
-        let Self(mut params, format) = self;
+        let Self(mut params, selection) = self;
         call.context.quota.admit(Quota::ConsumerBytes)?;
         params.max_bytes = call.context.quota.limit_read(params.max_bytes);
-        read_as(call.broker, call.context, &params, format, u64::MAX, Some(call.deadline)).await
+        read_as(call.broker, call.context, &params, &selection, u64::MAX, Some(call.deadline)).await
     }
 }
 
@@ -49,15 +62,15 @@ pub struct Consumer {
     broker: Arc<Broker>,
     context: RequestContext,
     params: FetchParams,
-    format: Format,
+    selection: Selection,
 }
 
 impl Operation for Consume {
     type Response = Consumer;
 
     async fn execute(self, Call { broker, context, .. }: Call<'_>) -> Result<Consumer, ApiError> {
-        let Self(params, format) = self;
-        Ok(Consumer { broker: Arc::clone(broker), context: context.clone(), params, format })
+        let Self(params, selection) = self;
+        Ok(Consumer { broker: Arc::clone(broker), context: context.clone(), params, selection })
     }
 }
 
@@ -68,11 +81,11 @@ impl Consumer {
         max_bytes: usize,
         max_records: u64,
     ) -> Result<FetchResult, ApiError> {
-        let Self { broker, context, params, format } = self;
+        let Self { broker, context, params, selection } = self;
         loop {
             params.max_bytes = context.quota.limit_read(max_bytes);
             context.quota.wait_to_read().await;
-            let result = read_as(broker, context, params, *format, max_records, None).await?;
+            let result = read_as(broker, context, params, selection, max_records, None).await?;
             if result.response.next_offset != params.offset {
                 params.offset = result.response.next_offset;
                 return Ok(result);
@@ -113,42 +126,53 @@ async fn read_as(
     broker: &Broker,
     context: &RequestContext,
     params: &FetchParams,
-    format: Format,
+    selection: &Selection,
     max_records: u64,
     deadline: Option<Instant>,
 ) -> Result<FetchResult, ApiError> {
     let mut large = None;
-    let mut result = loop {
-        let (mut result, memory) =
-            read_once(broker, context, params, format, max_records, deadline).await?;
+    let (mut result, scanned) = loop {
+        let (mut result, scanned) =
+            read_once(broker, context, params, selection, max_records, deadline).await?;
+        let memory = result.bytes.max(scanned);
         let budget = match &context.connection {
             Some(connection) if memory > LARGE_MESSAGE_BYTES => &connection.large.outgoing,
-            _ => break result,
+            _ => break (result, scanned),
         };
         if let Some(reservation) = large.take().or_else(|| budget.try_reserve(memory)) {
             result.reservation = Some(reservation);
-            break result;
+            break (result, scanned);
         }
         drop(result);
         large = Some(reserve(budget, memory, deadline).await?);
     };
+    if selection.filter.is_some() {
+        context.quota.charge(Quota::ConsumerBytes, scanned.saturating_sub(result.bytes));
+    }
     result.response.throttle_ms = charge(broker, context, result.bytes, result.records);
     Ok(result)
 }
 
-/// Reads a response. Also returns the bytes that it keeps in memory.
+/// Reads a response. Also returns the size of the stored batches.
 async fn read_once(
     broker: &Broker,
     context: &RequestContext,
     params: &FetchParams,
-    format: Format,
+    selection: &Selection,
     max_records: u64,
     deadline: Option<Instant>,
 ) -> Result<(FetchResult, usize), ApiError> {
     let (fetched, reservation) = fetch(broker, context, params, deadline).await?;
-    let Fetched { batches, aborted, .. } = fetched;
-    let stored = batches.len();
-    let (payload, aborted, bytes, records, next_offset) = match format {
+    let Fetched { mut batches, aborted, .. } = fetched;
+    let (stored, mut skipped) = (batches.len(), None);
+    if let Some(filter) = selection.filter.clone().filter(|_| stored > 0) {
+        let (all, aborted, from) = (batches, aborted.clone(), params.offset);
+        let select = move || filter::select(&filter, &all, &aborted, from);
+        let (selected, end) = broker.partitions.decompression.run(select).await??;
+        skipped = Some(payload::extent(&selected, from)?.1..end);
+        batches = selected;
+    }
+    let (payload, aborted, bytes, records, next_offset) = match selection.format {
         Format::Batches => {
             let ((records, next), bytes) =
                 (payload::extent(&batches, params.offset)?, batches.len());
@@ -166,7 +190,9 @@ async fn read_once(
             (Payload::Records(set), Vec::new(), bytes, count, next)
         }
     };
+    let next_offset = skipped.filter(|it| it.start == next_offset).map_or(next_offset, |it| it.end);
     let response = v1::FetchResponse {
+        filtered: selection.filter.is_some(),
         header: broker.header(),
         high_watermark: fetched.high_watermark,
         log_start_offset: fetched.log_start,
@@ -178,7 +204,7 @@ async fn read_once(
             .then_some(fetched.last_stable_offset),
         aborted,
     };
-    Ok((FetchResult { response, bytes, records, reservation }, bytes.max(stored)))
+    Ok((FetchResult { response, bytes, records, reservation }, stored))
 }
 
 /// Reads within the connection's budget.

@@ -2,8 +2,10 @@
 
 use super::decompression::Decompression;
 use super::payload;
-use crate::{Peers, now_ms};
+use crate::forward::leader_changed;
+use crate::{PeerResponse, Peers, now_ms};
 use ottla_commitlog::AbortedTxn;
+use ottla_commitlog::format::{BatchOptions, Compression, ProducerSequence};
 use ottla_metadata::Metadata;
 use ottla_metadata::image::Image;
 use ottla_proto::v1::produce_request::Payload;
@@ -14,10 +16,13 @@ use ottla_replication::{
 };
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::time::Instant;
+use tokio::time::{Instant, sleep};
 
 /// Time for the response of another node, in addition to its wait for records.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// How long a replaced leader may still take to respond.
+const HANDOVER: Duration = Duration::from_millis(200);
 
 /// The replicas that may serve a read.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -75,6 +80,7 @@ pub(crate) struct Records {
     /// The offset to continue from.
     pub(crate) next: Offset,
     pub(crate) log_start: Offset,
+    pub(crate) high_watermark: Offset,
 }
 
 /// Accesses partitions without authorization or retries.
@@ -154,7 +160,9 @@ impl Partitions {
             format: v1::PayloadFormat::RecordBatches.into(),
             ..Default::default()
         };
-        let response = self.peers.fetch(leader, request, params.wait + RESPONSE_TIMEOUT).await?;
+        let response = self.peers.fetch(leader, request, params.wait + RESPONSE_TIMEOUT);
+        let response =
+            self.while_leading((&params.topic, params.partition), leader, response).await?;
         // Only the log's index uses the last stable offset of an aborted transaction.
         let aborted = |v1::AbortedTransaction { producer_id, first_offset, last_offset }| {
             AbortedTxn { producer_id, first_offset, last_offset, last_stable_offset: 0 }
@@ -172,13 +180,55 @@ impl Partitions {
         })
     }
 
+    /// Waits for a leader's response, but only briefly once another node leads: it may be frozen.
+    pub(super) async fn while_leading<T>(
+        &self,
+        (topic, index): (&str, u32),
+        leader: &Leader,
+        response: PeerResponse<T>,
+    ) -> Result<T, ApiError> {
+        let is_replaced = |image: &Arc<Image>| {
+            let id = image.topic_by_name(topic).map(|topic| PartitionId { topic: topic.id, index });
+            id.is_some_and(|id| leader_changed(image, id, leader))
+        };
+        let replaced = async {
+            drop(self.metadata.images().wait_for(is_replaced).await);
+            sleep(HANDOVER).await;
+        };
+        tokio::select! {
+            biased;
+            response = response => response,
+            () = replaced => Err(ApiError::new(R::LeadershipLost, "the leader was replaced")),
+        }
+    }
+
+    /// Encodes records as the first batch of a producer's epoch. The batch is compressed if it would
+    /// exceed `limit` otherwise.
+    pub(crate) async fn encode(
+        &self,
+        records: Vec<v1::Record>,
+        (id, epoch): (i64, i16),
+        limit: usize,
+    ) -> Result<Payload, ApiError> {
+        let producer = Some(ProducerSequence { id, epoch, base_sequence: 0 });
+        let encode = move |records, compression| {
+            let options = BatchOptions { producer, compression, ..BatchOptions::default() };
+            payload::encode(v1::RecordSet { records }, &options, now_ms())
+        };
+        let batch = match encode(records.clone(), Compression::None) {
+            Ok(batch) if batch.len() <= limit => batch,
+            _ => self.decompression.run(move || encode(records, Compression::Zstd)).await??,
+        };
+        Ok(Payload::RecordBatch(batch.freeze()))
+    }
+
     /// Reads and decodes records.
     pub(crate) async fn records(&self, params: FetchParams) -> Result<Records, ApiError> {
-        let Fetched { batches, aborted, log_start, .. } =
+        let Fetched { batches, aborted, log_start, high_watermark, .. } =
             self.fetch(&params, async { Ok(()) }).await?;
         let (records, next) =
             self.decompression.records((batches, aborted), params.offset, u64::MAX).await?;
-        Ok(Records { records, next, log_start })
+        Ok(Records { records, next, log_start, high_watermark })
     }
 
     /// Writes records, and waits until they are committed.
@@ -187,17 +237,21 @@ impl Partitions {
         image: &Image,
         topic: &str,
         index: u32,
-        records: v1::RecordSet,
+        payload: Payload,
         deadline: Instant,
     ) -> Result<(), ApiError> {
         let id = image.topic_by_name(topic).map(|topic| PartitionId { topic: topic.id, index });
-        let payload = Some(Payload::Records(records));
+        let payload = Some(payload);
         match id.and_then(|id| leader_in(image, id)) {
             Some(leader) if leader.node_id != self.node_id => {
-                let (topic, partition) = (topic.to_owned(), index);
-                let request =
-                    v1::ProduceRequest { topic, partition, payload, ..Default::default() };
-                self.peers.produce(&leader, request, deadline - Instant::now()).await.map(drop)
+                let request = v1::ProduceRequest {
+                    topic: topic.to_owned(),
+                    partition: index,
+                    payload,
+                    ..Default::default()
+                };
+                let response = self.peers.produce(&leader, request, deadline - Instant::now());
+                self.while_leading((topic, index), &leader, response).await.map(drop)
             }
             _ => {
                 let batch = payload::batch(payload, None, false, now_ms())?;

@@ -72,7 +72,11 @@ fn producer_sequence(given: v1::ProducerPlace) -> Result<ProducerSequence, ApiEr
     }
 }
 
-fn encode(set: v1::RecordSet, options: &BatchOptions, now_ms: i64) -> Result<BytesMut, ApiError> {
+pub(super) fn encode(
+    set: v1::RecordSet,
+    options: &BatchOptions,
+    now_ms: i64,
+) -> Result<BytesMut, ApiError> {
     if set.records.is_empty() {
         return Err(ApiError::invalid("`records` is empty"));
     }
@@ -175,7 +179,7 @@ pub(crate) fn records(
     Ok((records, next))
 }
 
-fn is_aborted(batch: &BatchHeader, aborted: &[AbortedTxn]) -> bool {
+pub(super) fn is_aborted(batch: &BatchHeader, aborted: &[AbortedTxn]) -> bool {
     let covers = |one: &AbortedTxn| {
         one.producer_id == batch.producer_id
             && (one.first_offset..one.last_offset).contains(&batch.base_offset)
@@ -183,7 +187,7 @@ fn is_aborted(batch: &BatchHeader, aborted: &[AbortedTxn]) -> bool {
     batch.is_transactional() && aborted.iter().any(covers)
 }
 
-fn length(record: &Record) -> usize {
+pub(super) fn length(record: &Record) -> usize {
     let length = |bytes: &Option<Bytes>| bytes.as_ref().map_or(0, Bytes::len);
     let header = |header: &RecordHeader| header.name.len() + length(&header.value);
     length(&record.key) + length(&record.value) + record.headers.iter().map(header).sum::<usize>()

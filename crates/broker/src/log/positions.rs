@@ -62,6 +62,7 @@ impl Partitions {
                     ..Default::default()
                 };
                 let response = self.peers.list_offsets(&leader, request, deadline - Instant::now());
+                let response = self.while_leading((topic, id.index), &leader, response);
                 let late = |_| {
                     let message = format!("node {} did not respond in time", leader.node_id);
                     ApiError::new(R::RequestTimedOut, message)

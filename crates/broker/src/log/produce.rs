@@ -13,7 +13,10 @@ use ottla_replication::{Acks, ProduceOptions, ProduceTicket};
 use ottla_trace::{Side, Span};
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
-use tokio::time::{Instant, timeout_at};
+use std::time::Duration;
+use tokio::time::{Instant, sleep, timeout_at};
+
+const ELECTION_BACKOFF: Duration = Duration::from_millis(100);
 
 /// Puts a batch into its partition's queue. Batches are appended in the order in which these calls
 /// complete.
@@ -89,6 +92,7 @@ impl Operation for Produce {
             ProduceOptions { acks, deadline, leader_epoch: None, trace_parent: span.traceparent() };
         let queued = async {
             check_size(broker, &topic, &batch)?;
+            broker.shares.full.check(&broker.replicas, &topic)?;
             if broker.replicas.images().borrow().check_writable(&topic).is_err() {
                 Box::pin(await_promotion(broker, &topic, deadline)).await?;
             }
@@ -114,6 +118,45 @@ impl Operation for Produce {
             ..Default::default()
         });
         Ok(PendingAppend { broker: Arc::clone(broker), ticket, span, throttle, immediate })
+    }
+}
+
+/// Writes to a partition whichever node leads it, and waits for what `acks` promises.
+pub struct ProduceAnywhere(pub v1::ProduceRequest);
+
+impl Operation for ProduceAnywhere {
+    type Response = v1::ProduceResponse;
+
+    async fn execute(self, call: Call<'_>) -> Result<Self::Response, ApiError> {
+        let (Self(request), Call { broker, deadline, .. }) = (self, call);
+        loop {
+            let local =
+                async { Produce::from(request.clone()).execute(call).await?.response().await };
+            let result = match Box::pin(local).await {
+                // The write is authorized and charged by now, so it may use this node's identity.
+                Err(ApiError { reason: ErrorReason::NotLeader, leader: Some(leader), .. }) => {
+                    let response =
+                        broker.peers.produce(&leader, request.clone(), deadline - Instant::now());
+                    broker
+                        .partitions
+                        .while_leading((&request.topic, request.partition), &leader, response)
+                        .await
+                }
+                result => result,
+            };
+            let is_electing = result.as_ref().is_err_and(|error| {
+                matches!(
+                    error.reason,
+                    ErrorReason::NotLeader
+                        | ErrorReason::LeaderNotAvailable
+                        | ErrorReason::ShuttingDown
+                )
+            });
+            if !is_electing || Instant::now() + ELECTION_BACKOFF >= deadline {
+                return result;
+            }
+            sleep(ELECTION_BACKOFF).await;
+        }
     }
 }
 

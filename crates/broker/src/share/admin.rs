@@ -6,13 +6,14 @@ use crate::group::check_group;
 use crate::operation::{Call, Operation};
 use crate::{Broker, RequestContext};
 use futures::future::{join_all, try_join_all};
-use ottla_access::Operation::Read;
+use ottla_access::Operation::{self as Acl, Read};
+use ottla_access::Resource;
 use ottla_coordinator::share::{Alter, Cancel, Delete, Describe, ShareCoordinator, Subscribe};
 use ottla_coordinator::{Coordinator as _, Request};
 use ottla_metadata::controller::check_topic_name;
-use ottla_proto::internal::v1 as internal;
+use ottla_proto::internal::v1::{self as internal, ShareUser};
 use ottla_proto::v1::{self, ErrorReason as R};
-use ottla_proto::{ApiError, Offset, PartitionId};
+use ottla_proto::{ApiError, Offset, PartitionId, url_origin};
 use std::collections::BTreeSet;
 use std::ops::Range;
 use std::time::Duration;
@@ -79,11 +80,28 @@ impl Operation for DescribeShareGroup {
 /// Removes the topics that the caller may not describe. Returns whether a worker had one.
 fn hide_topics(context: &RequestContext, group: &mut v1::DescribeShareGroupResponse) -> bool {
     let is_hidden = |topic: &mut String| !context.can_see_topic(topic);
+    let all = group.partitions.len();
     group.partitions.retain(|queue| context.can_see_topic(&queue.topic));
+    group.bindings.retain(|bindings| context.can_see_topic(&bindings.topic));
+    let mut hides_topics = group.partitions.len() < all;
     if let Some(topic) = group.options.as_mut().and_then(|it| it.dead_letter_topic.as_mut())
         && is_hidden(topic)
     {
         "(hidden)".clone_into(topic);
+        hides_topics = true;
+    }
+    if let Some(listed) = &mut group.group {
+        listed
+            .problems
+            .iter_mut()
+            .filter(|_| hides_topics)
+            .for_each(|text| "(hidden)".clone_into(text));
+        // The path and query of a webhook often contain a token.
+        if let Some(url) = group.push.as_mut().and_then(|push| push.url.as_mut())
+            && !context.rights(Resource::group(&listed.group)).has(Acl::Alter)
+        {
+            *url = url_origin(url);
+        }
     }
     let hidden = group.workers.iter_mut().flat_map(|one| one.topics.extract_if(.., is_hidden));
     hidden.count() > 0
@@ -93,25 +111,19 @@ impl Operation for v1::AlterShareGroupRequest {
     type Response = v1::AlterShareGroupResponse;
 
     async fn execute(self, call: Call<'_>) -> Result<Self::Response, ApiError> {
-        let dead_letters = self.options.as_ref().and_then(|it| it.dead_letter_topic.as_deref());
-        let dead_letters = dead_letters.filter(|topic| !topic.is_empty());
-        dead_letters.map_or(Ok(()), check_topic_name)?;
-        let before = match send(call, &self.group, Describe).await {
-            Err(error) if error.reason == R::UnknownGroup => Default::default(),
-            found => found?,
-        };
-        if let Some(topic) = dead_letters {
-            authorize_dead_letters(call, &before, topic).await?;
-        }
-        check_no_cycle(&before, &self)?;
+        let user = check_change(call, &self).await?;
         let Self { group, options, replace, topics, fencing_token } = self;
         let mut partitions = Vec::new();
         for topic in BTreeSet::from_iter(topics) {
             partitions.extend(offset_ranges(call, &topic).await?);
         }
         // The options come first: they determine where the group starts in new topics.
-        send(call, &group, Alter { options: options.unwrap_or_default(), replace, fencing_token })
-            .await?;
+        send(
+            call,
+            &group,
+            Alter { options: options.unwrap_or_default(), replace, fencing_token, user },
+        )
+        .await?;
         if !partitions.is_empty() {
             send(call, &group, Subscribe { partitions }).await?;
         }
@@ -119,15 +131,89 @@ impl Operation for v1::AlterShareGroupRequest {
     }
 }
 
+/// Validates new options and topics against the group's current ones. Returns the caller if it
+/// becomes responsible for the length limit.
+pub(super) async fn check_change(
+    call: Call<'_>,
+    change: &v1::AlterShareGroupRequest,
+) -> Result<Option<ShareUser>, ApiError> {
+    let options = change.options.clone().unwrap_or_default();
+    let dead_letters = options.dead_letter_topic.as_deref().filter(|topic| !topic.is_empty());
+    dead_letters.map_or(Ok(()), check_topic_name)?;
+    let before = describe_or_default(call, &change.group).await?;
+    if let Some(topic) = dead_letters {
+        authorize_dead_letters(call, &before, topic).await?;
+    }
+    check_no_cycle(&before, change)?;
+
+    // A limit that rejects writes affects all users of the topics.
+    let old = before.options.clone().unwrap_or_default();
+    let kept = if change.replace { Default::default() } else { old.clone() };
+    let limit = |length: Option<u32>, overflow: Option<i32>| {
+        length.filter(|length| *length > 0 && overflow != Some(v1::Overflow::DeadLetter.into()))
+    };
+    let new = limit(options.max_length.or(kept.max_length), options.overflow.or(kept.overflow));
+    let is_changed = new != limit(old.max_length, old.overflow);
+    let topics = match (new, is_changed) {
+        (None, _) => return Ok(None),
+        (Some(_), true) => topics_of(&before).into_iter().chain(&change.topics).collect(),
+        (Some(_), false) => Vec::from_iter(&change.topics),
+    };
+    for topic in topics {
+        let authorized = call.context.authorize(&Permission::topic(Acl::Alter, topic));
+        authorized.map_err(|error| call.context.hide_topic(topic, error))?;
+    }
+    Ok(is_changed.then(|| call.context.share_user()))
+}
+
+pub(super) async fn describe_or_default(
+    call: Call<'_>,
+    group: &str,
+) -> Result<v1::DescribeShareGroupResponse, ApiError> {
+    match send(call, group, Describe).await {
+        Err(error) if error.reason == R::UnknownGroup => Ok(Default::default()),
+        found => found,
+    }
+}
+
+pub(super) fn topics_of(group: &v1::DescribeShareGroupResponse) -> BTreeSet<&String> {
+    let bound = group.bindings.iter().map(|bindings| &bindings.topic);
+    group.partitions.iter().map(|queue| &queue.topic).chain(bound).collect()
+}
+
+/// Checks that the caller may read all of a group's topics.
+pub(super) fn authorize_topics(
+    context: &RequestContext,
+    group: &v1::DescribeShareGroupResponse,
+) -> Result<(), ApiError> {
+    topics_of(group).into_iter().try_for_each(|topic| {
+        let authorized = context.authorize(&Permission::topic(Read, topic));
+        authorized.map_err(|error| context.hide_topic(topic, error))
+    })
+}
+
 impl Operation for v1::CancelJobsRequest {
     type Response = v1::CancelJobsResponse;
 
     async fn execute(self, call: Call<'_>) -> Result<Self::Response, ApiError> {
-        let Self { group, topic, partition, offset, mut fencing_token } = self;
+        let Self { group, topic, partition, offset, mut fencing_token, request_id } = self;
         let (targets, all_before) = match (partition, offset) {
             (Some(index), Some(offset)) => {
                 let image = call.broker.metadata.current_image(call.deadline).await?;
-                (vec![(partition_of(&image, &topic, index)?, offset)], false)
+                let id = partition_of(&image, &topic, index)?;
+                let end = call
+                    .broker
+                    .partitions
+                    .position(&image, id, 0, call.deadline)
+                    .await?
+                    .high_watermark;
+                // A later job would be cancelled otherwise.
+                if offset >= end {
+                    let message =
+                        format!("{topic}-{index} has no job at offset {offset}: it ends at {end}");
+                    return Err(ApiError::new(R::OffsetOutOfRange, message));
+                }
+                (vec![(id, offset)], false)
             }
             (None, None) => {
                 let ranges = offset_ranges(call, &topic).await?.into_iter();
@@ -142,8 +228,13 @@ impl Operation for v1::CancelJobsRequest {
         let mut cancelled = 0;
         for (partition, offset) in targets {
             // All offsets are fixed by now, so only the first request needs the token.
-            let cancel =
-                Cancel { partition, offset, all_before, fencing_token: fencing_token.take() };
+            let cancel = Cancel {
+                partition,
+                offset,
+                all_before,
+                request_id,
+                fencing_token: fencing_token.take(),
+            };
             cancelled += send(call, &group, cancel).await?;
         }
         Ok(v1::CancelJobsResponse { header: call.broker.header(), cancelled })
@@ -178,7 +269,7 @@ pub(crate) async fn send<Q: Request<Coordinator = ShareCoordinator>>(
 }
 
 /// The current offsets of each partition of a topic.
-async fn offset_ranges(
+pub(super) async fn offset_ranges(
     Call { broker, deadline, .. }: Call<'_>,
     topic: &str,
 ) -> Result<Vec<(PartitionId, Range<Offset>)>, ApiError> {
@@ -203,7 +294,8 @@ async fn measure(broker: &Broker, described: &mut v1::DescribeShareGroupResponse
             }
             None => unread.timestamp_ms,
         };
-        Some((unread.remaining(), oldest_ms))
+        let count = unread.remaining().saturating_sub(queue.cancelled);
+        Some((count, oldest_ms.filter(|_| count + queue.ready > 0)))
     });
     let backlogs = join_all(backlogs).await;
     let group = described.group.get_or_insert_default();
@@ -221,10 +313,7 @@ async fn authorize_dead_letters(
     group: &v1::DescribeShareGroupResponse,
     to: &str,
 ) -> Result<(), ApiError> {
-    for from in BTreeSet::from_iter(group.partitions.iter().map(|queue| &queue.topic)) {
-        let authorized = context.authorize(&Permission::topic(Read, from));
-        authorized.map_err(|error| context.hide_topic(from, error))?;
-    }
+    authorize_topics(context, group)?;
     match broker.metadata.current_image(deadline).await?.topic_by_name(to) {
         Some(_) => Ok(()),
         None => context.authorize(&Permission::create_topic(to)),

@@ -112,7 +112,7 @@ impl Operation for AcquireBatches {
             left = left.saturating_sub(batches.len());
             let unread = leases.split_off(&end).into_values();
             returned.extend(unread.map(|lease| {
-                acknowledgement(AcquiredRecord { partition, lease }, Verdict::Return)
+                acknowledgement(AcquiredRecord { partition, lease }, Verdict::Return(0))
             }));
             if !leases.is_empty() {
                 result.batches.insert(partition, AcquiredBatches { batches, leases });

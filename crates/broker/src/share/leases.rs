@@ -1,8 +1,8 @@
 //! The leases that one `Work` stream has delivered or taken over. They tie an acknowledgement to its
 //! lease even if the client does not send lease ids.
 
-use ottla_coordinator::share::{Acknowledgement, LeaseId, Verdict};
-use ottla_proto::{Offset, v1};
+use ottla_coordinator::share::{Acknowledgement, AcquiredRecord, Leased, Verdict};
+use ottla_proto::{Offset, PartitionId, v1};
 use std::collections::BTreeMap;
 
 /// Bounds the leases that expire without an acknowledgement: 3 MB with the longest topic names.
@@ -12,12 +12,20 @@ const MAX_LEASES: usize = 10_000;
 type Key = (Offset, u32, u32, String);
 
 #[derive(Default)]
-pub(super) struct KnownLeases(BTreeMap<Key, LeaseId>);
+pub(super) struct KnownLeases(BTreeMap<Key, AcquiredRecord>);
 
 impl KnownLeases {
-    pub(super) fn add(&mut self, job: &v1::SharedJob) {
+    pub(super) fn add(&mut self, partition: PartitionId, job: &v1::SharedJob) {
         let offset = job.record.as_ref().map_or(0, |record| record.offset);
-        self.insert((offset, job.partition, job.deliveries, job.topic.clone()), job.lease_id);
+        let deliveries = u16::try_from(job.deliveries).unwrap_or(u16::MAX);
+        let record =
+            AcquiredRecord { partition, lease: Leased { offset, deliveries, id: job.lease_id } };
+        self.insert((offset, job.partition, job.deliveries, job.topic.clone()), record);
+    }
+
+    /// Removes all, and returns them.
+    pub(super) fn drain(&mut self) -> Vec<AcquiredRecord> {
+        std::mem::take(&mut self.0).into_values().collect()
     }
 
     /// Fills in a missing lease id. An extension takes over only a lease that is new to this stream.
@@ -31,10 +39,10 @@ impl KnownLeases {
             (lease.offset, acknowledgement.record.partition.index, lease.deliveries.into(), topic);
         let known = self.0.remove(&key);
         if lease.id == 0 {
-            lease.id = known.unwrap_or(0);
+            lease.id = known.map_or(0, |known| known.lease.id);
         }
         if acknowledgement.verdict == Verdict::Extend {
-            self.insert(key, lease.id);
+            self.insert(key, acknowledgement.record);
             if known.is_some() {
                 acknowledgement.verdict = Verdict::Renew;
             }
@@ -42,10 +50,10 @@ impl KnownLeases {
         acknowledgement
     }
 
-    fn insert(&mut self, key: Key, id: LeaseId) {
+    fn insert(&mut self, key: Key, record: AcquiredRecord) {
         if self.0.len() >= MAX_LEASES {
             self.0.pop_first();
         }
-        self.0.insert(key, id);
+        self.0.insert(key, record);
     }
 }

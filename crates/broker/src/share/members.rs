@@ -115,6 +115,7 @@ pub(super) async fn join(
         host: call.context.host(),
         user: call.context.acl_user(),
         partitions,
+        follows_topics: false,
     };
     send(call, &key.group, Join { member_id: Arc::clone(&key.member), member }).await.map(drop)
 }

@@ -3,6 +3,7 @@
 mod admin;
 mod batches;
 mod dead_letter;
+pub(crate) mod full;
 mod leases;
 mod members;
 mod offsets;
@@ -10,6 +11,8 @@ mod recent;
 mod records;
 mod redrive;
 pub(crate) mod retention;
+mod routing;
+mod subscription;
 mod worker;
 
 pub use admin::{DescribeShareGroup, ListShareGroups};
@@ -18,7 +21,10 @@ pub use members::{
     AcknowledgeJobs, CheckShareGroup, JoinShareGroup, LeaveShareGroup, MemberKey, ReleaseJobs,
 };
 pub use offsets::{AlterShareOffsets, DeleteShareOffsets};
-pub use ottla_coordinator::share::{Acknowledgement, AcquiredRecord, Leased, Verdict};
+pub use ottla_coordinator::share::{
+    Acknowledgement, AcquiredRecord, Leased, QueueOptions, Verdict,
+};
+pub use routing::{PushCheck, PushTarget, PushTargets};
 pub use worker::{Leases, Settled, Worker};
 
 pub(crate) use admin::{list_measured, send};
@@ -35,6 +41,7 @@ pub(crate) struct Shares {
     pub(crate) router: Router<ShareCoordinator>,
     pub(crate) records: JobRecords,
     pub(crate) redrives: redrive::RedriveLocks,
+    pub(crate) full: full::FullTopics,
 }
 
 fn partition_of(image: &Image, topic: &str, index: u32) -> Result<PartitionId, ApiError> {

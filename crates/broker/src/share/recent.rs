@@ -1,36 +1,52 @@
 //! Caches recently read job records. Reading one record reads its whole batch, and its neighbors
-//! are usually taken next: they are due at the same time, or were evicted under memory pressure.
+//! are usually taken next. And many filtered queues read the same records, which are decoded once.
 
 use crate::log::Records;
 use ottla_proto::v1::{ConsumedRecord, ErrorReason as R};
 use ottla_proto::{ApiError, Offset, PartitionId};
 use parking_lot::Mutex;
 use prost::Message as _;
-use std::collections::{HashMap, VecDeque};
-use std::ops::Range;
+use std::collections::{BTreeMap, HashMap, VecDeque};
 use std::sync::Arc;
+use std::time::Duration;
+use tokio::time::Instant;
 
 const CACHE_BYTES: usize = 16 * 1024 * 1024;
 
-/// Unused read locks are dropped beyond this many partitions.
+/// The most that [`Recent::ahead`] returns of several reads.
+const AHEAD_BYTES: usize = 1024 * 1024;
+
+/// How long a read serves other queues. Its log start offset and high watermark go stale.
+const FRESH_FOR: Duration = Duration::from_secs(1);
+
+/// Unused read locks are dropped beyond this many.
 const MAX_READ_LOCKS: usize = 1_000;
 
-/// The records of one read, in offset order.
-struct Entry {
-    partition: PartitionId,
-    offsets: Range<Offset>,
-    records: Vec<ConsumedRecord>,
+/// The result of one read.
+pub(super) struct Chunk {
+    from: Offset,
+    pub(super) read: Records,
+    pub(super) bytes: usize,
+    at: Instant,
+}
+
+#[derive(Default)]
+struct Chunks {
+    /// By the offset at which they end.
+    by_end: BTreeMap<(PartitionId, Offset), Arc<Chunk>>,
+    /// Oldest first.
+    order: VecDeque<(PartitionId, Arc<Chunk>)>,
     bytes: usize,
 }
 
-/// Held while reading a partition, so that concurrent callers reuse the result.
+/// Held during a read, so that concurrent callers reuse the result.
 type ReadLock = Arc<tokio::sync::Mutex<()>>;
 
 #[derive(Default)]
 pub(super) struct Recent {
-    /// Oldest first.
-    entries: Mutex<VecDeque<Entry>>,
-    read_locks: Mutex<HashMap<PartitionId, ReadLock>>,
+    chunks: Mutex<Chunks>,
+    /// A long poll has the lock of its offset, so that it delays no other read.
+    read_locks: Mutex<HashMap<(PartitionId, Option<Offset>), ReadLock>>,
 }
 
 impl Recent {
@@ -42,52 +58,90 @@ impl Recent {
         offset: Offset,
         read: impl Future<Output = Result<Records, ApiError>>,
     ) -> Result<Option<ConsumedRecord>, ApiError> {
-        if let Some(found) = self.find(id, offset) {
-            return Ok(found);
-        }
-        let read_lock = self.read_lock(id);
-        let _guard = read_lock.lock().await;
-        if let Some(found) = self.find(id, offset) {
-            return Ok(found);
-        }
-        let Records { records, next, .. } = read.await?;
-        if next <= offset {
+        let chunk = self.find_or_read((id, offset), None, Duration::MAX, read).await?;
+        let Records { records, next, .. } = &chunk.read;
+        if *next <= offset {
             return Err(ApiError::new(R::OffsetNotAvailable, "the record is not available yet"));
         }
-        self.insert(id, offset..next, records);
-        Ok(self.find(id, offset).flatten())
+        let index = records.binary_search_by_key(&offset, |record| record.offset);
+        Ok(index.ok().map(|index| records[index].clone()))
     }
 
-    fn read_lock(&self, id: PartitionId) -> ReadLock {
+    /// Returns consecutive reads, of which the first contains `offset` or is `read`.
+    pub(super) async fn ahead(
+        &self,
+        id: PartitionId,
+        offset: Offset,
+        read: impl Future<Output = Result<Records, ApiError>>,
+    ) -> Result<Vec<Arc<Chunk>>, ApiError> {
+        let mut next = Some(self.find_or_read((id, offset), Some(offset), FRESH_FOR, read).await?);
+        let (mut chunks, mut bytes) = (Vec::new(), 0);
+        while let Some(chunk) = next.take() {
+            bytes += chunk.bytes;
+            next = self
+                .find(id, chunk.read.next, FRESH_FOR)
+                .filter(|it| bytes + it.bytes <= AHEAD_BYTES);
+            chunks.push(chunk);
+        }
+        Ok(chunks)
+    }
+
+    async fn find_or_read(
+        &self,
+        (id, offset): (PartitionId, Offset),
+        lock: Option<Offset>,
+        max_age: Duration,
+        read: impl Future<Output = Result<Records, ApiError>>,
+    ) -> Result<Arc<Chunk>, ApiError> {
+        if let Some(found) = self.find(id, offset, max_age) {
+            return Ok(found);
+        }
+        let read_lock = self.read_lock((id, lock));
+        let _guard = read_lock.lock().await;
+        match self.find(id, offset, max_age) {
+            Some(found) => Ok(found),
+            None => Ok(self.insert(id, offset, read.await?)),
+        }
+    }
+
+    fn read_lock(&self, key: (PartitionId, Option<Offset>)) -> ReadLock {
         let mut read_locks = self.read_locks.lock();
-        if read_locks.len() > MAX_READ_LOCKS {
+        if read_locks.len() >= MAX_READ_LOCKS.max(read_locks.capacity()) {
             read_locks.retain(|_, read_lock| Arc::strong_count(read_lock) > 1);
         }
-        Arc::clone(read_locks.entry(id).or_default())
+        Arc::clone(read_locks.entry(key).or_default())
     }
 
-    /// The outer `None` is a cache miss.
-    fn find(&self, id: PartitionId, offset: Offset) -> Option<Option<ConsumedRecord>> {
-        let entries = self.entries.lock();
-        let is_in = |cached: &&Entry| cached.partition == id && cached.offsets.contains(&offset);
-        let records = &entries.iter().rev().find(is_in)?.records;
-        let index = records.binary_search_by_key(&offset, |record| record.offset);
-        Some(index.ok().map(|index| records[index].clone()))
+    fn find(&self, id: PartitionId, offset: Offset, max_age: Duration) -> Option<Arc<Chunk>> {
+        let chunks = self.chunks.lock();
+        let later = chunks.by_end.range((id, offset.saturating_add(1))..=(id, Offset::MAX));
+        // Reads overlap, so the first one that ends later may also start later.
+        let mut candidates = later.take(8).map(|(_, chunk)| chunk);
+        candidates.find(|chunk| chunk.from <= offset && chunk.at.elapsed() < max_age).cloned()
     }
 
-    /// Caches a read and evicts older ones. The newest entry is kept even if it is oversized.
-    fn insert(&self, partition: PartitionId, offsets: Range<Offset>, records: Vec<ConsumedRecord>) {
-        let bytes = records.iter().map(|record| record.encoded_len() + size_of_val(record)).sum();
-        let mut entries = self.entries.lock();
-        let mut left = CACHE_BYTES.saturating_sub(bytes);
-        let fitting = entries.iter().rev().take_while(|cached| {
-            let fits = cached.bytes <= left;
-            left = left.saturating_sub(cached.bytes);
-            fits
-        });
-        let surplus = entries.len() - fitting.count();
-        entries.drain(..surplus);
-        entries.push_back(Entry { partition, offsets, records, bytes });
+    /// Caches a read and evicts older ones. The newest is kept even if it is oversized.
+    fn insert(&self, id: PartitionId, from: Offset, read: Records) -> Arc<Chunk> {
+        let sizes = read.records.iter().map(|record| record.encoded_len() + size_of_val(record));
+        let bytes = size_of::<Chunk>() + sizes.sum::<usize>();
+        let chunk = Arc::new(Chunk { from, read, bytes, at: Instant::now() });
+        if chunk.read.next <= from {
+            return chunk;
+        }
+        let mut chunks = self.chunks.lock();
+        chunks.bytes += bytes;
+        while chunks.bytes > CACHE_BYTES
+            && let Some((id, oldest)) = chunks.order.pop_front()
+        {
+            chunks.bytes -= oldest.bytes;
+            let key = (id, oldest.read.next);
+            if chunks.by_end.get(&key).is_some_and(|cached| Arc::ptr_eq(cached, &oldest)) {
+                chunks.by_end.remove(&key);
+            }
+        }
+        chunks.by_end.insert((id, chunk.read.next), Arc::clone(&chunk));
+        chunks.order.push_back((id, Arc::clone(&chunk)));
+        chunk
     }
 }
 
@@ -108,8 +162,12 @@ mod tests {
         let id = PartitionId { topic: TopicId::from_wire(&[7; 16]).expect("an id"), index: 0 };
         let (recent, reads) = (Recent::default(), AtomicUsize::new(0));
         let get = |offset: Offset, next, bytes| {
-            let found =
-                Records { records: records([offset, offset + 2], bytes), next, log_start: 0 };
+            let found = Records {
+                records: records([offset, offset + 2], bytes),
+                next,
+                log_start: 0,
+                high_watermark: next,
+            };
             recent.get(id, offset, async {
                 reads.fetch_add(1, Relaxed);
                 tokio::task::yield_now().await;

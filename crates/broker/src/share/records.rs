@@ -1,34 +1,29 @@
-//! Reads the records of jobs, and writes dead letters.
+//! Reads the records of jobs.
 
-use super::dead_letter::dead_letter;
-use super::recent::Recent;
-use crate::auth::{Authorizer, Permission, Principal};
-use crate::internal_topics;
-use crate::log::{FetchParams, Partitions, Position};
+use super::recent::{Chunk, Recent};
+use crate::auth::Authorizer;
+use crate::log::{FetchParams, Partitions, Position, Records};
 use futures::FutureExt as _;
 use futures::future::BoxFuture;
-use ottla_access::Operation;
-use ottla_coordinator::share::{DeadLetter, DeadLetters, JobLog, Read, ReadFrom};
-use ottla_metadata::controller::check_topic_name;
-use ottla_metadata::records::FeatureLevel;
+use ottla_coordinator::share::{DeadLetterOutcome, DeadLetterWrite, JobLog, Read, ReadFrom};
+use ottla_filter::{Bindings, Match};
 use ottla_proto::v1::{self, ErrorReason as R};
-use ottla_proto::{ApiError, MAX_BATCH_BYTES, Offset, PartitionId, STANDARD_BATCH_BYTES};
+use ottla_proto::{ApiError, Offset, PartitionId};
 use parking_lot::Mutex;
-use prost::Message as _;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::{Instant, sleep, timeout};
 
 const READ_BYTES: usize = 1024 * 1024;
 
+/// Larger reads are parsed as JSON on a blocking thread.
+const INLINE_BYTES: usize = 64 * 1024;
+
 /// How long a read waits for new records before the coordinator checks whether it still needs them.
 const POLL_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Timeout for offset lookups, single-record reads and dead-letter writes.
+/// Timeout for offset lookups and single-record reads.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
-
-/// Timeout for the write of a dead letter above [`STANDARD_BATCH_BYTES`].
-const LARGE_LETTER_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Backoff after a failed read, which usually means a leader change.
 const RETRY_BACKOFF: Duration = Duration::from_millis(50);
@@ -39,27 +34,26 @@ const BEYOND_END_BACKOFF: Duration = Duration::from_millis(500);
 /// Minimum interval between warnings about failed reads.
 const WARNING_INTERVAL: Duration = Duration::from_secs(10);
 
-/// Backoff after each failed dead-letter write. After the last, the coordinator decides again.
-const LETTER_BACKOFF_MS: [u64; 4] = [100, 400, 1_500, 3_000];
-
-/// Backoff before the permission for a dead letter is checked again.
-const DENIED_BACKOFF: Duration = Duration::from_secs(2);
-
 #[derive(Clone)]
 pub(crate) struct JobRecords {
-    partitions: Partitions,
-    authorizer: Arc<Authorizer>,
+    pub(super) partitions: Partitions,
+    pub(super) authorizer: Arc<Authorizer>,
     recent: Arc<Recent>,
     /// Held while a large dead letter is in memory.
-    large_letter: Arc<tokio::sync::Mutex<()>>,
+    pub(super) large_letter: Arc<tokio::sync::Mutex<()>>,
     last_warning: Arc<Mutex<Option<Instant>>>,
 }
 
 impl JobLog for JobRecords {
-    fn read(&self, id: PartitionId, from: ReadFrom) -> BoxFuture<'static, Result<Read, ApiError>> {
+    fn read(
+        &self,
+        id: PartitionId,
+        from: ReadFrom,
+        bindings: Option<Arc<Bindings>>,
+    ) -> BoxFuture<'static, Result<Read, ApiError>> {
         let this = self.clone();
         async move {
-            let read = this.read_from(id, from).await;
+            let read = this.read_from(id, from, bindings).await;
             if let Err(error) = &read {
                 this.warn_rate_limited(id, error);
                 sleep(RETRY_BACKOFF).await;
@@ -69,24 +63,9 @@ impl JobLog for JobRecords {
         .boxed()
     }
 
-    fn dead_letter(&self, letter: DeadLetter) -> BoxFuture<'static, bool> {
+    fn dead_letters(&self, write: DeadLetterWrite) -> BoxFuture<'static, DeadLetterOutcome> {
         let this = self.clone();
-        async move {
-            // The job stays in the queue, and the audit log has the denial.
-            if !this.is_authorized(&letter) {
-                sleep(DENIED_BACKOFF).await;
-                return false;
-            }
-            for backoff in LETTER_BACKOFF_MS.map(Duration::from_millis) {
-                let Err(error) = this.write(&letter).await else { return true };
-                let DeadLetter { group, partition, lease, .. } = &letter;
-                let offset = lease.offset;
-                tracing::warn!(%group, %partition, offset, %error, "failed to write a dead letter");
-                sleep(backoff).await;
-            }
-            false
-        }
-        .boxed()
+        async move { this.write_dead_letters(&write).await }.boxed()
     }
 }
 
@@ -98,7 +77,10 @@ impl JobRecords {
 
     fn warn_rate_limited(&self, partition: PartitionId, error: &ApiError) {
         // Expected when a leader changes or a topic is deleted.
-        let is_routine = matches!(error.reason, R::NotLeader | R::ShuttingDown | R::UnknownTopic);
+        let is_routine = matches!(
+            error.reason,
+            R::NotLeader | R::LeadershipLost | R::ShuttingDown | R::UnknownTopic
+        );
         let mut last = self.last_warning.lock();
         if !is_routine && last.is_none_or(|at| at.elapsed() >= WARNING_INTERVAL) {
             *last = Some(Instant::now());
@@ -106,13 +88,18 @@ impl JobRecords {
         }
     }
 
-    fn topic(&self, id: PartitionId) -> Result<String, ApiError> {
+    pub(super) fn topic(&self, id: PartitionId) -> Result<String, ApiError> {
         let image = self.partitions.metadata.image();
         let topic = image.topics.get(&id.topic).map(|topic| topic.name.clone());
         topic.ok_or_else(|| ApiError::new(R::UnknownTopic, "the topic was deleted"))
     }
 
-    async fn read_from(&self, id: PartitionId, from: ReadFrom) -> Result<Read, ApiError> {
+    async fn read_from(
+        &self,
+        id: PartitionId,
+        from: ReadFrom,
+        bindings: Option<Arc<Bindings>>,
+    ) -> Result<Read, ApiError> {
         let empty_at = |at| Read { from: at, next: at, log_start: at, ..Read::default() };
         let offset = match from {
             ReadFrom::At(offset) => offset,
@@ -126,18 +113,26 @@ impl JobRecords {
             let _ = timeout(POLL_TIMEOUT, promoted).await;
             return Ok(empty_at(offset));
         }
-        let topic = self.topic(id)?;
-        let found = self
-            .partitions
-            .records(FetchParams::committed(&topic, id.index, offset, READ_BYTES, POLL_TIMEOUT))
-            .await;
-        match found {
-            Ok(found) => Ok(Read {
-                from: offset,
-                records: found.records,
-                next: found.next,
-                log_start: found.log_start,
+        let read = self.records(id, offset, READ_BYTES, POLL_TIMEOUT);
+        let found = match bindings {
+            None => read.await.map(|Records { records, next, log_start, high_watermark }| Read {
+                records,
+                next,
+                log_start,
+                is_at_end: next >= high_watermark,
+                ..empty_at(offset)
             }),
+            // The timeout includes the wait for another queue's read.
+            Some(bindings) => {
+                match timeout(2 * POLL_TIMEOUT, self.recent.ahead(id, offset, read)).await {
+                    Ok(Ok(chunks)) => select(bindings, id, offset, chunks).await,
+                    Ok(Err(error)) => Err(error),
+                    Err(_) => Ok(empty_at(offset)),
+                }
+            }
+        };
+        match found {
+            Ok(found) => Ok(found),
             // Retention has deleted the offset, or the queue was reset to one beyond the end.
             Err(error) if error.reason == R::OffsetOutOfRange => {
                 let next = self.position(id, offset).await?.next;
@@ -162,15 +157,8 @@ impl JobRecords {
         id: PartitionId,
         offset: Offset,
     ) -> Result<Option<v1::ConsumedRecord>, ApiError> {
-        let topic = self.topic(id)?;
         // A limit of one byte reads exactly one batch.
-        let read = self.partitions.records(FetchParams::committed(
-            &topic,
-            id.index,
-            offset,
-            1,
-            REQUEST_TIMEOUT,
-        ));
+        let read = self.records(id, offset, 1, REQUEST_TIMEOUT);
         match self.recent.get(id, offset, read).await {
             // Only a confirmed leader returns this: the record was deleted, or lost in an unclean
             // election.
@@ -179,63 +167,44 @@ impl JobRecords {
         }
     }
 
-    /// Whether one of the group's workers could write the letter itself. A topic that is set in the
-    /// group's options was authorized when it was set.
-    fn is_authorized(&self, letter: &DeadLetter) -> bool {
-        let (authorizer, workers) = (&self.authorizer, &letter.workers);
-        let Ok(from) = self.topic(letter.partition) else { return true };
-        let is_exempt = authorizer.is_disabled() || workers.contains_key(&None);
-        let (false, DeadLetters::BesideTheirTopic, Some(to)) =
-            (is_exempt, &letter.to, letter.to.topic(&from))
-        else {
-            return true;
-        };
-        let mut permission =
-            Permission::topic(Operation::Read, &from).and(Permission::topic(Operation::Write, &to));
-        if self.partitions.metadata.image().topic_by_name(&to).is_none() {
-            permission = permission.and(Permission::create_topic(&to));
-        }
-        let users = workers.iter().filter_map(|(user, host)| Some((user.as_ref()?, host)));
-        let users: Vec<_> = users.map(|(user, host)| Principal::delegated(user, host)).collect();
-        let permitted = users.iter().find(|user| authorizer.missing(user, &permission).is_none());
-        match permitted.or(users.first()) {
-            Some(user) => authorizer.authorize(user, &permission).is_ok(),
-            // No worker has joined since this node became the coordinator.
-            None => !authorizer.is_enforced(),
-        }
+    async fn records(
+        &self,
+        id: PartitionId,
+        offset: Offset,
+        max_bytes: usize,
+        wait: Duration,
+    ) -> Result<Records, ApiError> {
+        let params = FetchParams::committed(&self.topic(id)?, id.index, offset, max_bytes, wait);
+        self.partitions.records(FetchParams { topic_id: Some(id.topic), ..params }).await
     }
+}
 
-    async fn write(&self, letter: &DeadLetter) -> Result<(), ApiError> {
-        let Ok(from) = self.topic(letter.partition) else { return Ok(()) };
-        let Some(to) = letter.to.topic(&from) else { return Ok(()) };
-        let mut turn = None;
-        let record = loop {
-            let Some(record) = self.one(letter.partition, letter.lease.offset).await? else {
-                return Ok(());
-            };
-            if turn.is_some() || record.encoded_len() <= STANDARD_BATCH_BYTES {
-                break record;
+/// Returns the records from an offset on that match the bindings.
+async fn select(
+    bindings: Arc<Bindings>,
+    id: PartitionId,
+    from: Offset,
+    chunks: Vec<Arc<Chunk>>,
+) -> Result<Read, ApiError> {
+    let is_slow = bindings.reads_values() && chunks.iter().any(|chunk| chunk.bytes > INLINE_BYTES);
+    let select = move || {
+        let mut read = Read { from, next: from, ..Read::default() };
+        for Records { records, next, log_start, high_watermark } in chunks.iter().map(|it| &it.read)
+        {
+            for record in &records[records.partition_point(|record| record.offset < read.next)..] {
+                let result = bindings.matches(id.index, record.offset, record);
+                read.records.extend((result == Match::Yes).then(|| record.clone()));
+                read.skipped += u64::from(result != Match::Yes);
+                read.unparsable += u64::from(result == Match::Unparsable);
             }
-            // Dozens of letters may be in flight, so a large one waits without its record.
-            drop(record);
-            turn = Some(self.large_letter.lock().await);
-        };
-        let timeout = if turn.is_some() { LARGE_LETTER_TIMEOUT } else { REQUEST_TIMEOUT };
-        let deadline = Instant::now() + timeout;
-        // Options stored by an earlier release may name an internal topic.
-        check_topic_name(&to)?;
-        let metadata = &self.partitions.metadata;
-        // A dead letter is larger than its job, and not compressed.
-        let allows_large = metadata.image().feature_level >= FeatureLevel::LARGE_BATCHES;
-        let limit = if allows_large { MAX_BATCH_BYTES } else { STANDARD_BATCH_BYTES };
-        let template = || v1::CreateTopicRequest {
-            configs: [("max.message.bytes".to_owned(), limit.to_string())].into(),
-            ..Default::default()
-        };
-        let image = internal_topics::ensure_with(metadata, &to, template, deadline).await?;
-        let partitions = image.topic_by_name(&to).map_or(1, |topic| topic.partitions);
-        let index = letter.partition.index % partitions.max(1);
-        let records = v1::RecordSet { records: vec![dead_letter(record, letter, &from)] };
-        self.partitions.write(&image, &to, index, records, deadline).await
+            (read.next, read.log_start, read.is_at_end) =
+                (*next, *log_start, next >= high_watermark);
+        }
+        read
+    };
+    if !is_slow {
+        return Ok(select());
     }
+    let failed = |error| ApiError::new(R::Internal, format!("cannot match records: {error}"));
+    ottla_host::blocking(select).await.map_err(failed)
 }

@@ -3,22 +3,28 @@
 //! Every read, write and commit is an operation of the caller, so its permissions and quotas apply.
 //! The commits are local, so only the coordinator of the progress group makes progress, and a
 //! replaced coordinator cannot move the progress backwards.
+//!
+//! Before a letter is written, the progress stores its producer id and epoch. A redrive that finds
+//! them repeats that write first, and the topic deduplicates it.
 
 use super::admin::send;
-use super::dead_letter::header_text;
+use super::dead_letter::{header_text, rejects_record};
 use super::partition_of;
 use crate::auth::Permission;
 use crate::group::{CommitOffsets, CommittedBy, Committer, FetchOffsets, offsets_partition};
-use crate::log::{Fetch, FetchParams, Format, Produce};
+use crate::log::{Fetch, FetchParams, Format, ProduceAnywhere, Selection};
 use crate::operation::{Call, Operation};
 use crate::{Routing, now_ms};
 use ottla_access::Operation::Read;
 use ottla_coordinator::group::consumer::{GroupError, MAX_OFFSET_METADATA_BYTES};
 use ottla_coordinator::share::Describe;
 use ottla_metadata::image::Image;
+use ottla_metadata::records::FeatureLevel;
 use ottla_proto::headers::{REPLAYED_FOR, failure, is_failure_history};
-use ottla_proto::redrive::{Progress, check_filter, destination, progress_group, replay_timestamp};
-use ottla_proto::v1::{self, ErrorReason as R, fetch_response, produce_request};
+use ottla_proto::redrive::{
+    InFlight, Progress, check_filter, destination, producer_id, progress_group, replay_timestamp,
+};
+use ottla_proto::v1::{self, ErrorReason as R, fetch_response};
 use ottla_proto::{ApiError, Offset, PartitionId, partition_for_key};
 use std::sync::Arc;
 use std::time::Duration;
@@ -29,6 +35,9 @@ use tokio::time::{Instant, timeout_at};
 const TIME_SLICE: Duration = Duration::from_secs(1);
 
 const FETCH_BYTES: usize = 256 * 1024;
+
+/// The rejected letters that a partition's progress can remember. Another one stops the redrive.
+const MAX_SKIPPED: usize = 100;
 
 /// Serializes the redrives of a queue, and limits how many redrives hold records in memory.
 pub(crate) type RedriveLocks = [Mutex<()>; 8];
@@ -55,8 +64,19 @@ impl Operation for v1::RedriveDeadLettersRequest {
 
         let stop_at = Instant::now() + TIME_SLICE.min((deadline - Instant::now()) / 2);
         let cursor = self.cursor.unwrap_or_default();
-        let mut redrive =
-            Redrive { call, request: self, queue, group, image, stop_at, cursor, sent: 0 };
+        let (sent, skipped, producer) = (0, Vec::new(), (0, i16::MAX));
+        let mut redrive = Redrive {
+            call,
+            request: self,
+            queue,
+            group,
+            image,
+            stop_at,
+            cursor,
+            sent,
+            skipped,
+            producer,
+        };
         let is_complete = match Box::pin(redrive.run(&committed)).await {
             Ok(is_complete) => is_complete,
             // Report what was sent. An error that persists fails the next call.
@@ -72,7 +92,12 @@ impl Operation for v1::RedriveDeadLettersRequest {
             }
         };
         let (sent, cursor) = (redrive.sent, (!is_complete).then_some(redrive.cursor));
-        Ok(v1::RedriveDeadLettersResponse { header: broker.header(), sent, cursor })
+        Ok(v1::RedriveDeadLettersResponse {
+            header: broker.header(),
+            sent,
+            cursor,
+            skipped: redrive.skipped,
+        })
     }
 }
 
@@ -88,6 +113,10 @@ struct Redrive<'a> {
     cursor: v1::RedriveCursor,
     /// Letters that were written and whose progress was committed.
     sent: u64,
+    /// The errors of rejected letters.
+    skipped: Vec<String>,
+    /// The id and epoch of the last write.
+    producer: (i64, i16),
 }
 
 impl Redrive<'_> {
@@ -118,49 +147,45 @@ impl Redrive<'_> {
         mut progress: Progress,
     ) -> Result<bool, ApiError> {
         let Call { broker, deadline, .. } = self.call;
-        let filter = &self.request.cause;
+        let filter = self.request.cause.clone();
+        if let Some(in_flight) = progress.in_flight.clone() {
+            match self.read_one(id, in_flight.offset).await? {
+                Some(letter) => self.finish(id, &mut progress, letter, in_flight).await?,
+                None => progress.in_flight = None,
+            }
+        }
+        if self.cursor.end_offset.is_none() {
+            for offset in progress.skipped.clone() {
+                match self.read_one(id, offset).await? {
+                    Some(letter) if cause(&letter).contains(&filter) => {
+                        self.send(id, &mut progress, letter).await?
+                    }
+                    Some(_) => {}
+                    None => _ = progress.skipped.remove(&offset),
+                }
+            }
+        }
         let position =
-            broker.partitions.position(&self.image, id, progress.next(filter), deadline).await?;
+            broker.partitions.position(&self.image, id, progress.next(&filter), deadline).await?;
         let end = position.high_watermark.min(self.cursor.end_offset.unwrap_or(Offset::MAX));
         self.cursor.end_offset = Some(end);
         let mut offset = position.next;
-        if offset < end {
-            // Fail before the first write if commits fail, or each retry would send a duplicate.
-            self.commit(self.offset_commit(id, &progress)?).await?;
-        }
         while offset < end {
-            let params = FetchParams::committed(
-                &self.request.topic,
-                id.index,
-                offset,
-                FETCH_BYTES,
-                TIME_SLICE,
-            );
-            let params = FetchParams { topic_id: Some(id.topic), ..params };
-            // Without its reservation: these records are not sent to the client.
-            let fetched = self.call.run(Fetch(params, Format::Records)).await?.response;
+            let (letters, fetched) = self.fetch(id, offset, FETCH_BYTES).await?;
             progress.advance("", fetched.log_start_offset);
-            let Some(fetch_response::Payload::Records(letters)) = fetched.payload else {
-                return Err(ApiError::new(R::Internal, "a read returned no decoded records"));
-            };
-            for letter in letters.records.into_iter().take_while(|letter| letter.offset < end) {
-                let Some(topic) = self.route(&letter, &progress) else { continue };
-                progress.advance(filter, letter.offset + 1);
-                let commit = self.offset_commit(id, &progress)?;
-                let offset = letter.offset;
-                self.write(topic, letter).await.map_err(|error| {
-                    let message = format!("dead letter {}:{offset}: {}", id.index, error.message);
-                    ApiError { message, ..error }
-                })?;
-                self.commit(commit).await?;
-                self.sent += 1;
-                if Instant::now() >= self.stop_at {
-                    return Ok(false);
+            for letter in letters.into_iter().take_while(|letter| letter.offset < end) {
+                if progress.is_pending(&filter, letter.offset, cause(&letter))
+                    && self.route(&letter).is_some()
+                {
+                    self.send(id, &mut progress, letter).await?;
+                    if Instant::now() >= self.stop_at {
+                        return Ok(false);
+                    }
                 }
             }
             offset = fetched.next_offset.min(end);
-            progress.advance(filter, offset);
-            self.commit(self.offset_commit(id, &progress)?).await?;
+            progress.advance(&filter, offset);
+            self.commit(id, &progress).await?;
             if Instant::now() >= self.stop_at {
                 break;
             }
@@ -168,13 +193,104 @@ impl Redrive<'_> {
         Ok(offset >= end)
     }
 
+    async fn fetch(
+        &self,
+        id: PartitionId,
+        offset: Offset,
+        max_bytes: usize,
+    ) -> Result<(Vec<v1::ConsumedRecord>, v1::FetchResponse), ApiError> {
+        let params =
+            FetchParams::committed(&self.request.topic, id.index, offset, max_bytes, TIME_SLICE);
+        let params = FetchParams { topic_id: Some(id.topic), ..params };
+        let fetch = Fetch(params, Selection::new(Format::Records, None)?);
+        // Without its reservation: these records are not sent to the client.
+        let mut fetched = self.call.run(fetch).await?.response;
+        match fetched.payload.take() {
+            Some(fetch_response::Payload::Records(letters)) => Ok((letters.records, fetched)),
+            _ => Err(ApiError::new(R::Internal, "a read returned no decoded records")),
+        }
+    }
+
+    /// Returns `None` if the letter was deleted.
+    async fn read_one(
+        &self,
+        id: PartitionId,
+        offset: Offset,
+    ) -> Result<Option<v1::ConsumedRecord>, ApiError> {
+        match self.fetch(id, offset, 1).await {
+            Ok((_, fetched)) if fetched.next_offset <= offset => {
+                Err(ApiError::new(R::OffsetNotAvailable, "the dead letter is not available yet"))
+            }
+            Ok((letters, _)) => Ok(letters.into_iter().find(|letter| letter.offset == offset)),
+            Err(error) if error.reason == R::OffsetOutOfRange => Ok(None),
+            Err(error) => Err(error),
+        }
+    }
+
+    /// Stores the intent to write a letter, and writes it.
+    async fn send(
+        &mut self,
+        id: PartitionId,
+        progress: &mut Progress,
+        letter: v1::ConsumedRecord,
+    ) -> Result<(), ApiError> {
+        self.producer = match self.producer.1.checked_add(1) {
+            Some(epoch) => (self.producer.0, epoch),
+            None => (producer_id(rand::random()), 0),
+        };
+        let ((producer_id, producer_epoch), filter) = (self.producer, self.request.cause.clone());
+        let in_flight = InFlight { producer_id, producer_epoch, offset: letter.offset, filter };
+        progress.in_flight = self.stores_writes().then(|| in_flight.clone());
+        self.commit(id, progress).await?;
+        self.finish(id, progress, letter, in_flight).await
+    }
+
+    /// Writes a letter, and commits the result.
+    async fn finish(
+        &mut self,
+        id: PartitionId,
+        progress: &mut Progress,
+        letter: v1::ConsumedRecord,
+        InFlight { producer_id, producer_epoch, offset, filter }: InFlight,
+    ) -> Result<(), ApiError> {
+        let written = match self.route(&letter) {
+            Some(topic) => {
+                self.write(topic, letter, (producer_id, producer_epoch)).await.map(|()| 1)
+            }
+            None => Ok(0),
+        };
+        let written = written.map_err(|error| {
+            let message = format!("dead letter {}:{offset}: {}", id.index, error.message);
+            ApiError { message, ..error }
+        });
+        let was_skipped = progress.skipped.remove(&offset);
+        let can_skip = self.stores_writes() && progress.skipped.len() < MAX_SKIPPED;
+        let count = match written {
+            Err(error) if rejects_record(&error) && can_skip => {
+                progress.skipped.insert(offset);
+                self.skipped.push(error.message);
+                0
+            }
+            written => written?,
+        };
+        if !was_skipped {
+            progress.advance(&filter, offset + 1);
+        }
+        progress.in_flight = None;
+        self.commit(id, progress).await?;
+        self.sent += count;
+        Ok(())
+    }
+
+    fn stores_writes(&self) -> bool {
+        self.image.feature_level >= FeatureLevel::QUEUE_ROUTING
+    }
+
     /// The topic to send a letter to, or `None` to skip it.
-    fn route(&self, letter: &v1::ConsumedRecord, progress: &Progress) -> Option<&str> {
-        let v1::RedriveDeadLettersRequest { group, topic, cause: filter, .. } = &self.request;
+    fn route(&self, letter: &v1::ConsumedRecord) -> Option<&str> {
+        let v1::RedriveDeadLettersRequest { group, topic, .. } = &self.request;
         let header = |name| header_text(letter, name).unwrap_or_default();
-        if header(failure::GROUP) != group
-            || !progress.is_pending(filter, letter.offset, header(failure::CAUSE))
-        {
+        if header(failure::GROUP) != group {
             return None;
         }
         let to = destination(&self.queue, topic, header(failure::TOPIC));
@@ -185,7 +301,12 @@ impl Redrive<'_> {
     }
 
     /// Writes the job of a letter, marked so that only this queue takes it.
-    async fn write(&self, name: &str, letter: v1::ConsumedRecord) -> Result<(), ApiError> {
+    async fn write(
+        &self,
+        name: &str,
+        letter: v1::ConsumedRecord,
+        producer: (i64, i16),
+    ) -> Result<(), ApiError> {
         let unknown = || ApiError::new(R::UnknownTopic, format!("topic {name:?} does not exist"));
         let topic = self.image.topic_by_name(name).ok_or_else(unknown)?;
         let retention_ms = u64::try_from(topic.config.retention_ms).ok();
@@ -203,45 +324,30 @@ impl Redrive<'_> {
             Some(key) => partition_for_key(key, topic.partitions),
             None => (offset % u64::from(topic.partitions)) as u32,
         };
-        let records =
-            v1::RecordSet { records: vec![v1::Record { key, value, headers, timestamp_ms }] };
-        let payload = Some(produce_request::Payload::Records(records));
+        let records = vec![v1::Record { key, value, headers, timestamp_ms }];
+        let limit = topic.config.max_message_bytes as usize;
+        let payload = Some(self.call.broker.partitions.encode(records, producer, limit).await?);
         let request =
             v1::ProduceRequest { topic: name.to_owned(), partition, payload, ..Default::default() };
-        let local = async { self.call.run(Produce::from(request.clone())).await?.response().await };
-        match local.await {
-            // The write has passed authorization by now, so it may use this node's identity.
-            Err(ApiError { reason: R::NotLeader, leader: Some(leader), .. }) => {
-                let Call { broker, deadline, .. } = self.call;
-                broker.peers.produce(&leader, request, deadline - Instant::now()).await.map(drop)
-            }
-            written => written.map(drop),
-        }
+        self.call.run(ProduceAnywhere(request)).await.map(drop)
     }
 
     /// Fails if the progress is too large to store, so that its letter is not sent.
-    fn offset_commit(
-        &self,
-        id: PartitionId,
-        progress: &Progress,
-    ) -> Result<v1::OffsetCommit, ApiError> {
+    async fn commit(&self, id: PartitionId, progress: &Progress) -> Result<(), ApiError> {
         let metadata = progress.metadata();
         let (got, limit) = (metadata.len(), MAX_OFFSET_METADATA_BYTES);
         if got > limit {
             return Err(GroupError::MetadataTooLarge { got, limit, with: "an offset" }.into());
         }
-        Ok(v1::OffsetCommit {
+        self.call.context.reauthorize(&Permission::group(Read, &self.group))?;
+        let offset = v1::OffsetCommit {
             topic: self.request.topic.clone(),
             topic_id: id.topic.to_wire().into(),
             partition: id.index,
             offset: progress.offset(),
             metadata,
             leader_epoch: None,
-        })
-    }
-
-    async fn commit(&self, offset: v1::OffsetCommit) -> Result<(), ApiError> {
-        self.call.context.reauthorize(&Permission::group(Read, &self.group))?;
+        };
         let commit = CommitOffsets {
             group: self.group.clone(),
             committer: CommittedBy::Consumer(Committer::Anybody),
@@ -251,4 +357,8 @@ impl Redrive<'_> {
         };
         Ok(commit.commit(self.call).await.map(drop)?)
     }
+}
+
+fn cause(letter: &v1::ConsumedRecord) -> &str {
+    header_text(letter, failure::CAUSE).unwrap_or_default()
 }

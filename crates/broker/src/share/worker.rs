@@ -1,6 +1,7 @@
 //! A worker of a share group that gets decoded jobs of all partitions from one node.
 
 use super::leases::KnownLeases;
+use super::subscription;
 use super::{
     Acknowledgement, AcquiredRecord, Leased, Verdict, acknowledgement, partition_of, partitions_of,
 };
@@ -8,7 +9,7 @@ use crate::auth::Permission;
 use crate::group::check_group;
 use crate::operation::{Call, Operation, Policy as _};
 use crate::quotas::Quota;
-use crate::{Broker, Catalog, RequestContext};
+use crate::{Broker, Catalog, RequestContext, Routing};
 use futures::stream::{FuturesOrdered, TryStreamExt as _};
 use ottla_access::Operation::Read;
 use ottla_coordinator::share::{
@@ -23,9 +24,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering::Relaxed};
 use std::time::Duration;
-use tokio::time::{Instant, sleep};
-
-const MAX_TOPICS: usize = 1_000;
+use tokio::time::{Instant, sleep, timeout_at};
 
 /// A take ends at this many bytes of jobs, and returns its other leases.
 const MAX_TAKE_BYTES: usize = 64 * 1024 * 1024;
@@ -44,6 +43,9 @@ pub struct Worker {
     start: v1::WorkStart,
     group: Arc<str>,
     id: Arc<str>,
+    pub(super) routing: Routing,
+    /// The queue's topics, if `start` names none.
+    followed: Mutex<Vec<String>>,
     /// As last sent to the coordinator.
     partitions: Mutex<BTreeSet<PartitionId>>,
     /// As last reported by the coordinator.
@@ -65,18 +67,18 @@ pub struct Settled {
 impl Operation for v1::WorkStart {
     type Response = Worker;
 
-    async fn execute(self, Call { broker, context, .. }: Call<'_>) -> Result<Worker, ApiError> {
+    async fn execute(self, call: Call<'_>) -> Result<Worker, ApiError> {
+        let Call { broker, context, .. } = call;
         check_group(&self.group)?;
-        if !(1..=MAX_TOPICS).contains(&self.topics.len()) {
-            let message = format!("{} topics, expected 1 to {MAX_TOPICS}", self.topics.len());
-            return Err(ApiError::invalid(message));
-        }
+        subscription::check_start(call, &self)?;
         Ok(Worker {
             broker: Arc::clone(broker),
             context: context.clone(),
             group: self.group.as_str().into(),
             start: self,
             id: share::member_id(),
+            routing: Routing::Forward,
+            followed: Mutex::default(),
             partitions: Mutex::default(),
             lease_ms: AtomicU32::new(0),
             undelivered: Mutex::default(),
@@ -93,7 +95,15 @@ impl Worker {
 
     /// Fails if the caller has lost its login or a permission.
     pub fn reauthorize(&self) -> Result<(), ApiError> {
-        self.context.reauthorize(&self.start.permission())
+        self.context.reauthorize(&self.start.permission())?;
+        self.followed.lock().iter().try_for_each(|topic| {
+            let authorized = self.context.reauthorize(&Permission::topic(Read, topic));
+            authorized.map_err(|error| self.context.hide_topic(topic, error))
+        })
+    }
+
+    pub fn topics(&self) -> Vec<String> {
+        self.start.topics.iter().chain(self.followed.lock().iter()).cloned().collect()
     }
 
     /// The coordinator's address, for clients that want to save a hop.
@@ -110,18 +120,46 @@ impl Worker {
 
     /// Whether its topics were created, deleted or grown since it joined.
     pub fn must_rejoin(&self, catalog: &Catalog) -> bool {
-        *self.partitions.lock() != partitions_of(&catalog.0, &self.start.topics)
+        *self.partitions.lock() != partitions_of(&catalog.0, &self.topics())
     }
 
     /// Joins the group with the current partitions of its topics.
     pub async fn join(&self) -> Result<(), ApiError> {
-        let partitions = partitions_of(&self.broker.metadata.image(), &self.start.topics);
+        let call = Call {
+            broker: &self.broker,
+            context: &self.context,
+            deadline: Instant::now() + REQUEST_TIMEOUT,
+        };
+        if !self.start.temporary.is_empty() {
+            Box::pin(subscription::ensure_temporary(call, &self.start)).await?;
+        }
+        loop {
+            self.send_join().await?;
+            if !self.start.topics.is_empty() {
+                return Ok(());
+            }
+            // After the join, because the coordinator tells only members of a change.
+            let topics = Box::pin(subscription::topics(call, &self.group)).await?;
+            if topics == *self.followed.lock() {
+                return Ok(());
+            }
+            for topic in &topics {
+                let authorized = self.context.authorize(&Permission::topic(Read, topic));
+                authorized.map_err(|error| self.context.hide_topic(topic, error))?;
+            }
+            *self.followed.lock() = topics;
+        }
+    }
+
+    async fn send_join(&self) -> Result<(), ApiError> {
+        let partitions = partitions_of(&self.broker.metadata.image(), &self.topics());
         self.partitions.lock().clone_from(&partitions);
         let member = Member {
             client_id: self.context.client_id().to_owned(),
             host: self.context.host(),
             user: self.context.acl_user(),
             partitions,
+            follows_topics: self.start.topics.is_empty(),
         };
         let lease_ms =
             self.send(Join { member_id: Arc::clone(&self.id), member }, REQUEST_TIMEOUT).await?;
@@ -133,6 +171,12 @@ impl Worker {
     /// their leases for its next stream.
     pub async fn leave(&self, keep_leases: bool) {
         self.return_undelivered(0).await;
+        let held = if keep_leases { Vec::new() } else { self.leases.lock().drain() };
+        // A new coordinator does not know whose leases these are.
+        if !held.is_empty() && self.send_join().await.is_ok() {
+            let renew = |record| acknowledgement(record, Verdict::Renew);
+            self.acknowledge(held.into_iter().map(renew).collect(), 0).await;
+        }
         if let Err(error) =
             self.send(Leave { member: Arc::clone(&self.id), keep_leases }, REQUEST_TIMEOUT).await
         {
@@ -143,16 +187,32 @@ impl Worker {
     /// Waits for at least one job, and takes at most `most`.
     pub async fn take(&self, most: usize) -> Result<Vec<v1::SharedJob>, ApiError> {
         loop {
-            // Wait before leasing jobs, so that other workers can take them in the meantime.
-            self.context.quota.wait_to_read().await;
+            let jobs = self.poll(most, Instant::now() + POLL_TIMEOUT).await?;
+            if !jobs.is_empty() {
+                return Ok(jobs);
+            }
+        }
+    }
+
+    /// Like [`take`](Self::take), but returns no jobs at the deadline.
+    pub async fn poll(
+        &self,
+        most: usize,
+        deadline: Instant,
+    ) -> Result<Vec<v1::SharedJob>, ApiError> {
+        // Wait before leasing jobs, so that other workers can take them in the meantime.
+        while Instant::now() < deadline
+            && timeout_at(deadline, self.context.quota.wait_to_read()).await.is_ok()
+        {
             let member = Arc::clone(&self.id);
             let request =
                 Take { member, most, only: None, has_none_of: BTreeSet::new(), metadata_offset: 0 };
-            match self.send(request, POLL_TIMEOUT).await {
+            match self.send(request, deadline - Instant::now()).await {
                 Ok(acquired) => {
                     self.track(&acquired);
                     let jobs = self.read_jobs(Leases(acquired.deliveries)).await?;
-                    if !jobs.is_empty() {
+                    // A remote coordinator rounds the wait down.
+                    if !jobs.is_empty() || Instant::now() + RETRY_BACKOFF >= deadline {
                         return Ok(jobs);
                     }
                 }
@@ -164,6 +224,7 @@ impl Worker {
                 Err(error) => return Err(error),
             }
         }
+        Ok(Vec::new())
     }
 
     /// Reads the records of as many jobs as the quota and memory allow, and returns the other leases.
@@ -209,7 +270,12 @@ impl Worker {
     pub fn mark_delivered(&self, jobs: &[v1::SharedJob]) {
         self.undelivered.lock().clear();
         let mut leases = self.leases.lock();
-        jobs.iter().for_each(|job| leases.add(job));
+        let image = self.broker.metadata.image();
+        for job in jobs {
+            if let Ok(partition) = partition_of(&image, &job.topic, job.partition) {
+                leases.add(partition, job);
+            }
+        }
     }
 
     /// Applies a client's settlements, and leases up to `take` jobs that are ready.
@@ -287,7 +353,7 @@ impl Worker {
 
     /// Returns the undelivered leases after the first `keep`, without counting a delivery.
     async fn return_undelivered(&self, keep: usize) {
-        let returned = |record: &AcquiredRecord| acknowledgement(*record, Verdict::Return);
+        let returned = |record: &AcquiredRecord| acknowledgement(*record, Verdict::Return(0));
         let surplus: Vec<_> = self.undelivered.lock().iter().skip(keep).map(returned).collect();
         self.undelivered.lock().truncate(keep);
         if !surplus.is_empty() {
@@ -296,7 +362,7 @@ impl Worker {
         }
     }
 
-    /// Reads the record of a job. A job whose record was deleted is accepted.
+    /// Reads the record of a job. A job whose record was deleted counts as lost.
     async fn read(&self, acquired: AcquiredRecord) -> Result<Option<v1::ConsumedRecord>, ApiError> {
         let (partition, offset, deadline) =
             (acquired.partition, acquired.lease.offset, Instant::now() + REQUEST_TIMEOUT);
@@ -310,7 +376,7 @@ impl Worker {
                         "the job's record was deleted"
                     );
                     let (mut errors, _) =
-                        self.acknowledge(vec![acknowledgement(acquired, Verdict::Accept)], 0).await;
+                        self.acknowledge(vec![acknowledgement(acquired, Verdict::Lost)], 0).await;
                     return errors.pop().flatten().map_or(Ok(None), Err);
                 }
                 Err(error)
@@ -329,6 +395,10 @@ impl Worker {
         request: Q,
         timeout: Duration,
     ) -> Result<Q::Response, ApiError> {
-        self.broker.shares.router.send(&self.group, request, Instant::now() + timeout).await
+        self.broker
+            .shares
+            .router
+            .route(self.routing, &self.group, request, Instant::now() + timeout)
+            .await
     }
 }

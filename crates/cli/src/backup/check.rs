@@ -2,7 +2,7 @@
 
 use super::batches::BatchReader;
 use super::error::Damage;
-use super::manifest::{FileEntry, Manifest, PartitionEntry, TopicEntry, partition_dir};
+use super::manifest::{FileEntry, PartitionEntry, TopicEntry, partition_dir};
 use super::mapping::{Mapping, has_records};
 use ottla_cli::progress::Progress;
 use std::collections::BTreeMap;
@@ -24,21 +24,21 @@ impl Checked {
     }
 }
 
-/// Checks the files of these topics. Blocks on the disk.
+/// Checks the files of these topics, and maps these offsets. Blocks on the disk.
 pub(super) fn check(
     dir: &Path,
-    manifest: &Manifest,
+    offsets: impl IntoIterator<Item = (String, u32, u64)>,
     topics: &[TopicEntry],
     progress: &Progress,
 ) -> Checked {
     let mut checked = Checked::default();
-    let mut wanted: BTreeMap<(&str, u32), Vec<u64>> = BTreeMap::new();
-    for offset in manifest.groups.iter().flat_map(|group| &group.offsets) {
-        wanted.entry((&offset.topic, offset.partition)).or_default().push(offset.offset);
+    let mut wanted: BTreeMap<(String, u32), Vec<u64>> = BTreeMap::new();
+    for (topic, partition, offset) in offsets {
+        wanted.entry((topic, partition)).or_default().push(offset);
     }
     for topic in topics {
         for entry in &topic.partitions {
-            let offsets = wanted.remove(&(&*topic.name, entry.partition)).unwrap_or_default();
+            let offsets = wanted.remove(&(topic.name.clone(), entry.partition)).unwrap_or_default();
             let mut pass = Pass {
                 dir: partition_dir(dir, topic.folder(), entry.partition),
                 mapping: Mapping::new(entry.from, offsets),
@@ -108,6 +108,7 @@ impl Pass<'_> {
 mod tests {
     use super::*;
     use crate::backup::batches::tests::{batch, placeholder, written};
+    use crate::backup::manifest::Manifest;
     use crate::backup::manifest::{file_name, tests::manifest};
     use ottla_cli::progress::Unit;
     use std::fs;
@@ -134,7 +135,13 @@ mod tests {
 
     fn checked(dir: &Path, manifest: &Manifest) -> Checked {
         let progress = Progress::new(Unit::Bytes, None, false);
-        check(dir, manifest, &manifest.topics, &progress)
+        let offsets = manifest.groups.iter().flat_map(|group| &group.offsets);
+        check(
+            dir,
+            offsets.map(|at| (at.topic.clone(), at.partition, at.offset)),
+            &manifest.topics,
+            &progress,
+        )
     }
 
     #[test]

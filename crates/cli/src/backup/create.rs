@@ -3,7 +3,10 @@
 use super::copied::Copied;
 use super::cut::{self, Cut};
 use super::error::BackupError;
-use super::manifest::{FORMAT, Manifest, PartitionEntry, TopicEntry, partition_dir, topic_dir};
+use super::manifest::{
+    FORMAT, FORMAT_WITH_QUEUES, Manifest, PartitionEntry, TopicEntry, partition_dir, topic_dir,
+};
+use super::queues::{self, Queue};
 use super::source::Source;
 use super::{PARTIAL_WARNING, Selection, summary, topics_json, warn};
 use crate::connection::Connection;
@@ -12,7 +15,7 @@ use bytes::Bytes;
 use futures::stream::{self, StreamExt as _, TryStreamExt as _};
 use ottla_cli::output::{self, Format};
 use ottla_cli::progress::{Progress, Unit};
-use ottla_client::{Client, StartPosition, v1};
+use ottla_client::{Admin, Client, StartPosition, v1};
 use ottla_proto::TopicId;
 use serde_json::json;
 use std::collections::{BTreeMap, BTreeSet};
@@ -27,7 +30,7 @@ const MAX_ROUNDS: u32 = 100;
 /// Partitions read at once. Together with the size of an answer it bounds the memory.
 const PARTITIONS_AT_ONCE: usize = 8;
 
-/// Back up topics, topic configuration and group offsets to a directory.
+/// Back up topics, topic configuration, group offsets and queues to a directory.
 ///
 /// Copies committed record batches as stored, while producers and consumers keep running.
 /// Transaction commits pause briefly near the end, so that each transaction is either fully
@@ -62,32 +65,42 @@ pub(super) async fn run(args: &Create) -> anyhow::Result<ExitCode> {
     let created_at = humantime::format_rfc3339_millis(SystemTime::now()).to_string();
     let (topics, _) = cut::topics(&admin, &args.selection).await?;
     // Rejects a wrong pattern before anything is copied.
-    args.selection.groups(admin.list_groups().await?.iter().map(|group| &*group.group))?;
+    let (groups, queues) = (admin.list_groups().await?, queues::names(&admin).await?);
+    let groups = groups.iter().map(|group| &*group.group);
+    let (_, queues) = args.selection.groups(groups, queues.iter().map(String::as_str))?;
     prepare(&args.dir)?;
+    // Before the records are copied, so that the record of every unfinished job is below the cut.
+    let (mut queues, mut warnings) = export(&admin, &queues, &topics).await?;
     let progress = Progress::new(Unit::Bytes, None, true);
     let copier = Copier { args, client: &client, progress, topics, stable: BTreeMap::new() };
     let (cut, copies) = Box::pin(copier.run()).await?;
-    let warnings = warnings(&cut, &copies);
+    warnings.extend(self::warnings(&cut, &copies));
+    if let Some(queue) = queues.iter().find(|queue| queue.is_outdated(&cut.topics)) {
+        anyhow::bail!("a topic of queue {} was re-created during the backup", queue.name);
+    }
+    let is_copied = |name: &str| cut.topics.iter().any(|topic| topic.name == name);
+    queues.retain_mut(|queue| queue.select(|name| is_copied(name).then(|| name.to_owned())));
     let mut entries = copies.into_iter().map(|copied| copied.entry);
     let entry = |topic: &v1::TopicMetadata| {
         topic_entry(topic, entries.by_ref().take(topic.partitions.len()).collect())
     };
     let topics = cut.topics.iter().map(entry).collect();
     let manifest = Manifest {
-        format: FORMAT,
+        format: if queues.is_empty() { FORMAT } else { FORMAT_WITH_QUEUES },
         created_at,
         ottla_version: ottla_node::VERSION.to_owned(),
         cluster_id,
         cluster_options: super::cluster_options(&admin).await?,
         topics,
         groups: cut.groups,
+        queues: queues.iter().map(Queue::to_entry).collect(),
         sha256: String::new(),
     };
     manifest.save(&args.dir)?;
     warn(&warnings);
     match args.connection.format {
         Format::Text => {
-            let what = summary(&manifest.topics, manifest.groups.len());
+            let what = summary(&manifest.topics, manifest.groups.len(), queues.len());
             output::line(&format!("backed up {what} to {}", args.dir.display()))?;
         }
         Format::Json => output::json(&json!({
@@ -95,10 +108,31 @@ pub(super) async fn run(args: &Create) -> anyhow::Result<ExitCode> {
             "cluster_id": manifest.cluster_id,
             "topics": topics_json(&manifest.topics),
             "groups": manifest.groups.iter().map(|group| &group.group).collect::<Vec<_>>(),
+            "queues": queues.iter().map(|queue| &queue.name).collect::<Vec<_>>(),
             "warnings": warnings,
         }))?,
     }
     Ok(ExitCode::SUCCESS)
+}
+
+/// The queues, and a warning for each that its coordinator cannot export.
+async fn export(
+    admin: &Admin,
+    names: &[String],
+    topics: &[v1::TopicMetadata],
+) -> anyhow::Result<(Vec<Queue>, Vec<String>)> {
+    let topics = topics.iter().map(|topic| &*topic.name).collect();
+    let (mut queues, mut warnings) = (Vec::new(), Vec::new());
+    for name in names {
+        match Queue::export(admin, name, &topics).await {
+            Err(error) if error.is(v1::ErrorReason::UnknownGroup) => {}
+            Err(error) if error.is(v1::ErrorReason::FeatureLevelTooLow) => {
+                warnings.push(format!("queue {name} is not in the backup: {error}"));
+            }
+            queue => queues.push(queue.with_context(|| format!("queue {name}"))?),
+        }
+    }
+    Ok((queues, warnings))
 }
 
 /// Creates the directory, and checks that it is empty.

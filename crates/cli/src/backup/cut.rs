@@ -1,8 +1,8 @@
 //! The cut: the topics, group offsets and high watermarks at which a backup ends.
 
-use super::Selection;
 use super::barrier::without_commits;
 use super::manifest::{GroupEntry, OffsetEntry};
+use super::{Selection, queues};
 use anyhow::Context as _;
 use bytes::Bytes;
 use futures::stream::{self, StreamExt as _, TryStreamExt as _};
@@ -70,7 +70,9 @@ impl Cut {
     ) -> anyhow::Result<Self> {
         let admin = client.admin();
         let listed = admin.list_groups().await?;
-        let names = selection.groups(listed.iter().map(|group| &*group.group))?;
+        let queues = queues::names(&admin).await?;
+        let groups = listed.iter().map(|group| &*group.group);
+        let (names, _) = selection.groups(groups, queues.iter().map(String::as_str))?;
         let offsets = concurrently(names.iter().map(async |group| {
             let described = admin.describe_group(group).await;
             anyhow::Ok(described.with_context(|| format!("group {group}"))?.offsets)

@@ -32,6 +32,8 @@ pub(super) enum Line {
     Filled,
     /// This group has its offsets.
     Group(String),
+    /// This queue is restored.
+    Queue(String),
 }
 
 /// What the journal says of an interrupted restore.
@@ -42,6 +44,7 @@ pub(super) struct Known {
     pub(super) topics: Option<BTreeMap<String, String>>,
     pub(super) filled: bool,
     pub(super) groups: BTreeSet<String>,
+    pub(super) queues: BTreeSet<String>,
 }
 
 impl Known {
@@ -66,6 +69,7 @@ impl Known {
                 Line::Created(topics) => known.topics = Some(topics),
                 Line::Filled => known.filled = true,
                 Line::Group(group) => known.groups.extend([group]),
+                Line::Queue(queue) => known.queues.extend([queue]),
             }
         }
         Ok(known)

@@ -12,8 +12,10 @@ use std::fs::{self, File};
 use std::io::{self, ErrorKind, Write as _};
 use std::path::{Path, PathBuf};
 
-/// The format that this release writes and reads.
+/// The format of a backup without queues, which earlier releases can restore.
 pub(super) const FORMAT: u32 = 1;
+
+pub(super) const FORMAT_WITH_QUEUES: u32 = 2;
 
 const NAME: &str = "manifest.json";
 
@@ -32,6 +34,8 @@ pub(super) struct Manifest {
     pub(super) cluster_options: BTreeMap<String, String>,
     pub(super) topics: Vec<TopicEntry>,
     pub(super) groups: Vec<GroupEntry>,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(super) queues: Vec<QueueEntry>,
     /// Of this file with an empty string in this place.
     pub(super) sha256: String,
 }
@@ -91,6 +95,16 @@ pub(super) struct OffsetEntry {
     pub(super) partition: u32,
     pub(super) offset: u64,
     pub(super) metadata: String,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(super) struct QueueEntry {
+    pub(super) queue: String,
+    /// The push itself is not stored, because nodes never return its secrets.
+    pub(super) has_push: bool,
+    /// `RestoreShareGroupRequest` messages with the old offsets, in base64.
+    pub(super) requests: Vec<String>,
 }
 
 impl TopicEntry {
@@ -163,9 +177,9 @@ impl Manifest {
         // damaged.
         let Version { format } =
             serde_json::from_str(text).map_err(|error| damaged(error.to_string()))?;
-        if format != u64::from(FORMAT) {
+        if !(FORMAT.into()..=FORMAT_WITH_QUEUES.into()).contains(&format) {
             let path = path.to_owned();
-            return Err(BackupError::Format { path, found: format, expected: FORMAT });
+            return Err(BackupError::Format { path, found: format, expected: FORMAT_WITH_QUEUES });
         }
         let manifest: Self =
             serde_json::from_str(text).map_err(|error| damaged(error.to_string()))?;
@@ -235,6 +249,7 @@ pub(super) mod tests {
                     metadata: "so far".to_owned(),
                 }],
             }],
+            queues: Vec::new(),
             sha256: String::new(),
         }
     }
@@ -281,9 +296,9 @@ pub(super) mod tests {
     #[test]
     fn a_later_format_and_names_that_lead_elsewhere_are_refused() {
         let path = Path::new("m");
-        let later = r#"{"format": 2, "something": "new"}"#;
+        let later = r#"{"format": 3, "something": "new"}"#;
         let error = Manifest::parse(path, later).expect_err("later").to_string();
-        assert_eq!(error, "m: format 2, this release reads 1");
+        assert_eq!(error, "m: format 3, this release reads 2");
         for name in ["..", ".", "", "a/b", "/etc"] {
             let text = manifest(vec![topic(name)]).sealed().expect("JSON");
             let error = Manifest::parse(path, &text).expect_err(name).to_string();

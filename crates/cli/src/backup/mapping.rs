@@ -6,54 +6,59 @@
 
 use bytes::Bytes;
 use ottla_node::inspect::{BatchHeader, decode_records};
-use std::collections::BTreeMap;
+use std::collections::BTreeSet;
 
 /// The new offsets of those that were asked for.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Mapping {
     /// Records below it are not restored.
     from: u64,
-    /// By old offset: the number of records before it.
-    wanted: BTreeMap<u64, u64>,
+    /// The old offsets, sorted.
+    offsets: Vec<u64>,
+    /// The new offsets of those that the batches have passed.
+    mapped: Vec<u64>,
+    records: u64,
 }
 
 impl Mapping {
-    pub(super) fn new(from: u64, wanted: impl IntoIterator<Item = u64>) -> Self {
-        Self { from, wanted: wanted.into_iter().map(|offset| (offset, 0)).collect() }
+    pub(super) fn new(from: u64, offsets: impl IntoIterator<Item = u64>) -> Self {
+        let offsets = BTreeSet::from_iter(offsets).into_iter().collect();
+        Self { from, offsets, ..Self::default() }
     }
 
     /// Adds the next batch of the partition. Returns how many of its records count.
     pub(super) fn pass(&mut self, header: &BatchHeader, batch: &Bytes) -> Result<u64, String> {
-        for (offset, before) in &mut self.wanted {
-            *before += records_within(header, batch, self.from, *offset)?;
+        let pending = &self.offsets[self.mapped.len()..];
+        let passed = &pending[..pending.partition_point(|offset| *offset < header.next_offset())];
+        let mut present = Vec::new();
+        if has_records(header) && !passed.is_empty() {
+            for record in decode_records(batch) {
+                let offset = record.map_err(|error| error.to_string())?.offset;
+                present.extend((offset >= self.from).then_some(offset));
+            }
         }
-        records_from(header, batch, self.from)
+        let before = |offset: &u64| self.records + present.partition_point(|at| at < offset) as u64;
+        self.mapped.extend(passed.iter().map(before));
+        let records = records_from(header, batch, self.from)?;
+        self.records += records;
+        Ok(records)
     }
 
     pub(super) fn get(&self, offset: u64) -> Option<u64> {
-        self.wanted.get(&offset).copied()
+        let index = self.offsets.binary_search(&offset).ok()?;
+        Some(self.mapped.get(index).copied().unwrap_or(self.records))
     }
 }
 
-/// How many records of a batch have offsets of at least `from`.
+/// How many records of a batch have offsets of at least `from`. Decodes the batch only if it has
+/// gaps and `from` is inside it.
 pub(super) fn records_from(header: &BatchHeader, batch: &Bytes, from: u64) -> Result<u64, String> {
-    records_within(header, batch, from, u64::MAX)
-}
-
-/// How many records of a batch have offsets in `from..until`. Decodes the batch only if it has
-/// gaps and one of the bounds is inside it.
-fn records_within(
-    header: &BatchHeader,
-    batch: &Bytes,
-    from: u64,
-    until: u64,
-) -> Result<u64, String> {
-    let (first, end) = (header.base_offset.max(from), header.next_offset().min(until));
+    let (first, end) = (header.base_offset.max(from), header.next_offset());
     if !has_records(header) || first >= end {
         return Ok(0);
     }
     let records = u64::from(header.record_count);
-    if (first, end) == (header.base_offset, header.next_offset()) {
+    if first == header.base_offset {
         return Ok(records);
     }
     let is_without_gaps = records == header.next_offset() - header.base_offset;

@@ -50,6 +50,7 @@ mod fill;
 mod journal;
 mod manifest;
 mod mapping;
+mod queues;
 mod restore;
 mod source;
 mod target;
@@ -62,12 +63,13 @@ use error::BackupError;
 use manifest::TopicEntry;
 use ottla_cli::output::count;
 use ottla_client::{Admin, v1};
+use ottla_proto::redrive::progress_group;
 use regex::Regex;
 use serde_json::{Value, json};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::process::ExitCode;
 
-/// Back up and restore topics, topic configuration and group offsets.
+/// Back up and restore topics, topic configuration, group offsets and queues.
 #[derive(Subcommand)]
 pub(crate) enum Command {
     Create(create::Create),
@@ -101,8 +103,8 @@ struct Selection {
     #[arg(long = "topic", value_name = "PATTERN", value_parser = pattern)]
     topics: Vec<Regex>,
 
-    /// Select groups whose full name matches this regular expression. May be repeated. Default: all
-    /// groups with offsets in the selected topics.
+    /// Select groups and queues whose full name matches this regular expression. May be repeated.
+    /// Default: all that read the selected topics.
     #[arg(long = "group", value_name = "PATTERN", value_parser = pattern)]
     groups: Vec<Regex>,
 }
@@ -122,8 +124,18 @@ impl Selection {
         select(&self.topics, "topic", all)
     }
 
-    fn groups<'a>(&self, all: impl Iterator<Item = &'a str>) -> Result<Vec<&'a str>, BackupError> {
-        select(&self.groups, "group", all)
+    /// Selects among consumer groups and queues. A queue brings the progress of its redrives along.
+    fn groups<'a>(
+        &self,
+        groups: impl Iterator<Item = &'a str> + Clone,
+        queues: impl Iterator<Item = &'a str> + Clone,
+    ) -> Result<(Vec<String>, Vec<String>), BackupError> {
+        let selected = select(&self.groups, "group", groups.clone().chain(queues.clone()))?;
+        let mut selected: BTreeSet<String> = selected.into_iter().map(str::to_owned).collect();
+        let queues: Vec<_> =
+            queues.filter(|name| selected.contains(*name)).map(str::to_owned).collect();
+        selected.extend(queues.iter().map(|queue| progress_group(queue)));
+        Ok((groups.filter(|name| selected.contains(*name)).map(str::to_owned).collect(), queues))
     }
 }
 
@@ -153,7 +165,7 @@ async fn cluster_options(admin: &Admin) -> anyhow::Result<BTreeMap<String, Strin
 }
 
 /// For example `2 topics, 5 partitions, 1200 records, 3400 bytes, 1 group`.
-fn summary(topics: &[TopicEntry], groups: usize) -> String {
+fn summary(topics: &[TopicEntry], groups: usize, queues: usize) -> String {
     let partitions: usize = topics.iter().map(|topic| topic.partitions.len()).sum();
     let records: u64 = topics.iter().map(TopicEntry::records).sum();
     let bytes: u64 = topics.iter().map(TopicEntry::bytes).sum();
@@ -164,7 +176,8 @@ fn summary(topics: &[TopicEntry], groups: usize) -> String {
         (bytes, "byte"),
         (groups as u64, "group"),
     ];
-    all.map(|(number, thing)| count(number, thing)).join(", ")
+    let all = all.into_iter().chain((queues > 0).then_some((queues as u64, "queue")));
+    all.map(|(number, thing)| count(number, thing)).collect::<Vec<_>>().join(", ")
 }
 
 fn topics_json(topics: &[TopicEntry]) -> Vec<Value> {

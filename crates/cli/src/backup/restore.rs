@@ -1,17 +1,18 @@
 //! `ottla backup restore`: from files into a cluster.
 //!
 //! ```text
-//! files ─▶ check ─▶ target ─▶ create ─▶ fill ─▶ options ─▶ groups
+//! files ─▶ check ─▶ target ─▶ create ─▶ fill ─▶ queues ─▶ options ─▶ groups
 //! ```
 //! Nothing is created before every byte was read and the cluster was asked whether it can
 //! take all of it. From then on a journal says how far it is: the same command goes on with
 //! what was interrupted.
 
-use super::check::{Checked, check};
+use super::check::check;
 use super::error::BackupError;
 use super::fill::Filler;
 use super::journal::{Journal, Known, Line, Purpose};
 use super::manifest::{GroupEntry, Manifest, TopicEntry};
+use super::queues::Queue;
 use super::target::{Stage, Target};
 use super::{PARTIAL_WARNING, Selection, as_given, summary, topics_json, warn};
 use crate::connection::Connection;
@@ -21,6 +22,7 @@ use ottla_cli::failure::diagnose;
 use ottla_cli::output::{self, Format};
 use ottla_cli::progress::{Progress, Unit};
 use ottla_client::v1;
+use ottla_proto::redrive::{self, progress_group};
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
 use std::path::PathBuf;
@@ -28,7 +30,7 @@ use std::process::ExitCode;
 use std::sync::Arc;
 use tokio::task::block_in_place;
 
-/// Restore topics, topic configuration and group offsets from a backup.
+/// Restore topics, topic configuration, group offsets and queues from a backup.
 ///
 /// The topics must not exist yet (use --as to restore one under another name), and the groups must
 /// have no members. Partition counts, record order, keys, values, headers and timestamps are
@@ -85,19 +87,32 @@ pub(crate) struct Restore {
 pub(super) async fn run(args: Restore) -> anyhow::Result<ExitCode> {
     let mut manifest = Manifest::load(&args.dir)?;
     let all_groups = manifest.groups.len();
-    let topics = chosen(&args, &mut manifest)?;
+    let (topics, mut queues) = chosen(&args, &mut manifest)?;
+    let redrives: BTreeSet<_> =
+        manifest.queues.iter().map(|one| progress_group(&one.queue)).collect();
+    let mut offsets: Vec<_> = queues.iter().flat_map(Queue::offsets).collect();
+    Group::all(&manifest.groups, &redrives, |topic, partition, offset| {
+        offsets.push((topic.to_owned(), partition, offset));
+        Some(offset)
+    })?;
     let bytes = topics.iter().map(TopicEntry::bytes).sum();
     let progress = Progress::new(Unit::Bytes, Some(bytes), true);
-    let checked = block_in_place(|| check(&args.dir, &manifest, &topics, &progress));
+    let checked = block_in_place(|| check(&args.dir, offsets, &topics, &progress));
     drop(progress);
     if !checked.damages.is_empty() {
         let (dir, problems) = (args.dir, checked.damages.len());
         return Err(BackupError::Damaged { dir, problems }.into());
     }
-    let groups = Group::all(&manifest.groups, &checked)?;
+    let groups = Group::all(&manifest.groups, &redrives, |topic, partition, offset| {
+        checked.offset(topic, partition, offset)
+    })?;
+    queues.iter_mut().for_each(|queue| queue.translate(&checked));
     let is_partial = topics.len() < manifest.topics.len() || groups.len() < all_groups;
     let may_split = is_partial && (checked.has_transactions || !groups.is_empty());
-    let warnings = Vec::from_iter(may_split.then(|| PARTIAL_WARNING.to_owned()));
+    let mut warnings = Vec::from_iter(may_split.then(|| PARTIAL_WARNING.to_owned()));
+    warnings.extend(queues.iter().filter(|queue| queue.has_push).map(|Queue { name, .. }| {
+        format!("the push of queue {name} is not in the backup: set it with `ottla queue push`")
+    }));
     let client = args.connection.client().await?;
     let cluster_options = args.cluster_options.then_some(&manifest.cluster_options);
     let feature_level = client.admin().cluster_info().await?.feature_level;
@@ -105,17 +120,20 @@ pub(super) async fn run(args: Restore) -> anyhow::Result<ExitCode> {
     let begun = Begun::look(&args, &manifest, &target).await?;
     let left = || groups.iter().filter(|group| !begun.groups.contains(&group.name));
     target.check(&begun.stage, left().map(|group| &*group.name)).await?;
+    let pending: Vec<_> =
+        queues.iter().filter(|queue| !begun.queues.contains(&queue.name)).collect();
+    target.check_queues(pending.iter().map(|queue| &*queue.name).collect()).await?;
     warn(&warnings);
     if !args.dry_run {
         tokio::select! {
-            done = carry_out(&args, &target, &begun, left()) => done.map_err(unfinished)?,
+            done = carry_out(&args, &target, &begun, left(), &pending) => done.map_err(unfinished)?,
             _ = tokio::signal::ctrl_c() => {
                 diagnose(&format!("ottla: {GOES_ON}"));
                 return Ok(ExitCode::from(INTERRUPTED));
             }
         }
     }
-    show(&args, &topics, &groups, &warnings)?;
+    show(&args, &topics, &groups, &queues, &warnings)?;
     Ok(ExitCode::SUCCESS)
 }
 
@@ -137,6 +155,8 @@ struct Begun {
     stage: Stage,
     /// Groups whose offsets are committed.
     groups: BTreeSet<String>,
+    /// Queues that are restored.
+    queues: BTreeSet<String>,
 }
 
 impl Begun {
@@ -162,8 +182,9 @@ impl Begun {
             return Err(BackupError::AnotherRestore { path, asked }.into());
         }
         let stage = target.stage(&known).await?;
-        let groups = if stage == Stage::Filled { known.groups } else { BTreeSet::new() };
-        Ok(Self { journal, purpose, stage, groups })
+        let (groups, queues) =
+            if stage == Stage::Filled { (known.groups, known.queues) } else { Default::default() };
+        Ok(Self { journal, purpose, stage, groups, queues })
     }
 }
 
@@ -187,6 +208,7 @@ async fn carry_out(
     target: &Target<'_>,
     begun: &Begun,
     groups: impl Iterator<Item = &Group>,
+    queues: &[&Queue],
 ) -> anyhow::Result<()> {
     let topics = target.topics;
     let mut journal = Journal::open(&begun.journal)?;
@@ -207,6 +229,12 @@ async fn carry_out(
         filler.fill(topics).await?;
         journal.note(&Line::Filled)?;
     }
+    // Before the final options: retention and compaction must know which jobs are unfinished.
+    for queue in queues {
+        let restored = queue.restore(&target.client.admin()).await;
+        restored.with_context(|| format!("all records are there; queue {}", queue.name))?;
+        journal.note(&Line::Queue(queue.name.clone()))?;
+    }
     target.finish().await?;
     for group in groups {
         let commit = target.commit(&group.name, group.commits());
@@ -218,14 +246,25 @@ async fn carry_out(
     Ok(())
 }
 
-/// The selected topics with their options in the new cluster. Other topics' groups are dropped
-/// from the manifest.
-fn chosen(args: &Restore, manifest: &mut Manifest) -> anyhow::Result<Vec<TopicEntry>> {
+/// The selected topics, with their options in the new cluster, and queues. Other topics' groups are
+/// dropped from the manifest.
+fn chosen(
+    args: &Restore,
+    manifest: &mut Manifest,
+) -> anyhow::Result<(Vec<TopicEntry>, Vec<Queue>)> {
     let overrides = ottla_cli::flags::each_once(args.configs.clone())?;
     let names = args.selection.topics(manifest.topics.iter().map(|topic| &*topic.name))?;
     let names: Vec<String> = names.into_iter().map(str::to_owned).collect();
-    let groups = args.selection.groups(manifest.groups.iter().map(|group| &*group.group))?;
-    let groups: Vec<String> = groups.into_iter().map(str::to_owned).collect();
+    let groups = manifest.groups.iter().map(|group| &*group.group);
+    let (groups, selected) =
+        args.selection.groups(groups, manifest.queues.iter().map(|one| &*one.queue))?;
+    let is_copy = args.new_name.is_some() && args.selection.groups.is_empty();
+    let entries = manifest.queues.iter().filter(|one| !is_copy && selected.contains(&one.queue));
+    let mut queues = entries.map(Queue::from_entry).collect::<anyhow::Result<Vec<_>>>()?;
+    let rename = |old: &str| {
+        Some(args.new_name.as_ref().unwrap_or(names.iter().find(|name| *name == old)?).clone())
+    };
+    queues.retain_mut(|queue| queue.select(rename));
     let mut topics = manifest.topics.clone();
     topics.retain(|topic| names.contains(&topic.name));
     for topic in &mut topics {
@@ -245,14 +284,14 @@ fn chosen(args: &Restore, manifest: &mut Manifest) -> anyhow::Result<Vec<TopicEn
             );
         };
         topic.was = Some(std::mem::replace(&mut topic.name, name.clone()));
-        if args.selection.groups.is_empty() {
+        if is_copy {
             manifest.groups.clear();
         }
         for at in manifest.groups.iter_mut().flat_map(|group| &mut group.offsets) {
             at.topic.clone_from(name);
         }
     }
-    Ok(topics)
+    Ok((topics, queues))
 }
 
 /// A group, and its offset in each partition.
@@ -270,17 +309,28 @@ struct Moved {
 }
 
 impl Group {
-    fn all(entries: &[GroupEntry], checked: &Checked) -> anyhow::Result<Vec<Self>> {
+    /// The groups in `redrives` also have offsets in their metadata.
+    fn all(
+        entries: &[GroupEntry],
+        redrives: &BTreeSet<String>,
+        mut map: impl FnMut(&str, u32, u64) -> Option<u64>,
+    ) -> anyhow::Result<Vec<Self>> {
         let of = |entry: &GroupEntry| {
             let moved = entry.offsets.iter().map(|at| {
-                let is = checked.offset(&at.topic, at.partition, at.offset).with_context(|| {
+                let is = map(&at.topic, at.partition, at.offset).with_context(|| {
                     let (group, topic, partition) = (&entry.group, &at.topic, at.partition);
                     format!(
                         "group {group} has an offset for {topic}-{partition}, which is not \
                          in the backup"
                     )
                 })?;
-                let (topic, metadata) = (at.topic.clone(), at.metadata.clone());
+                let (topic, mut metadata) = (at.topic.clone(), at.metadata.clone());
+                if redrives.contains(&entry.group) {
+                    let progress = redrive::Progress::parse(at.offset, &metadata);
+                    metadata = progress
+                        .map_offsets(|old| map(&topic, at.partition, old).unwrap_or(0))
+                        .metadata();
+                }
                 Ok(Moved { topic, partition: at.partition, was: at.offset, is, metadata })
             });
             let offsets = moved.collect::<anyhow::Result<_>>()?;
@@ -311,18 +361,20 @@ fn show(
     args: &Restore,
     topics: &[TopicEntry],
     groups: &[Group],
+    queues: &[Queue],
     warnings: &[String],
 ) -> anyhow::Result<()> {
     match args.connection.format {
         Format::Text => {
             let done = if args.dry_run { "would restore" } else { "restored" };
-            output::line(&format!("{done} {}", summary(topics, groups.len())))?;
+            output::line(&format!("{done} {}", summary(topics, groups.len(), queues.len())))?;
         }
         Format::Json => output::json(&json!({
             "dir": args.dir,
             "restored": !args.dry_run,
             "topics": topics_json(topics),
             "groups": groups.iter().map(Group::json).collect::<Vec<_>>(),
+            "queues": queues.iter().map(|queue| &queue.name).collect::<Vec<_>>(),
             "warnings": warnings,
         }))?,
     }

@@ -16,6 +16,9 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 /// The feature level that brought idempotent producers.
 const IDEMPOTENCE: u32 = 2;
 
+/// The feature level that can restore queues.
+const QUEUES: u32 = 5;
+
 /// Requests under way at once.
 const REQUESTS_AT_ONCE: usize = 16;
 
@@ -97,6 +100,21 @@ impl Target<'_> {
         self.set_on_cluster(true).await?;
         let options = |topic: &TopicEntry| topic.options.clone().into_iter().collect();
         self.create_all(stage, options, true).await
+    }
+
+    /// Checks that the cluster can restore these queues, and that they have no workers.
+    pub(super) async fn check_queues(&self, queues: BTreeSet<&str>) -> anyhow::Result<()> {
+        if queues.is_empty() {
+            return Ok(());
+        }
+        let found = self.feature_level;
+        if found < QUEUES {
+            return Err(BackupError::FeatureLevel { found, expected: QUEUES }.into());
+        }
+        let there = self.client.admin().list_share_groups().await?.into_iter();
+        let used = there.filter(|queue| queue.workers > 0 && queues.contains(&*queue.group));
+        let used: Vec<String> = used.map(|queue| queue.group).collect();
+        if used.is_empty() { Ok(()) } else { Err(BackupError::GroupsInUse(used).into()) }
     }
 
     /// Checks that the groups have no members. That takes a request to every node, so it is

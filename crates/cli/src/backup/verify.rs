@@ -44,14 +44,14 @@ pub(super) fn run(args: &Verify) -> anyhow::Result<ExitCode> {
         }
     };
     let progress = Progress::new(Unit::Bytes, Some(manifest.bytes()), true);
-    let damages = check(&args.dir, &manifest, &manifest.topics, &progress).damages;
+    let damages = check(&args.dir, [], &manifest.topics, &progress).damages;
     drop(progress);
     match args.format {
         Format::Text => {
             for damage in &damages {
                 output::line(&format!("damage: {damage}"))?;
             }
-            let what = summary(&manifest.topics, manifest.groups.len());
+            let what = summary(&manifest.topics, manifest.groups.len(), manifest.queues.len());
             let (when, whose) = (&manifest.created_at, &manifest.cluster_id);
             let found = match damages.len() {
                 0 => "clean".to_owned(),

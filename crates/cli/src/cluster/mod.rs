@@ -271,7 +271,8 @@ impl Status {
             }
         }
         lines.extend(self.nodes.iter().flat_map(bad_directories));
-        lines.extend(self.health.address_problems.iter().map(|problem| format!("  {problem}")));
+        let problems = self.health.address_problems.iter().chain(&self.health.stuck_coordinators);
+        lines.extend(problems.map(|problem| format!("  {problem}")));
         for probe in &self.nodes {
             lines.extend(
                 warnings(probe).map(|text| format!("  node {}: {text}", probe.node.node_id)),
@@ -292,6 +293,7 @@ impl Status {
             "silent_voters": self.health.silent_voters,
             "learners_behind": self.health.learners_behind,
             "address_problems": self.health.address_problems,
+            "stuck_coordinators": self.health.stuck_coordinators,
             "leaderless_partitions": names(&self.health.leaderless_partitions),
             "under_min_isr_partitions": names(&self.health.under_min_isr_partitions),
             "under_replicated_partitions": names(&self.health.under_replicated_partitions),

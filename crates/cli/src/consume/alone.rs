@@ -88,6 +88,7 @@ async fn open(
             async move {
                 let reader =
                     PartitionReader::open(client, topic, *partition, from, options).await?;
+                let reader = filtered(reader, args);
                 let topic: Arc<str> = (&**topic).into();
                 Ok(match until {
                     Some(until) => {
@@ -135,6 +136,11 @@ async fn range(client: &Client, args: &Args, one: &TopicPartition) -> Result<Ran
     Ok((from, until))
 }
 
+fn filtered(reader: PartitionReader, args: &Args) -> PartitionReader {
+    // `consume::run` has rejected an invalid filter.
+    args.filter.filter().into_iter().flatten().fold(reader, PartitionReader::filter)
+}
+
 /// Options for the reader of one of `partitions` partitions.
 fn reader_options(args: &Args, partitions: u64) -> ReaderOptions {
     let per_partition = WINDOW_BYTES / partitions.max(1);
@@ -174,7 +180,7 @@ fn later_partitions<'a>(
         let options = reader_options(args, of.into());
         let start = StartPosition::Start;
         let reader = PartitionReader::open(&client, topic, partition, start, options).await?;
-        Ok::<_, ClientError>(batches((topic.into(), reader)))
+        Ok::<_, ClientError>(batches((topic.into(), filtered(reader, args))))
     };
     stream::unfold((client.clone(), known), move |(client, known)| async move {
         let now = client.more_partitions(topic, known).await;

@@ -101,6 +101,9 @@ async fn consumer(client: &Client, args: &Args, group: &str) -> anyhow::Result<C
     if let Some(name) = &args.instance {
         builder = builder.instance_id(name.clone());
     }
+    if let Some(filter) = args.filter.filter()? {
+        builder = builder.filter(filter);
+    }
     Ok(builder.build().await?)
 }
 

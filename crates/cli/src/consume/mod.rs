@@ -9,9 +9,9 @@ mod schemas;
 mod template;
 
 pub(crate) use position::{doubt, parse_from};
-pub(crate) use render::optional as json_bytes;
 
 use crate::connection::Connection;
+use crate::filter::FilterArgs;
 use ottla_cli::output::Format;
 use ottla_client::IsolationLevel;
 use position::{Begin, Until, parse_begin, parse_until};
@@ -38,6 +38,7 @@ Examples:
   ottla consume orders --from @-10m --format json
   ottla consume history --partition 0 --from 1000 --max 10
   ottla consume orders refunds --group billing    # join a consumer group
+  ottla consume logs --routing-pattern '*.error'  # filter on the nodes
   ottla consume --pattern 'orders-.*' --group audit
   ottla consume orders --output '%t-%p@%o %d %k: %v\\n'
   ottla consume orders --until end --isolation read-committed --format json \\
@@ -119,6 +120,9 @@ pub(crate) struct Args {
 
     #[command(flatten)]
     connection: Connection,
+
+    #[command(flatten)]
+    filter: FilterArgs,
 }
 
 #[derive(Clone, Copy, clap::ValueEnum)]
@@ -143,6 +147,7 @@ impl Args {
 }
 
 pub(crate) async fn run(args: Args) -> anyhow::Result<ExitCode> {
+    args.filter.filter()?;
     match args.group.clone() {
         Some(group) => group::run(&args, &group).await,
         None => alone::run(args).await,

@@ -2,10 +2,8 @@
 //! object.
 
 use super::schemas::Decoded;
-use base64::Engine;
-use base64::engine::general_purpose::STANDARD;
-use bytes::Bytes;
 use ottla_client::Record;
+use ottla_http_api::json::bytes;
 use serde_json::value::{RawValue, to_raw_value};
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
@@ -25,14 +23,14 @@ pub(crate) fn json(
     record: &Record,
     decoded: Option<Decoded>,
 ) -> io::Result<()> {
-    let header = |header: &ottla_client::RecordHeader| json!({ "name": bytes(&header.name), "value": optional(header.value.as_ref()) });
+    let header = |header: &ottla_client::RecordHeader| json!({ "name": bytes(Some(&header.name)), "value": bytes(header.value.as_ref()) });
     let object = json!({
         "topic": topic,
         "partition": partition,
         "offset": record.offset,
         "timestamp": record.timestamp_ms,
-        "key": optional(record.key.as_ref()),
-        "value": optional(record.value.as_ref()),
+        "key": bytes(record.key.as_ref()),
+        "value": bytes(record.value.as_ref()),
         "headers": record.headers.iter().map(header).collect::<Vec<_>>(),
     });
     let mut extra = BTreeMap::new();
@@ -56,22 +54,10 @@ struct Line {
     extra: BTreeMap<String, Box<RawValue>>,
 }
 
-/// Null, a string, or `{"base64": …}`.
-pub(crate) fn optional(value: Option<&Bytes>) -> Value {
-    value.map_or(Value::Null, bytes)
-}
-
-/// A string if the bytes are UTF-8, otherwise `{"base64": …}`.
-fn bytes(value: &Bytes) -> Value {
-    match std::str::from_utf8(value) {
-        Ok(text) => text.into(),
-        Err(_) => json!({ "base64": STANDARD.encode(value) }),
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
+    use bytes::Bytes;
     use ottla_client::RecordHeader;
 
     fn record() -> Record {

@@ -160,19 +160,19 @@ impl Dev {
 
     fn announce_node(&self, process: &Process) -> anyhow::Result<()> {
         let node = &process.node;
-        let (grpc, http, kafka) = (node.grpc(), node.http(), node.kafka());
+        let (grpc, http, kafka, rest) = (node.grpc(), node.http(), node.kafka(), node.rest());
         let dir = self.cluster.layout.node_dir(node).display().to_string();
         let pid = process.pid;
         match self.args.format {
             Format::Text => {
                 let id = node.node_id;
                 output::line(&format!(
-                    "node {id}  pid {pid}  gRPC {grpc}  HTTP {http}  Kafka {kafka}  {dir}"
+                    "node {id}  pid {pid}  gRPC {grpc}  HTTP {http}  Kafka {kafka}  REST {rest}  {dir}"
                 ))?;
             }
             Format::Json => output::json(&json!({
                 "event": "node", "node": node.node_id, "pid": pid,
-                "grpc": grpc, "http": http, "kafka": kafka, "dir": dir,
+                "grpc": grpc, "http": http, "kafka": kafka, "rest": rest, "dir": dir,
             }))?,
         }
         Ok(())

@@ -35,6 +35,9 @@ pub struct NodePlan {
     /// 0 until ports are chosen.
     #[serde(default)]
     pub kafka_port: u16,
+    /// 0 until ports are chosen.
+    #[serde(default)]
+    pub rest_port: u16,
 }
 
 impl NodePlan {
@@ -51,6 +54,11 @@ impl NodePlan {
     /// The address for Kafka's clients.
     pub fn kafka(&self) -> String {
         format!("127.0.0.1:{}", self.kafka_port)
+    }
+
+    /// The address of the REST API.
+    pub fn rest(&self) -> String {
+        format!("127.0.0.1:{}", self.rest_port)
     }
 }
 
@@ -70,8 +78,13 @@ pub struct Plan {
 impl Plan {
     /// A new cluster, without ports yet.
     pub fn new(cluster_id: String, nodes: u16) -> Self {
-        let node =
-            |id: u16| NodePlan { node_id: id.into(), grpc_port: 0, http_port: 0, kafka_port: 0 };
+        let node = |id: u16| NodePlan {
+            node_id: id.into(),
+            grpc_port: 0,
+            http_port: 0,
+            kafka_port: 0,
+            rest_port: 0,
+        };
         Self { cluster_id, nodes: (1..=nodes).map(node).collect(), secure: false }
     }
 
@@ -191,6 +204,7 @@ impl Layout {
             listen: String,
             http_listen: String,
             kafka_listen: String,
+            rest_listen: String,
             auto_create_topics: bool,
             dev: bool,
             shutdown_timeout_ms: u64,
@@ -214,6 +228,7 @@ impl Layout {
             listen: node.grpc(),
             http_listen: node.http(),
             kafka_listen: node.kafka(),
+            rest_listen: node.rest(),
             auto_create_topics: true,
             dev: true,
             shutdown_timeout_ms: SHUTDOWN_TIMEOUT_MS,

@@ -13,8 +13,11 @@ const FIRST_HTTP_PORT: u16 = 7501;
 /// Port of the first node for Kafka's clients; the others follow.
 const FIRST_KAFKA_PORT: u16 = 9092;
 
-/// Moves the cluster to the standard ports, whatever ports it had. Where a port of Kafka's is
-/// taken, probably by a Kafka, a free one takes its place.
+/// REST port of the first node; the others follow.
+const FIRST_REST_PORT: u16 = 7601;
+
+/// Moves the cluster to the standard ports. A Kafka or REST port that is in use is replaced with a
+/// free one.
 pub fn standard(mut plan: Plan) -> anyhow::Result<Plan> {
     for (index, node) in (0..).zip(&mut plan.nodes) {
         node.grpc_port = FIRST_GRPC_PORT + index;
@@ -22,26 +25,34 @@ pub fn standard(mut plan: Plan) -> anyhow::Result<Plan> {
     }
     check(&plan)?;
     let mut held = Vec::new();
-    for (port, node) in (FIRST_KAFKA_PORT..).zip(&mut plan.nodes) {
-        let listener = bind(port).or_else(|_| bind(0)).context("cannot find a free port")?;
-        node.kafka_port = listener.local_addr()?.port();
-        held.push(listener);
+    for (index, node) in (0..).zip(&mut plan.nodes) {
+        for (first, port) in
+            [(FIRST_KAFKA_PORT, &mut node.kafka_port), (FIRST_REST_PORT, &mut node.rest_port)]
+        {
+            let listener =
+                bind(first + index).or_else(|_| bind(0)).context("cannot find a free port")?;
+            *port = listener.local_addr()?.port();
+            held.push(listener);
+        }
     }
     Ok(plan)
 }
 
 /// Keeps the cluster's ports, or chooses free ones if it has none or they are taken.
 pub fn any(mut plan: Plan) -> anyhow::Result<Plan> {
-    let chosen = |node: &NodePlan| [node.grpc_port, node.http_port, node.kafka_port];
+    let chosen =
+        |node: &NodePlan| [node.grpc_port, node.http_port, node.kafka_port, node.rest_port];
     let has_ports = plan.nodes.iter().flat_map(chosen).all(|port| port > 0);
-    let is_free = |node: &NodePlan| bind(node.kafka_port).is_ok();
+    let is_free = |node: &NodePlan| bind(node.kafka_port).and(bind(node.rest_port)).is_ok();
     if has_ports && check(&plan).is_ok() && plan.nodes.iter().all(is_free) {
         return Ok(plan);
     }
     // All are held until all are found, so that no port is found twice.
     let mut held = Vec::new();
     for node in &mut plan.nodes {
-        for port in [&mut node.grpc_port, &mut node.http_port, &mut node.kafka_port] {
+        for port in
+            [&mut node.grpc_port, &mut node.http_port, &mut node.kafka_port, &mut node.rest_port]
+        {
             let listener = bind(0).context("cannot find a free port")?;
             *port = listener.local_addr()?.port();
             held.push(listener);

@@ -1,6 +1,6 @@
 //! Formats an item of a log file as a line of text or as a JSON object.
 
-use crate::consume::json_bytes;
+use ottla_http_api::json::bytes as json_bytes;
 use ottla_node::inspect::{
     BatchHeader, EndTxnMarker, FileKind, Item, Record, RecordHeader, TimestampType, TxnOutcome,
 };

@@ -1,7 +1,8 @@
 //! `ottla queue list` and `describe`: queue backlogs.
 
-use super::Named;
+use super::{Named, push};
 use crate::connection::Connection;
+use crate::filter;
 use crate::group::{names, warn_of_silent};
 use ottla_cli::output::{self, Format, count, known, printable, table};
 use ottla_client::{Reached, v1};
@@ -84,7 +85,21 @@ fn text(queues: &[v1::ListedShareGroup]) -> String {
             queue.dead_letters.to_string(),
         ]
     });
-    table(&heading, rows)
+    let problems = queues.iter().flat_map(|queue| {
+        problems(queue).map(|problem| format!("\nqueue {}: {problem}", printable(&queue.group)))
+    });
+    table(&heading, rows) + &problems.collect::<String>()
+}
+
+fn problems(queue: &v1::ListedShareGroup) -> impl Iterator<Item = String> {
+    let full = queue.full.then(|| "full, so writes to its topics are rejected".to_owned());
+    let counts = [
+        (queue.lost, "offsets that were deleted from the log before they were done"),
+        (queue.unparsable, "records that were skipped because the value is not a JSON object"),
+    ];
+    let counts = counts.into_iter().filter(|(n, _)| *n > 0).map(|(n, what)| format!("{what}: {n}"));
+    let reported = queue.problems.iter().map(|problem| printable(problem).to_string());
+    full.into_iter().chain(counts).chain(reported)
 }
 
 fn to_json(queue: &v1::ListedShareGroup) -> Value {
@@ -97,6 +112,11 @@ fn to_json(queue: &v1::ListedShareGroup) -> Value {
         "later": queue.later,
         "dead": queue.dead,
         "dead_letters": queue.dead_letters,
+        "skipped": queue.skipped,
+        "unparsable": queue.unparsable,
+        "lost": queue.lost,
+        "full": queue.full,
+        "problems": queue.problems,
     })
 }
 
@@ -116,6 +136,12 @@ pub(super) async fn describe(args: &Named) -> anyhow::Result<()> {
             })
             .collect();
         told["partitions"] = found.partitions.iter().map(partition).collect();
+        let binding = |one: &v1::TopicBindings| {
+            let filters: Value = one.filters.iter().map(filter::to_json).collect();
+            json!({ "topic": one.topic, "filters": filters })
+        };
+        told["bindings"] = found.bindings.iter().map(binding).collect();
+        told["push"] = json!(found.push.as_ref().map(push::to_json));
         return Ok(output::json(&told)?);
     }
     let oldest = oldest_seconds(&queue);
@@ -129,6 +155,24 @@ pub(super) async fn describe(args: &Named) -> anyhow::Result<()> {
     ))?;
     let options = options.into_iter().map(|(name, value)| format!("{name} {value}"));
     output::line(&options.collect::<Vec<_>>().join(", "))?;
+    for line in found.push.iter().map(push::text).chain(problems(&queue)) {
+        output::line(&line)?;
+    }
+    if !found.bindings.is_empty() {
+        let rows = found.bindings.iter().flat_map(|one| {
+            let none = one.filters.is_empty().then(|| "no records".to_owned());
+            one.filters
+                .iter()
+                .map(filter::flags)
+                .chain(none)
+                .map(|text| vec![one.topic.clone(), text])
+        });
+        let skipped = count(queue.skipped, "record");
+        output::line(&format!(
+            "\n{}\n{skipped} matched no binding",
+            table(&["TOPIC", "BINDING"], rows)
+        ))?;
+    }
     if !found.workers.is_empty() {
         let rows = found.workers.iter().zip(1..).map(|(worker, number)| {
             vec![number.to_string(), worker.client_id.clone(), worker.host.clone()]

@@ -3,14 +3,18 @@
 use crate::connection::Connection;
 use crate::consume::render;
 use anyhow::Context as _;
+use futures::TryStreamExt as _;
 use ottla_cli::output::Format;
-use ottla_client::{Client, PartitionReader, ReaderOptions, StartPosition, v1};
+use ottla_client::Client;
+use ottla_client::v1::{self, JobState};
+use ottla_filter::{Bindings, Match};
+use std::collections::BTreeMap;
 use std::io::{self, Write as _};
 
-/// Show the next jobs without acquiring them.
+/// Show waiting jobs without acquiring them.
 ///
-/// Reads each partition from its next waiting job onward, so the output may include jobs that are
-/// in progress or completed.
+/// Jobs are listed by partition and offset. Those that the queue has not read yet are included even
+/// if they are scheduled for later.
 #[derive(clap::Args)]
 #[command(after_help = "\
 Examples:
@@ -34,38 +38,59 @@ pub(super) async fn run(args: &Peek) -> anyhow::Result<()> {
     let found = client.admin().describe_share_group(&args.queue).await?;
     let (mut out, mut left) = (io::stdout().lock(), args.max);
     for queue in found.partitions.iter().filter(|one| one.ready + one.unread > 0) {
-        left -= show(args, &client, queue, left, &mut out).await?;
+        let (topic, partition) = (&queue.topic, queue.partition);
+        let bindings = found.bindings.iter().find(|one| one.topic == *topic);
+        let bindings = bindings.map(Bindings::parse).transpose()?;
+        let (states, next) = states(&client, &args.queue, queue).await?;
+        let first = states.iter().find(|(_, state)| **state == JobState::Waiting);
+        let from = first.map_or(next, |(offset, _)| *offset);
+        let mut records = super::records(&client, topic, partition, from).await?;
+        while left > 0
+            && let Some(record) = records.try_next().await?
+        {
+            let is_bound = |bindings: &Bindings| {
+                bindings.matches(partition, record.offset, &record) == Match::Yes
+            };
+            let is_waiting = match states.get(&record.offset) {
+                Some(state) => *state == JobState::Waiting,
+                None => record.offset >= next && bindings.as_ref().is_none_or(is_bound),
+            };
+            if is_waiting {
+                match args.connection.format {
+                    Format::Text => render::raw(&mut out, &record),
+                    Format::Json => render::json(&mut out, topic, partition, &record, None),
+                }
+                .context("writing to standard output")?;
+                left -= 1;
+            }
+        }
     }
     out.flush().context("writing to standard output")
 }
 
-/// Returns how many were shown.
-async fn show(
-    args: &Peek,
+/// The states of a partition's unfinished jobs, and the offset of its first unread record.
+async fn states(
     client: &Client,
+    group: &str,
     queue: &v1::SharePartition,
-    most: u64,
-    out: &mut io::StdoutLock<'static>,
-) -> anyhow::Result<u64> {
-    let (topic, partition) = (&queue.topic, queue.partition);
-    let end = client.offset_of(topic, partition, StartPosition::End).await?;
-    let from = queue.first_ready.unwrap_or(queue.next);
-    let options = ReaderOptions::default();
-    let from = StartPosition::Offset(from);
-    let reader = PartitionReader::open(client, topic, partition, from, options).await?;
-    let mut reader = reader.read_until(end);
-    let mut shown = 0;
-    while shown < most
-        && let Some(batch) = reader.next_batch().await?
-    {
-        for record in batch.records.iter().take(usize::try_from(most - shown)?) {
-            match args.connection.format {
-                Format::Text => render::raw(out, record),
-                Format::Json => render::json(out, topic, partition, record, None),
+) -> anyhow::Result<(BTreeMap<u64, JobState>, u64)> {
+    let (mut states, mut next, mut resume) = (BTreeMap::new(), 0, Some(0));
+    while let Some(offset) = resume {
+        let (group, topic, partition) = (group.to_owned(), queue.topic.clone(), queue.partition);
+        let page = match client
+            .admin()
+            .list_jobs(v1::ListJobsRequest { group, topic, partition, offset })
+            .await
+        {
+            // An earlier release reports only the first waiting job.
+            Err(error) if error.is(v1::ErrorReason::FeatureLevelTooLow) => {
+                return Ok((BTreeMap::new(), queue.first_ready.unwrap_or(queue.next)));
             }
-            .context("writing to standard output")?;
-            shown += 1;
-        }
+            page => page?,
+        };
+        let jobs = page.jobs.unwrap_or_default();
+        states.extend(jobs.jobs.iter().map(|job| (job.offset, job.state())));
+        (next, resume) = (jobs.next, page.resume_offset);
     }
-    Ok(shown)
+    Ok((states, next))
 }

@@ -1,10 +1,11 @@
 //! `ottla queue redrive`: sends dead letters back.
 
 use crate::connection::Connection;
-use ottla_cli::output::count;
+use ottla_cli::output::{count, printable};
 use ottla_client::ClientError;
-use ottla_client::processing::redrive;
+use ottla_client::processing::redrive_with_report;
 use ottla_client::v1::ErrorReason;
+use ottla_proto::redrive::dead_letter_topic;
 use serde_json::json;
 use std::collections::BTreeSet;
 
@@ -34,7 +35,7 @@ fn topics(found: &ottla_client::v1::DescribeShareGroupResponse) -> BTreeSet<Stri
     let set = found.options.as_ref().and_then(|options| options.dead_letter_topic.clone());
     match set {
         Some(topic) => BTreeSet::from([topic]),
-        None => found.partitions.iter().map(|one| format!("{}-dead", one.topic)).collect(),
+        None => found.partitions.iter().map(|one| dead_letter_topic(&one.topic)).collect(),
     }
 }
 
@@ -43,10 +44,15 @@ pub(super) async fn run(args: &Redrive) -> anyhow::Result<()> {
     let found = client.admin().describe_share_group(&args.queue).await?;
     let producer = client.producer();
     let cause = args.cause.as_deref().unwrap_or_default();
-    let mut sent = 0;
+    let (mut sent, mut skipped) = (0, Vec::new());
     for topic in topics(&found).iter().filter(|topic| !topic.is_empty()) {
         match client.partitions(topic).await {
-            Ok(_) => sent += redrive(&client, &producer, &args.queue, topic, cause).await?,
+            Ok(_) => {
+                let report =
+                    redrive_with_report(&client, &producer, &args.queue, topic, cause).await?;
+                sent += report.sent;
+                skipped.extend(report.skipped);
+            }
             // The topic does not exist until the first dead letter.
             Err(ClientError::Api(error)) if error.reason == ErrorReason::UnknownTopic => {}
             Err(error) => return Err(error.into()),
@@ -54,5 +60,8 @@ pub(super) async fn run(args: &Redrive) -> anyhow::Result<()> {
     }
     producer.shutdown().await;
     let text = || format!("{} sent back", count(sent, "job"));
-    Ok(args.connection.format.print(text, || json!({ "sent": sent }))?)
+    args.connection.format.print(text, || json!({ "sent": sent, "skipped": skipped }))?;
+    let Some(first) = skipped.first() else { return Ok(()) };
+    let letters = count(skipped.len() as u64, "dead letter");
+    anyhow::bail!("{letters} skipped, which the next redrive retries: {}", printable(first))
 }

@@ -4,7 +4,7 @@ use crate::connection::Connection;
 use clap::ValueEnum;
 use ottla_cli::flags::duration;
 use ottla_cli::output::printable;
-use ottla_client::v1::{self, ErrorReason as R};
+use ottla_client::v1;
 use serde_json::json;
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -17,6 +17,7 @@ use std::time::Duration;
 Examples:
   ottla queue set mails --lease 5m --max-deliveries 10
   ottla queue set payments --ordered true
+  ottla queue set codes --ttl 10m --max-length 1000 --overflow dead-letter
   ottla queue set archive --topic mails
   ottla queue set mails --defaults")]
 pub(crate) struct Set {
@@ -34,7 +35,7 @@ pub(crate) struct Set {
     #[arg(long, value_name = "DURATION", value_parser = duration)]
     lease: Option<Duration>,
 
-    /// Maximum delivery attempts before a job becomes a dead letter. Default: 5.
+    /// Maximum delivery attempts before a job becomes a dead letter. Default: 5, or 84 with push.
     #[arg(long, value_name = "N")]
     max_deliveries: Option<u32>,
 
@@ -53,6 +54,26 @@ pub(crate) struct Set {
     /// Deliver jobs with a higher `ottla-priority` header first. Default: false.
     #[arg(long, value_name = "BOOL")]
     priorities: Option<bool>,
+
+    /// How much waiting time one level of priority outweighs. Default: 1m.
+    #[arg(long, value_name = "DURATION", value_parser = duration)]
+    priority_step: Option<Duration>,
+
+    /// Make a job a dead letter if no worker has it this long after it is due. Default: 0s (never).
+    #[arg(long, value_name = "DURATION", value_parser = duration)]
+    ttl: Option<Duration>,
+
+    /// Maximum number of waiting jobs. Default: 0 (no limit).
+    #[arg(long, value_name = "N")]
+    max_length: Option<u32>,
+
+    /// What happens at --max-length. Default: reject.
+    #[arg(long, value_name = "ACTION")]
+    overflow: Option<Overflow>,
+
+    /// Delete the queue after this long without workers. Default: 0s (never).
+    #[arg(long, value_name = "DURATION", value_parser = duration)]
+    idle_timeout: Option<Duration>,
 
     /// Deduplication window: skip a job if one with the same `ottla-job-id` was sent within this
     /// time. Default: 0s (disabled).
@@ -87,6 +108,31 @@ enum Begin {
     End,
 }
 
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+enum Overflow {
+    /// Reject all writes to the queue's topics.
+    Reject,
+    /// Make the oldest waiting jobs dead letters.
+    DeadLetter,
+}
+
+fn long_millis(time: Option<Duration>) -> Option<u64> {
+    time.map(|time| u64::try_from(time.as_millis()).unwrap_or(u64::MAX))
+}
+
+/// Restates a node's range error, `FIELD VALUE is not between MIN and MAX`, in terms of the flag.
+fn range_error(message: &str) -> Option<String> {
+    let (subject, range) = message.split_once(" is not between ")?;
+    let field = subject.rsplit(' ').nth(1)?;
+    let (min, max) = range.split_once(" and ")?;
+    let bound = |text: &str| {
+        let number = text.parse().ok()?;
+        Some(if field.ends_with("_ms") { ottla_input::length(number) } else { text.to_owned() })
+    };
+    let flag = field.trim_end_matches("_ms").replace('_', "-");
+    Some(format!("--{flag} must be between {} and {}", bound(min)?, bound(max)?))
+}
+
 fn millis(time: Option<Duration>) -> Option<u32> {
     time.map(|time| u32::try_from(time.as_millis()).unwrap_or(u32::MAX))
 }
@@ -105,7 +151,15 @@ pub(super) async fn run(args: Set) -> anyhow::Result<()> {
             _ => topic,
         }),
         begins_at_end: args.begin.map(|begin| begin == Begin::End),
-        keep_ms: args.keep.map(|keep| u64::try_from(keep.as_millis()).unwrap_or(u64::MAX)),
+        keep_ms: long_millis(args.keep),
+        ttl_ms: long_millis(args.ttl),
+        max_length: args.max_length,
+        overflow: args.overflow.map(|overflow| match overflow {
+            Overflow::Reject => v1::Overflow::Reject.into(),
+            Overflow::DeadLetter => v1::Overflow::DeadLetter.into(),
+        }),
+        idle_timeout_ms: long_millis(args.idle_timeout),
+        priority_step_ms: millis(args.priority_step),
     };
     if options == v1::ShareGroupOptions::default() && !args.defaults && args.topics.is_empty() {
         anyhow::bail!("nothing to set: see `ottla queue set --help`");
@@ -115,18 +169,14 @@ pub(super) async fn run(args: Set) -> anyhow::Result<()> {
     for topic in &args.topics {
         admin.describe_topic(topic).await?;
     }
-    admin.alter_share_group(&args.queue, options, args.defaults).await?;
+    if let Err(error) = admin.alter_share_group(&args.queue, options, args.defaults).await {
+        let restated = error.api().and_then(|error| range_error(&error.message));
+        return Err(restated.map_or_else(|| error.into(), anyhow::Error::msg));
+    }
     if !args.topics.is_empty() {
         admin.subscribe_share_group(&args.queue, args.topics).await?;
     }
-    let found = admin.describe_share_group(&args.queue).await?;
-    if found.partitions.is_empty() && found.workers.is_empty() {
-        match admin.subscribe_share_group(&args.queue, [&args.queue]).await {
-            // The first worker will subscribe the queue to its topics.
-            Err(error) if error.is(R::UnknownTopic) || error.is(R::AccessDenied) => {}
-            subscribed => subscribed?,
-        }
-    }
+    let found = super::subscribe_by_default(&admin, &args.queue).await?;
     let options = shown(&found.options.unwrap_or_default());
     let shown: Vec<_> = options.iter().map(|(name, value)| format!("{name} {value}")).collect();
     let text = || format!("queue {}: {}", printable(&args.queue), shown.join(", "));
@@ -144,7 +194,14 @@ pub(super) fn shown(options: &v1::ShareGroupOptions) -> BTreeMap<&'static str, S
         Some(topic) => topic.to_owned(),
     };
     let begin = if options.begins_at_end == Some(true) { "end" } else { "start" };
+    let overflow =
+        if options.overflow() == v1::Overflow::DeadLetter { "dead-letter" } else { "reject" };
     BTreeMap::from([
+        ("ttl", ottla_input::length(options.ttl_ms())),
+        ("max-length", options.max_length().to_string()),
+        ("overflow", overflow.to_owned()),
+        ("idle-timeout", ottla_input::length(options.idle_timeout_ms())),
+        ("priority-step", time(options.priority_step_ms)),
         ("lease", time(options.lease_ms)),
         ("max-deliveries", options.max_deliveries.unwrap_or(0).to_string()),
         ("first-pause", time(options.first_pause_ms)),

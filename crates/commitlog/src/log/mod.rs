@@ -35,6 +35,7 @@ mod aborted;
 mod append;
 mod compact;
 pub(crate) mod epochs;
+mod held;
 mod index;
 pub(crate) mod journal;
 mod open;
@@ -63,10 +64,11 @@ pub use crate::config::MAX_OFFSET;
 pub use append::{MAX_APPEND_BYTES, detach};
 pub(crate) use compact::CLEANER_FILE;
 pub use compact::{Cleaner, Compacted, CompactionEnd, DEFAULT_KEY_MAP_BYTES, Dirtiness};
+pub use held::Held;
 pub use opening::Recovery;
 pub use producer_state::Placement;
 pub(crate) use recovery_point::{RECOVERY_POINT_FILE, RecoveryPoint};
-pub use retention::{Held, Retained};
+pub use retention::Retained;
 
 use crate::checkpoint::{write_atomically, write_plain_atomically};
 use crate::producers::Producers;
@@ -137,7 +139,7 @@ pub struct Log {
     shared: Arc<Shared>,
     dir: PathBuf,
     config: RwLock<LogConfig>,
-    cleaning: Mutex<()>,
+    cleaning: Mutex<compact::Thinned>,
     writer: Mutex<Writer>,
     gate: Mutex<()>,
     shape: Mutex<()>,

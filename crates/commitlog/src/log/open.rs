@@ -109,7 +109,7 @@ impl Log {
             shared: Arc::clone(shared),
             dir: dir.to_owned(),
             config: RwLock::new(config),
-            cleaning: Mutex::new(()),
+            cleaning: Mutex::default(),
             writer: Mutex::new(writer),
             gate: Mutex::new(()),
             shape: Mutex::new(()),

@@ -9,7 +9,7 @@
 //! Not its job: which offsets may be deleted at all (the caller's high watermark), and when to
 //! run.
 
-use super::{Log, Slot};
+use super::{Held, Log, Slot};
 use crate::{LogConfig, LogError};
 use ottla_proto::Offset;
 
@@ -30,23 +30,6 @@ pub struct Retained {
     /// segment is not deleted for its age until that time and `retention.ms` have passed. An
     /// operator should be told.
     pub future_timestamp_ms: Option<i64>,
-}
-
-/// Records that somebody still needs.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Held {
-    /// The first of them.
-    pub from: Offset,
-    /// Segments whose newest record is older than so many milliseconds are deleted all the same.
-    pub longest_ms: u64,
-}
-
-impl Held {
-    /// All that either needs.
-    #[must_use]
-    pub fn and(self, other: Self) -> Self {
-        Self { from: self.from.min(other.from), longest_ms: self.longest_ms.max(other.longest_ms) }
-    }
 }
 
 /// What may be deleted.
@@ -80,7 +63,7 @@ impl Log {
         &self,
         now_ms: i64,
         up_to: Offset,
-        held: Option<Held>,
+        held: Option<&Held>,
     ) -> Result<Retained, LogError> {
         let config = self.config();
         if !config.cleanup.delete {
@@ -132,7 +115,7 @@ impl Log {
         now_ms: i64,
         slots: &[Slot],
         (end, up_to): (Offset, Offset),
-        held: Option<Held>,
+        held: Option<&Held>,
     ) -> Result<Plan, LogError> {
         let mut plan =
             Plan { start: 0, segments: 0, active: false, bytes: 0, future_timestamp_ms: None };
@@ -173,7 +156,7 @@ impl Log {
 
 /// Whether a segment whose largest timestamp is `newest` is older than `keep` milliseconds. A
 /// segment without timestamps has no records to read.
-fn expired(newest: Option<i64>, now_ms: i64, keep: u64) -> bool {
+pub(super) fn expired(newest: Option<i64>, now_ms: i64, keep: u64) -> bool {
     let age = newest.map(|newest| now_ms.saturating_sub(newest));
     age.is_none_or(|age| u64::try_from(age).is_ok_and(|age| age > keep))
 }

@@ -67,6 +67,12 @@ impl GroupCoordinator {
         &self.options
     }
 
+    /// Describes the partitions that repeatedly fail to load or write.
+    #[must_use]
+    pub fn stuck(&self) -> Vec<String> {
+        self.runtime.stuck()
+    }
+
     /// Stops all tasks. Pending requests fail.
     pub async fn shutdown(&self) {
         self.runtime.shutdown().await;

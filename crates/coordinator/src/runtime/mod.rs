@@ -7,6 +7,7 @@
 //! could still be lost, and thousands of requests share a write.
 
 mod batch;
+mod failures;
 mod mailbox;
 mod pipeline;
 mod shard;
@@ -18,6 +19,7 @@ pub(crate) use mailbox::{Envelope, Mailbox};
 pub(crate) use shard::{Reload, Shard};
 pub(crate) use writer::{PartitionWriter, wall_ms};
 
+use failures::Failures;
 use futures::future::join_all;
 use ottla_metadata::image::Image;
 use ottla_proto::v1::ErrorReason as R;
@@ -38,6 +40,7 @@ const MAILBOX_REQUESTS: usize = 4096;
 pub(crate) struct Runtime<S> {
     replicas: Replicas,
     mailboxes: Mutex<BTreeMap<PartitionId, mpsc::Sender<Envelope<S>>>>,
+    failures: Arc<Failures>,
     stop: CancellationToken,
     tasks: TaskTracker,
 }
@@ -46,8 +49,8 @@ impl<S: Shard> Runtime<S> {
     /// Starts a task for each partition that this node hosts, now or later. Must be called within
     /// a Tokio runtime.
     pub(crate) fn start(replicas: Replicas, context: S::Context) -> Arc<Self> {
-        let (mailboxes, stop, tasks) = Default::default();
-        let runtime = Arc::new(Self { replicas, mailboxes, stop, tasks });
+        let (mailboxes, failures, stop, tasks) = Default::default();
+        let runtime = Arc::new(Self { replicas, mailboxes, failures, stop, tasks });
         runtime.tasks.spawn(Arc::clone(&runtime).follow_metadata(context));
         runtime
     }
@@ -77,13 +80,19 @@ impl<S: Shard> Runtime<S> {
     fn spawn(&self, id: PartitionId, context: S::Context) -> mpsc::Sender<Envelope<S>> {
         let (mailbox, requests) = mpsc::channel(MAILBOX_REQUESTS);
         let (stop, replicas) = (self.stop.clone(), self.replicas.clone());
+        let failures = Arc::clone(&self.failures);
         self.tasks.spawn(async move {
             tokio::select! {
                 () = stop.cancelled() => {}
-                () = task::run(replicas, id, context, requests) => {}
+                () = task::run(replicas, id, context, requests, failures) => {}
             }
         });
         mailbox
+    }
+
+    /// Describes the partitions that repeatedly fail to load or write.
+    pub(crate) fn stuck(&self) -> Vec<String> {
+        self.failures.stuck(S::TOPIC)
     }
 
     /// Stops all tasks. Pending requests fail.

@@ -1,6 +1,7 @@
 //! Batches in flight. A batch may depend on earlier ones, so they complete in order.
 
 use super::batch::{Response, WriteBatch};
+use super::failures::Failures;
 use super::shard::{Reload, Shard};
 use super::writer::PartitionWriter;
 use super::{not_coordinator, stopped};
@@ -9,6 +10,7 @@ use futures::future::{BoxFuture, pending, ready};
 use ottla_proto::ApiError;
 use ottla_proto::v1::ErrorReason as R;
 use std::collections::VecDeque;
+use std::sync::Arc;
 use tokio_util::task::AbortOnDropHandle;
 
 /// Behind a batch with this many responses, the next one waits and grows: under load, fewer writes
@@ -30,11 +32,12 @@ pub(super) struct Pipeline {
     batches: VecDeque<InFlight>,
     /// A change may not have been written, so whatever was decided after it is invalid.
     is_lost: bool,
+    failures: Arc<Failures>,
 }
 
 impl Pipeline {
-    pub(super) fn new(writer: PartitionWriter, depth: usize) -> Self {
-        Self { writer, depth, batches: VecDeque::new(), is_lost: false }
+    pub(super) fn new(writer: PartitionWriter, depth: usize, failures: Arc<Failures>) -> Self {
+        Self { writer, depth, batches: VecDeque::new(), is_lost: false, failures }
     }
 
     pub(super) fn is_empty(&self) -> bool {
@@ -144,6 +147,7 @@ impl Pipeline {
         let PartitionWriter { replicas, topic, id, .. } = &self.writer;
         let outcome = outcome.map_err(|error| {
             tracing::warn!(topic, partition = %id, %error, "a coordinator's batch failed");
+            self.failures.record(id.index, &error);
             if error.reason == R::NotLeader { not_coordinator(replicas, *id) } else { error }
         });
         responses.into_iter().for_each(|respond| respond(&outcome));

@@ -1,6 +1,7 @@
 //! The task of one partition: waits for leadership, loads a shard, and drives it.
 
 use super::batch::WriteBatch;
+use super::failures::Failures;
 use super::mailbox::{Envelope, Mailbox};
 use super::not_coordinator;
 use super::pipeline::Pipeline;
@@ -9,6 +10,7 @@ use super::writer::PartitionWriter;
 use futures::FutureExt as _;
 use ottla_proto::{LeaderEpoch, PartitionId};
 use ottla_replication::{LocalPartition, Replicas};
+use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::{mpsc, watch};
 
@@ -21,6 +23,7 @@ pub(super) async fn run<S: Shard>(
     id: PartitionId,
     context: S::Context,
     queue: mpsc::Receiver<Envelope<S>>,
+    failures: Arc<Failures>,
 ) {
     let mut mailbox =
         Mailbox { queue, received: Vec::new(), limit: S::BATCH_REQUESTS, is_closed: false };
@@ -38,6 +41,7 @@ pub(super) async fn run<S: Shard>(
         if let Err(error) = loaded {
             if status.is_some() {
                 tracing::warn!(topic = S::TOPIC, partition = %id, %error, "a coordinator failed to load");
+                failures.record(id.index, &error);
             }
             tokio::time::sleep(RETRY_BACKOFF).await;
             continue;
@@ -45,7 +49,7 @@ pub(super) async fn run<S: Shard>(
         let Some(status) = status else { continue };
         let mut batch = WriteBatch::new(S::SPLIT_BYTES);
         let mut shard = S::start(&context, state, &writer, status.log_end, &mut batch);
-        let mut pipeline = Pipeline::new(writer, S::PIPELINE_DEPTH);
+        let mut pipeline = Pipeline::new(writer, S::PIPELINE_DEPTH, Arc::clone(&failures));
         let end = serve(&mut shard, batch, &mut pipeline, &mut mailbox, &mut replica, epoch).await;
         mailbox.received.clear();
         let deferred = shard.into_deferred();

@@ -1,43 +1,75 @@
 //! The handle to the share groups that this node coordinates.
 
 use super::jobs::JobLog;
+use super::notices::{Board, Notices};
 use super::shard::ShareShard as Shard;
 use crate::group::consumer::GroupId;
 use crate::runtime::{Reply, Runtime, WriteBatch};
-use ottla_proto::ApiError;
+use ottla_commitlog::Held;
 use ottla_proto::v1::{DescribeShareGroupResponse, ErrorReason as R};
+use ottla_proto::{ApiError, PartitionId};
 use ottla_replication::Replicas;
+use std::collections::BTreeMap;
 use std::sync::Arc;
+use tokio::sync::watch;
 use tokio::time::{Instant, timeout_at};
+
+/// The records that groups still need.
+pub type Needed = BTreeMap<PartitionId, Held>;
 
 /// The coordinator of the share groups whose partitions this node leads.
 #[derive(Clone)]
-pub struct ShareCoordinator(Arc<Runtime<Shard>>);
+pub struct ShareCoordinator {
+    runtime: Arc<Runtime<Shard>>,
+    board: Arc<Board>,
+}
 
 impl ShareCoordinator {
     /// Starts the coordinator. Must be called within a Tokio runtime.
     #[must_use]
     pub fn start(replicas: Replicas, jobs: Arc<dyn JobLog>) -> Self {
-        Self(Runtime::start(replicas, jobs))
+        let board = Arc::<Board>::default();
+        Self { runtime: Runtime::start(replicas, (jobs, Arc::clone(&board))), board }
     }
 
     /// Stops all tasks. Pending requests fail.
     pub async fn shutdown(&self) {
-        self.0.shutdown().await;
+        self.runtime.shutdown().await;
     }
 
-    /// Returns the groups of each partition that this node leads, by its index. Omits the
-    /// partitions that fail.
-    pub async fn by_partition(&self) -> Vec<(u32, Vec<DescribeShareGroupResponse>)> {
-        self.0
-            .call_all(|shard, batch, reply: Reply<_>| batch.respond(reply, Ok(shard.list())))
+    /// Describes the partitions that repeatedly fail to load or write.
+    #[must_use]
+    pub fn stuck(&self) -> Vec<String> {
+        self.runtime.stuck()
+    }
+
+    #[must_use]
+    pub fn notices(&self) -> watch::Receiver<Notices> {
+        self.board.notices.subscribe()
+    }
+
+    /// Sets or clears the reason why a group's jobs cannot be pushed.
+    pub fn report_push(&self, group: &GroupId, problem: Option<String>) {
+        _ = match problem {
+            Some(problem) => self.board.push_problems().insert(group.clone(), problem),
+            None => self.board.push_problems().remove(group),
+        };
+    }
+
+    /// Returns what each partition that this node leads needs, by its index. Omits the partitions
+    /// that fail.
+    pub async fn needed(&self) -> Vec<(u32, Needed)> {
+        self.runtime
+            .call_all(|shard, batch, reply: Reply<_>| batch.respond(reply, Ok(shard.needed())))
             .await
     }
 
     /// Returns all groups that this node coordinates, sorted by name.
     pub async fn list(&self) -> Vec<DescribeShareGroupResponse> {
-        let all = self.by_partition().await.into_iter();
-        let mut all: Vec<_> = all.flat_map(|(_, groups)| groups).collect();
+        let all = self
+            .runtime
+            .call_all(|shard, batch, reply: Reply<_>| batch.respond(reply, Ok(shard.list())));
+        let mut all: Vec<_> = all.await.into_iter().flatten().collect();
         all.sort_by_key(|one| one.group.as_ref().map(|group| group.group.clone()));
         all
     }
@@ -49,8 +81,8 @@ impl ShareCoordinator {
         request: Q,
         handler: impl FnOnce(&mut Shard, &mut WriteBatch, GroupId, Q, Reply<T>) + Send + 'static,
     ) -> Result<T, ApiError> {
-        let (partition, id) = (self.0.partition(id)?, Arc::clone(id));
-        self.0
+        let (partition, id) = (self.runtime.partition(id)?, Arc::clone(id));
+        self.runtime
             .call(partition, |shard, batch, reply| handler(shard, batch, id, request, reply))
             .await
     }

@@ -1,10 +1,12 @@
 //! Access to the records of jobs, whichever nodes lead their partitions.
 
-use super::core::{DeadLetters, Leased};
+use super::core::{DeadLetters, LetterBatch};
 use crate::group::consumer::GroupId;
 use futures::future::BoxFuture;
+use ottla_filter::Bindings;
 use ottla_proto::{ApiError, Offset, PartitionId, v1};
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 /// Where to read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -22,32 +24,47 @@ pub enum ReadFrom {
 pub struct Read {
     /// The offset at which the read started.
     pub from: Offset,
-    /// Committed records, except those of aborted transactions. Empty if the wait timed out.
+    /// Committed records that match the bindings, except those of aborted transactions. Empty if
+    /// the wait timed out.
     pub records: Vec<v1::ConsumedRecord>,
     /// The offset of the next read.
     pub next: Offset,
     /// The log start offset.
     pub log_start: Offset,
+    /// No records follow, not even behind an open transaction.
+    pub is_at_end: bool,
+    /// Records that matched no binding.
+    pub skipped: u64,
+    /// Those of them whose value could not be parsed.
+    pub unparsable: u64,
 }
 
 /// The last host of each user. `None` stands for workers to which no ACLs apply.
 pub type WorkerUsers = BTreeMap<Option<String>, String>;
 
-/// A job that was rejected or ran out of deliveries.
+/// The dead letters of a group in one partition.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct DeadLetter {
-    /// Its share group.
+pub struct DeadLetterWrite {
     pub group: GroupId,
-    /// Its partition.
     pub partition: PartitionId,
-    /// Its offset and delivery count.
-    pub lease: Leased,
-    /// The error that the last worker reported.
-    pub cause: String,
+    pub batch: LetterBatch,
     /// The destination.
     pub to: DeadLetters,
     /// The users that have worked for the group.
     pub workers: WorkerUsers,
+}
+
+/// The result of a [`DeadLetterWrite`].
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum DeadLetterOutcome {
+    /// The letters of these jobs are committed. The others need a new write.
+    Written(Vec<Offset>),
+    /// Nothing was written, because the records of these jobs are no longer in the log.
+    Lost(Vec<Offset>),
+    /// Nothing was written, because the topic rejects this job's letter.
+    Rejected(Offset, String),
+    /// The same write must be repeated.
+    Failed(String),
 }
 
 /// Reads jobs and writes dead letters.
@@ -58,9 +75,10 @@ pub trait JobLog: Send + Sync {
         &self,
         partition: PartitionId,
         from: ReadFrom,
+        bindings: Option<Arc<Bindings>>,
     ) -> BoxFuture<'static, Result<Read, ApiError>>;
 
-    /// Writes a dead letter. Returns true if it is committed or its job is gone, and false after a
-    /// backoff otherwise. Nothing is written before the future is polled.
-    fn dead_letter(&self, letter: DeadLetter) -> BoxFuture<'static, bool>;
+    /// Writes dead letters. A failure is returned after a backoff. Nothing is written before the
+    /// future is polled.
+    fn dead_letters(&self, write: DeadLetterWrite) -> BoxFuture<'static, DeadLetterOutcome>;
 }

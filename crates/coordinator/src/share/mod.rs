@@ -8,6 +8,7 @@ mod clock;
 mod coordinator;
 mod core;
 mod jobs;
+mod notices;
 mod requests;
 mod shard;
 mod state;
@@ -15,7 +16,8 @@ mod wire;
 
 pub use self::core::records::partition;
 pub use self::core::*;
-pub use coordinator::ShareCoordinator;
-pub use jobs::{DeadLetter, JobLog, Read, ReadFrom, WorkerUsers};
+pub use coordinator::{Needed, ShareCoordinator};
+pub use jobs::{DeadLetterOutcome, DeadLetterWrite, JobLog, Read, ReadFrom, WorkerUsers};
+pub use notices::{Notice, Notices};
 pub use requests::*;
 pub use wire::{read_partition, read_verdict};

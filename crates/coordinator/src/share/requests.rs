@@ -5,6 +5,7 @@
 
 use super::core::{AcquiredRecord, Member, Verdict};
 use crate::group::consumer::MemberId;
+use ottla_proto::internal::v1::ShareUser;
 use ottla_proto::{Offset, PartitionId, RequestId, v1};
 use std::collections::BTreeSet;
 use std::ops::Range;
@@ -55,6 +56,15 @@ pub struct Alter {
     /// Resets all other options to their defaults.
     pub replace: bool,
     pub fencing_token: Option<u64>,
+    /// Becomes the user who set the length limit.
+    pub user: Option<ShareUser>,
+}
+
+/// Replaces a group's options, bindings or jobs with those of a backup.
+#[derive(Clone, Debug)]
+pub struct Restore {
+    pub request: v1::RestoreShareGroupRequest,
+    pub user: Option<ShareUser>,
 }
 
 /// Creates queues for partitions before any worker asks for them.
@@ -88,6 +98,8 @@ pub struct Cancel {
     pub offset: Offset,
     /// Cancels all jobs before `offset`, instead of the one at it.
     pub all_before: bool,
+    /// Requests with the same id, other than 0, return the sum of their counts.
+    pub request_id: u64,
     pub fencing_token: Option<u64>,
 }
 

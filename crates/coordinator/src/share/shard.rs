@@ -3,19 +3,24 @@
 //! A worker receives a job only after its lease is committed, so a node that no longer coordinates
 //! delivers none.
 //!
-//! Records are read ahead while a group has workers. Reads and dead letters run as tasks: a future
+//! Records are read ahead while a group has workers or must count its jobs. Reads and dead letters run as tasks: a future
 //! that is polled only between batches could hold a lock that a batch waits for.
 
+mod dead_letters;
 mod fetch;
 mod follow_up;
 mod handlers;
 mod linger;
 mod offsets;
+mod reads;
+mod restore;
+mod routing;
 mod topics;
 
 use super::clock::Clock;
-use super::core::{AcquiredRecord, Fence, LeaseId, Millis, Queue, Record, ShareRecord, read_job};
-use super::jobs::{JobLog, Read, ReadFrom};
+use super::core::{AcquiredRecord, Fence, LeaseId, Millis, Queue, Record, ShareRecord, Verdict};
+use super::jobs::{DeadLetterOutcome, JobLog, Read, ReadFrom};
+use super::notices::{Board, Notice};
 use super::state::{Entry, State};
 use crate::group::consumer::GroupId;
 use crate::records::UnreadableRecord;
@@ -32,10 +37,6 @@ use tokio::sync::{mpsc, watch};
 use tokio::task::{JoinError, JoinSet};
 use tokio::time::{Interval, MissedTickBehavior, interval, sleep_until};
 
-/// Bytes of cached records at which read-ahead stops. Groups with priorities keep reading, and
-/// their records are read again on delivery.
-const HELD_BYTES: usize = 16 * 1024 * 1024;
-
 /// How often unresponsive workers are removed.
 const SESSION_INTERVAL: Duration = Duration::from_secs(5);
 
@@ -44,16 +45,11 @@ type QueueId = (GroupId, PartitionId);
 /// A job whose worker stopped waiting just before it was delivered.
 type Undelivered = (GroupId, AcquiredRecord);
 
-struct DeadLetterAttempt {
-    queue_id: QueueId,
-    offset: Offset,
-    is_written: bool,
-}
-
 pub(super) struct ShareShard {
     partition: PartitionId,
     images: watch::Receiver<Arc<Image>>,
     jobs: Arc<dyn JobLog>,
+    board: Arc<Board>,
     clock: Clock,
     sessions: Interval,
     groups: BTreeMap<GroupId, Entry<PendingFetch>>,
@@ -62,12 +58,14 @@ pub(super) struct ShareShard {
     timed: BTreeMap<QueueId, Millis>,
     /// Queues that differ from the log.
     unwritten: BTreeSet<QueueId>,
+    /// The size of the groups' record caches.
     held_bytes: usize,
     reads: JoinSet<(QueueId, Result<Read, ApiError>)>,
     /// The reads in flight. `None`: the queue was reset or removed, so the result is discarded.
     reading: BTreeMap<QueueId, Option<ReadFrom>>,
-    letters: JoinSet<DeadLetterAttempt>,
-    writing: HashSet<(QueueId, Offset)>,
+    letters: JoinSet<(QueueId, DeadLetterOutcome)>,
+    /// The queues that have a write of dead letters in flight.
+    writing: HashSet<QueueId>,
     linger: Linger,
     fence: Fence,
     /// Starts at random, so that it differs from the ids of earlier coordinators.
@@ -87,7 +85,7 @@ pub(super) struct ShareShard {
 pub(super) struct Event {
     undelivered: Vec<Undelivered>,
     reads: Vec<(QueueId, Result<Read, ApiError>)>,
-    letters: Vec<DeadLetterAttempt>,
+    letters: Vec<(QueueId, DeadLetterOutcome)>,
     topics_changed: bool,
     check_sessions: bool,
 }
@@ -98,7 +96,7 @@ impl Shard for ShareShard {
     const SPLIT_BYTES: usize = 1024 * 1024;
     const PIPELINE_DEPTH: usize = 2;
 
-    type Context = Arc<dyn JobLog>;
+    type Context = (Arc<dyn JobLog>, Arc<Board>);
     type Loading = State;
     type Event = Event;
 
@@ -111,7 +109,7 @@ impl Shard for ShareShard {
     }
 
     fn start(
-        jobs: &Self::Context,
+        (jobs, board): &Self::Context,
         state: State,
         partition: &PartitionWriter,
         _: Offset,
@@ -129,6 +127,7 @@ impl Shard for ShareShard {
             partition: partition.id,
             images,
             jobs: Arc::clone(jobs),
+            board: Arc::clone(board),
             clock,
             sessions,
             active: groups.keys().cloned().collect(),
@@ -188,11 +187,14 @@ impl Shard for ShareShard {
             );
             return Err(Reload);
         }
+        let now = self.clock.now();
         for (group, job) in event.undelivered {
-            self.update_queue(&(group, job.partition), |queue| queue.take_back(job.lease));
+            self.update_queue(&(group, job.partition), |queue| {
+                queue.settle(0, job.lease, Verdict::Return(0), now)
+            });
         }
         event.reads.into_iter().for_each(|(id, read)| self.on_read(batch, &id, read));
-        event.letters.into_iter().for_each(|attempt| self.on_dead_letter(attempt));
+        event.letters.into_iter().for_each(|(id, outcome)| self.on_dead_letters(&id, outcome));
         if event.topics_changed {
             self.follow_topics(batch);
         }
@@ -241,59 +243,32 @@ impl ShareShard {
                 self.active.insert(id.clone());
             }
         }
+        self.remove_idle_groups(batch);
         self.remove_empty_groups(batch);
     }
 
-    fn on_read(
+    fn image(&self) -> Arc<Image> {
+        Arc::clone(&self.images.borrow())
+    }
+}
+
+impl Drop for ShareShard {
+    fn drop(&mut self) {
+        for (id, _) in self.groups.iter().filter(|(_, entry)| entry.notice != Notice::default()) {
+            self.board.publish(id, &Notice::default());
+        }
+    }
+}
+
+impl Entry<PendingFetch> {
+    /// Applies settings, and writes them atomically.
+    fn set(
         &mut self,
         batch: &mut WriteBatch,
-        queue_id: &QueueId,
-        read: Result<Read, ApiError>,
+        id: &GroupId,
+        records: impl IntoIterator<Item = ShareRecord>,
     ) {
-        let requested = self.reading.remove(queue_id).flatten();
-        let (id, partition) = queue_id;
-        let Some(entry) = self.groups.get_mut(id) else { return };
-        self.active.insert(id.clone());
-        let now = self.clock.now();
-        let Read { from, records, next, log_start } = match read {
-            Ok(read) => read,
-            Err(error) => {
-                tracing::debug!(group = %id, %partition, %error, "retrying a read of jobs");
-                return entry.group.touch(*partition);
-            }
-        };
-        let options = entry.group.options().clone();
-        match (requested, entry.group.look(*partition).map(Queue::next)) {
-            (Some(ReadFrom::At(offset)), Some(unread)) if offset <= unread => {}
-            (Some(ReadFrom::Start | ReadFrom::End), None) => {
-                let image = Arc::clone(&self.images.borrow());
-                let Some(topic) = image.topics.get(&partition.topic) else { return };
-                if entry.subscribe(&topic.name, topic.id, topic.partitions) {
-                    entry.sync_subscriptions(batch, id, &image, now);
-                }
-                entry.add_queue(&image, *partition, from, now);
-                self.must_flush = true;
-                return entry.group.touch(*partition);
-            }
-            // The queue was deleted or created during the read. Using the result would skip jobs.
-            _ => return entry.group.touch(*partition),
-        }
-        let jobs = records.iter().filter_map(|record| read_job(record, id, &options));
-        let jobs: Vec<_> = jobs.collect();
-        let Some(queue) = entry.group.queue(*partition) else { return };
-        let is_truncated = queue.next() < log_start;
-        if is_truncated {
-            queue.truncated(log_start);
-        }
-        queue.read(jobs, next, now);
-        if is_truncated {
-            self.held_bytes -= entry.evict(*partition);
-        }
-        for record in records {
-            if self.held_bytes < HELD_BYTES || !options.has_priorities {
-                self.held_bytes += entry.hold(*partition, record);
-            }
-        }
+        append(batch, id, records.into_iter().inspect(|record| self.apply(record)));
     }
 }
 

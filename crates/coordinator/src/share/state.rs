@@ -1,52 +1,73 @@
 //! The in-memory state of share groups: while their records are replayed, and afterwards.
 
+mod cache;
+mod describe;
+
 use super::core::{
     Group, GroupOptions, Millis, Queue, Record, Remembered, ShareRecord, Subscription, Verdict,
 };
 use super::jobs::WorkerUsers;
+use super::notices::Notice;
 use super::requests::Acknowledgement;
 use crate::group::consumer::{GroupId, MemberId};
+use cache::Cache;
+use ottla_filter::Bindings;
 use ottla_metadata::image::Image;
+use ottla_metadata::records::FeatureLevel;
+use ottla_proto::internal::v1::{ShareBindingsValue, SharePushValue, ShareUser};
 use ottla_proto::v1::{self, ErrorReason as R};
-use ottla_proto::{ApiError, Offset, PartitionId, TopicId};
+use ottla_proto::{ApiError, PartitionId, TopicId};
 use prost::Message as _;
-use std::collections::{BTreeMap, BTreeSet, HashMap, VecDeque};
+use std::collections::{BTreeMap, VecDeque};
+use std::sync::Arc;
 
-/// Longest error message that is kept for a failed job, in bytes.
-const MAX_CAUSE_BYTES: usize = 4 * 1024;
+/// The default for a group with push: twelve attempts while the default backoff doubles, and then
+/// one per hour for three days.
+const PUSH_DELIVERIES: u32 = 84;
 
 /// The replayed records.
 #[derive(Debug, Default)]
 pub(crate) struct State {
-    options: BTreeMap<GroupId, v1::ShareGroupOptions>,
-    topics: BTreeMap<(GroupId, String), Subscription>,
+    /// The newest record of each key, except for those of queues.
+    settings: BTreeMap<(GroupId, Setting), ShareRecord>,
     queues: BTreeMap<(GroupId, PartitionId), Remembered>,
 }
 
+#[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
+enum Setting {
+    Options,
+    Topic(String),
+    Bindings(String),
+    Push,
+    LimitSetBy,
+}
+
 impl State {
-    pub(crate) fn replay(&mut self, record: Record) {
-        let Record { group, body } = record;
-        match body {
-            ShareRecord::Options(Some(options)) => _ = self.options.insert(group, *options),
-            ShareRecord::Options(None) => _ = self.options.remove(&group),
-            ShareRecord::Topic(name, Some(topic)) => _ = self.topics.insert((group, name), topic),
-            ShareRecord::Topic(name, None) => _ = self.topics.remove(&(group, name)),
+    pub(crate) fn replay(&mut self, Record { group, body }: Record) {
+        let (setting, is_set) = match body {
             ShareRecord::Queue(id, change) => {
-                self.queues.entry((group, id)).or_default().apply(change)
+                return self.queues.entry((group, id)).or_default().apply(change);
             }
-            ShareRecord::Forgotten(id) => _ = self.queues.remove(&(group, id)),
-        }
+            ShareRecord::Forgotten(id) => return drop(self.queues.remove(&(group, id))),
+            ShareRecord::Options(ref value) => (Setting::Options, value.is_some()),
+            ShareRecord::Topic(ref name, value) => (Setting::Topic(name.clone()), value.is_some()),
+            ShareRecord::Bindings(ref name, ref value) => {
+                (Setting::Bindings(name.clone()), value.is_some())
+            }
+            ShareRecord::Push(ref value) => (Setting::Push, value.is_some()),
+            ShareRecord::LimitSetBy(ref user) => (Setting::LimitSetBy, user.is_some()),
+        };
+        _ = match is_set {
+            true => self.settings.insert((group, setting), body),
+            false => self.settings.remove(&(group, setting)),
+        };
     }
 
     /// Builds the groups that a new coordinator resumes with.
     pub(crate) fn resume<T>(self, now: Millis) -> BTreeMap<GroupId, Entry<T>> {
         let mut groups: BTreeMap<GroupId, Entry<T>> = BTreeMap::new();
-        for (id, options) in self.options {
-            groups.entry(id).or_default().set(options);
-        }
-        for ((id, name), subscription) in self.topics {
-            let topic = Topic { subscription, is_stored: true };
-            groups.entry(id).or_default().topics.insert(name, topic);
+        for ((id, _), record) in self.settings {
+            groups.entry(id).or_default().apply(&record);
         }
         for ((id, partition), remembered) in self.queues {
             let group = &mut groups.entry(id).or_default().group;
@@ -64,55 +85,132 @@ pub(crate) struct Topic {
     pub(crate) is_stored: bool,
 }
 
+/// The filters on a topic.
+pub(crate) struct Bound {
+    /// The topic that the offsets in `bindings` belong to.
+    pub(crate) topic: Option<TopicId>,
+    pub(crate) bindings: v1::TopicBindings,
+    /// `None` if this release cannot parse them. The topic is not read then.
+    pub(crate) compiled: Option<Arc<Bindings>>,
+}
+
 /// A loaded share group. `T` is a pending fetch.
 pub(crate) struct Entry<T> {
     pub(crate) group: Group,
     pub(crate) waiting: VecDeque<T>,
     pub(crate) topics: BTreeMap<String, Topic>,
+    pub(crate) bindings: BTreeMap<String, Bound>,
+    pub(crate) push: Option<Arc<SharePushValue>>,
+    pub(crate) limit_set_by: Option<ShareUser>,
     /// The options that were set explicitly.
-    set: v1::ShareGroupOptions,
-    /// Records of jobs that wait for a worker.
-    records: HashMap<(PartitionId, Offset), (v1::ConsumedRecord, usize)>,
-    /// The last error of each open job.
-    pub(crate) causes: HashMap<(PartitionId, Offset), String>,
+    set: Option<v1::ShareGroupOptions>,
+    pub(crate) cache: Cache,
     /// Kept after the workers leave, because their jobs can die later.
     pub(crate) users: WorkerUsers,
+    /// Why the last dead letter that failed was not written.
+    pub(crate) letter_problem: Option<String>,
+    /// The id of the last cancellation, and its count in each partition.
+    pub(crate) cancelled: (u64, BTreeMap<PartitionId, u64>),
+    /// Since when it is known to have no workers or leases.
+    pub(crate) idle_since: Option<Millis>,
+    /// As last published.
+    pub(crate) notice: Notice,
 }
 
 impl<T> Default for Entry<T> {
     fn default() -> Self {
-        let (group, waiting, topics, set, records, causes, users) = Default::default();
-        Self { group, waiting, topics, set, records, causes, users }
+        let (group, waiting, topics, bindings, push, limit_set_by) = Default::default();
+        let (set, cache, users, letter_problem, cancelled, idle_since, notice) = Default::default();
+        Self {
+            group,
+            waiting,
+            topics,
+            bindings,
+            push,
+            limit_set_by,
+            set,
+            cache,
+            users,
+            letter_problem,
+            cancelled,
+            idle_since,
+            notice,
+        }
     }
 }
 
 impl<T> Entry<T> {
-    /// Returns whether the group has no options, queues or members.
+    /// Returns whether the group has no settings, queues or members.
     pub(crate) fn is_empty(&self) -> bool {
-        self.set == v1::ShareGroupOptions::default()
+        self.set.as_ref().is_none_or(|set| *set == v1::ShareGroupOptions::default())
+            && self.bindings.is_empty()
+            && self.push.is_none()
             && self.group.queues().next().is_none()
             && self.group.members().next().is_none()
     }
 
-    fn set(&mut self, options: v1::ShareGroupOptions) {
-        // They were checked before they were written.
-        self.group.set_options(GroupOptions::of(&options).unwrap_or_default());
-        self.set = options;
+    /// Returns whether a record of its options is stored.
+    pub(crate) fn has_options(&self) -> bool {
+        self.set.is_some()
     }
 
-    /// Sets options. Returns the record to write.
-    pub(crate) fn alter(
-        &mut self,
-        options: v1::ShareGroupOptions,
+    /// Applies the record of a setting.
+    pub(crate) fn apply(&mut self, record: &ShareRecord) {
+        match record {
+            ShareRecord::Options(options) => self.set = options.as_deref().cloned(),
+            ShareRecord::Push(push) => self.push = push.clone().map(Arc::from),
+            ShareRecord::LimitSetBy(user) => self.limit_set_by.clone_from(user),
+            ShareRecord::Topic(name, Some(subscription)) => {
+                let topic = Topic { subscription: *subscription, is_stored: true };
+                self.topics.insert(name.clone(), topic);
+            }
+            ShareRecord::Topic(name, None) => _ = self.topics.remove(name),
+            ShareRecord::Bindings(name, Some(value)) => {
+                let ShareBindingsValue { topic_id, bindings } = (**value).clone();
+                let (topic, bindings) =
+                    (TopicId::from_wire(&topic_id), bindings.unwrap_or_default());
+                let compiled = Bindings::parse(&bindings).ok().map(Arc::new);
+                self.bindings.insert(name.clone(), Bound { topic, bindings, compiled });
+            }
+            ShareRecord::Bindings(name, None) => _ = self.bindings.remove(name),
+            ShareRecord::Queue(..) | ShareRecord::Forgotten(_) => {}
+        }
+        if matches!(record, ShareRecord::Options(_) | ShareRecord::Push(_)) {
+            let mut options = self.set.clone().unwrap_or_default();
+            options.max_deliveries =
+                options.max_deliveries.or(self.push.as_ref().map(|_| PUSH_DELIVERIES));
+            // They were checked before they were written.
+            self.group.set_options(GroupOptions::of(&options).unwrap_or_default());
+        }
+    }
+
+    /// Validates a change of options, and returns its record.
+    pub(crate) fn altered(
+        &self,
+        options: &v1::ShareGroupOptions,
         replaces: bool,
+        level: FeatureLevel,
     ) -> Result<ShareRecord, ApiError> {
         // Concatenating protobuf messages merges them, and later fields win.
-        let mut all = if replaces { Vec::new() } else { self.set.encode_to_vec() };
+        let mut all = self
+            .set
+            .iter()
+            .filter(|_| !replaces)
+            .flat_map(|set| set.encode_to_vec())
+            .collect::<Vec<_>>();
         all.extend(options.encode_to_vec());
         let broken = |error: prost::DecodeError| ApiError::new(R::Internal, error.to_string());
-        let all = v1::ShareGroupOptions::decode(&all[..]).map_err(broken)?;
-        GroupOptions::of(&all).map_err(|why| ApiError::new(R::InvalidConfig, why))?;
-        self.set(all.clone());
+        let mut all = v1::ShareGroupOptions::decode(&all[..]).map_err(broken)?;
+        let checked = GroupOptions::of(&all).map_err(|why| ApiError::new(R::InvalidConfig, why))?;
+        if level < FeatureLevel::QUEUE_ROUTING {
+            (all.ttl_ms, all.max_length, all.overflow, all.idle_timeout_ms, all.priority_step_ms) =
+                Default::default();
+            if GroupOptions::of(&all) != Ok(checked) {
+                return Err(needs_level_5(
+                    "expiry, length limits, idle timeouts and priority steps",
+                ));
+            }
+        }
         Ok(ShareRecord::Options(Some(Box::new(all))))
     }
 
@@ -120,113 +218,47 @@ impl<T> Entry<T> {
     pub(crate) fn acknowledge(
         &mut self,
         member: &MemberId,
-        one: Acknowledgement,
+        Acknowledgement { record, verdict, cause }: Acknowledgement,
         now: Millis,
     ) -> bool {
-        let Acknowledgement { record, verdict, mut cause } = one;
-        let job = (record.partition, record.lease.offset);
-        if self.group.settle(member, record, verdict, now).is_err() {
-            return false;
+        self.idle_since = None;
+        let is_held = self.group.settle(member, record, verdict, now).is_ok();
+        if is_held
+            && matches!(verdict, Verdict::Release(_) | Verdict::Reject)
+            && let Some(queue) = self.group.queue(record.partition)
+        {
+            queue.set_error(record.lease.offset, &cause);
         }
-        match verdict {
-            Verdict::Extend | Verdict::Renew | Verdict::Return => {}
-            Verdict::Accept => _ = self.causes.remove(&job),
-            Verdict::Release(_) | Verdict::Reject => {
-                cause.truncate(cause.floor_char_boundary(MAX_CAUSE_BYTES));
-                if !cause.is_empty() {
-                    self.causes.insert(job, cause);
-                }
-            }
-        }
-        true
+        is_held
     }
 
-    /// Caches the record of a job that waits for a worker. Returns its size.
-    pub(crate) fn hold(&mut self, partition: PartitionId, record: v1::ConsumedRecord) -> usize {
-        if !self.group.look(partition).is_some_and(|queue| queue.is_waiting(record.offset)) {
-            return 0;
-        }
-        let bytes = record.encoded_len();
-        self.records.insert((partition, record.offset), (record, bytes));
-        bytes
+    /// The filters on a partition's topic, if it has any.
+    pub(crate) fn bound(&self, image: &Image, partition: PartitionId) -> Option<&Bound> {
+        self.bindings.get(&image.topics.get(&partition.topic)?.name)
     }
 
-    pub(crate) fn take_record(
-        &mut self,
-        partition: PartitionId,
-        offset: Offset,
-    ) -> Option<(v1::ConsumedRecord, usize)> {
-        self.records.remove(&(partition, offset))
+    /// Whether a partition is read even without workers: to count or expire its jobs, or so that
+    /// skipped records do not hold retention back.
+    pub(crate) fn reads_unattended(&self, image: &Image, partition: PartitionId) -> bool {
+        let options = self.group.options();
+        options.ttl_ms > 0 || options.limit.is_some() || self.bound(image, partition).is_some()
     }
 
-    /// Evicts the records of jobs that no longer wait, and the errors of finished jobs. Returns the
-    /// bytes of records freed.
+    pub(crate) fn current_notice(&self) -> Notice {
+        let topics = || self.group.queues().map(|(id, _)| id.topic).collect();
+        let user = self.limit_set_by.as_ref().filter(|_| self.group.is_full());
+        Notice { full: user.map(|user| (topics(), user.clone())), push: self.push.clone() }
+    }
+
+    /// Evicts the records of jobs that no longer wait. Returns the bytes freed.
     pub(crate) fn evict(&mut self, partition: PartitionId) -> usize {
-        let (group, mut bytes) = (&self.group, 0);
-        self.causes.retain(|(of, offset), _| group.look(*of).is_some_and(|it| it.is_open(*offset)));
-        self.records.retain(|(of, offset), (_, size)| {
-            let waits = |queue: &Queue| queue.is_waiting(*offset);
-            let stays = *of != partition || group.look(partition).is_some_and(waits);
-            bytes += if stays { 0 } else { *size };
-            stays
-        });
-        bytes
-    }
-
-    pub(crate) fn describe(&self, id: &str, image: &Image) -> v1::DescribeShareGroupResponse {
-        let mut totals = [0; 4];
-        for (_, queue) in self.group.queues() {
-            totals.iter_mut().zip(queue.counts()).for_each(|(sum, count)| *sum += count as u64);
-        }
-        let [ready, leased, later, dead] = totals;
-        let partitions = self.group.queues().filter_map(|(id, queue)| {
-            let [ready, leased, later, dead] = queue.counts().map(|count| count as u64);
-            Some(v1::SharePartition {
-                topic: image.topics.get(&id.topic)?.name.clone(),
-                partition: id.index,
-                start: queue.start(),
-                next: queue.next(),
-                ready,
-                leased,
-                later,
-                dead,
-                unread: 0,
-                first_ready: queue.first_ready(),
-            })
-        });
-        let workers = self.group.members().map(|(member_id, member)| v1::ShareWorker {
-            member_id: member_id.to_string(),
-            client_id: member.client_id.clone(),
-            host: member.host.clone(),
-            topics: topics(image, &member.partitions),
-        });
-        let workers: Vec<v1::ShareWorker> = workers.collect();
-        v1::DescribeShareGroupResponse {
-            header: None,
-            group: Some(v1::ListedShareGroup {
-                group: id.to_owned(),
-                workers: u32::try_from(workers.len()).unwrap_or(u32::MAX),
-                ready,
-                leased,
-                later,
-                dead,
-                unread: 0,
-                oldest_ms: None,
-                dead_letters: self.group.queues().map(|(_, queue)| queue.dead_letters()).sum(),
-            }),
-            options: Some(self.group.options().told()),
-            partitions: partitions.collect(),
-            workers,
-            coordinator_id: 0,
-        }
+        self.cache.evict(partition, self.group.look(partition))
     }
 }
 
-/// Names of the topics that have these partitions.
-fn topics(image: &Image, partitions: &BTreeSet<PartitionId>) -> Vec<String> {
-    let mut ids: Vec<TopicId> = partitions.iter().map(|id| id.topic).collect();
-    ids.dedup();
-    ids.iter().filter_map(|id| Some(image.topics.get(id)?.name.clone())).collect()
+pub(crate) fn needs_level_5(what: &str) -> ApiError {
+    let message = format!("{what} require feature level 5: run `ottla cluster features --upgrade`");
+    ApiError::new(R::FeatureLevelTooLow, message)
 }
 
 #[cfg(test)]
@@ -270,14 +302,24 @@ mod tests {
     #[test]
     fn options_are_set_one_by_one() {
         let mut entry = Entry::<()>::default();
+        let mut alter = |options, replaces, level| {
+            entry.altered(&options, replaces, FeatureLevel(level)).map(|record| {
+                entry.apply(&record);
+                entry.group.options().queue
+            })
+        };
         let lease = |lease_ms| v1::ShareGroupOptions { lease_ms, ..Default::default() };
         let ordered = v1::ShareGroupOptions { ordered: Some(true), ..Default::default() };
-        entry.alter(lease(Some(5_000)), false).expect("allowed");
-        entry.alter(ordered.clone(), false).expect("allowed");
-        let options = entry.group.options();
-        assert!(options.is_ordered && options.queue.lease_ms == 5_000);
-        entry.alter(lease(Some(0)), false).expect_err("too short");
-        entry.alter(ordered, true).expect("allowed");
-        assert_eq!(entry.group.options().queue.lease_ms, 30_000);
+        alter(lease(Some(5_000)), false, 4).expect("allowed");
+        let options = alter(ordered.clone(), false, 4).expect("allowed");
+        assert!(options.is_ordered && options.lease_ms == 5_000);
+        alter(lease(Some(0)), false, 4).expect_err("too short");
+        assert_eq!(alter(ordered, true, 4).expect("allowed").lease_ms, 30_000);
+        let ttl = v1::ShareGroupOptions { ttl_ms: Some(1), ..Default::default() };
+        assert_eq!(
+            alter(ttl.clone(), false, 4).expect_err("too new").reason,
+            R::FeatureLevelTooLow
+        );
+        alter(ttl, false, 5).expect("allowed");
     }
 }

@@ -5,7 +5,7 @@ use super::core::records::{self, partition};
 use super::core::{AcquiredRecord, Leased, Member, Verdict};
 use super::requests::{
     Acknowledge, Acknowledgement, Acquired, Alter, Cancel, Delete, Delivery, Describe, Join, Leave,
-    SetStart, Subscribe, Take, Unsubscribe,
+    Restore, SetStart, Subscribe, Take, Unsubscribe,
 };
 use super::shard::ShareShard as Shard;
 use crate::group::consumer::GroupId;
@@ -33,10 +33,18 @@ impl Coordinator for ShareCoordinator {
         deadline: Instant,
     ) -> Result<wire::ShareResponse> {
         let (id, fencing_token) = (&request.group.into(), request.fencing_token);
+        let user = request.user;
         let answer = match request.request.ok_or_else(|| malformed(UnreadableRecord::Unknown))? {
-            Kind::Join(wire::ShareJoin { member_id, client_id, host, user, partitions: lists }) => {
+            Kind::Join(wire::ShareJoin {
+                member_id,
+                client_id,
+                host,
+                user,
+                partitions: lists,
+                follows_topics,
+            }) => {
                 let partitions = partitions(lists).map_err(malformed)?;
-                let member = Member { client_id, host, user, partitions };
+                let member = Member { client_id, host, user, partitions, follows_topics };
                 let join = Join { member_id: member_id.into(), member };
                 Some(Answer::LeaseMs(join.execute(self, id, deadline).await?))
             }
@@ -71,7 +79,8 @@ impl Coordinator for ShareCoordinator {
                 leave.execute(self, id, deadline).await.map(|()| None)?
             }
             Kind::Alter(v1::AlterShareGroupRequest { options, replace, .. }) => {
-                let alter = Alter { options: options.unwrap_or_default(), replace, fencing_token };
+                let alter =
+                    Alter { options: options.unwrap_or_default(), replace, fencing_token, user };
                 alter.execute(self, id, deadline).await.map(|()| None)?
             }
             Kind::Subscribe(wire::ShareSubscribe { partitions }) => {
@@ -90,10 +99,16 @@ impl Coordinator for ShareCoordinator {
                 let names = Unsubscribe { topics: names }.execute(self, id, deadline).await?;
                 Some(Answer::Unsubscribed(wire::ShareTopics { names }))
             }
-            Kind::Cancel(wire::ShareCancel { partition, offset, all_before }) => {
+            Kind::Cancel(wire::ShareCancel { partition, offset, all_before, request_id }) => {
                 let partition = read_partition(partition)?;
-                let cancel = Cancel { partition, offset, all_before, fencing_token };
+                let cancel = Cancel { partition, offset, all_before, request_id, fencing_token };
                 Some(Answer::Cancelled(cancel.execute(self, id, deadline).await?))
+            }
+            Kind::Bind(bind) => Some(Answer::Bound(bind.execute(self, id, deadline).await?)),
+            Kind::AlterPush(push) => push.execute(self, id, deadline).await.map(|()| None)?,
+            Kind::ListJobs(list) => Some(Answer::Jobs(list.execute(self, id, deadline).await?)),
+            Kind::Restore(request) => {
+                Restore { request, user }.execute(self, id, deadline).await.map(|()| None)?
             }
             Kind::Describe(_) => {
                 Some(Answer::Described(Describe.execute(self, id, deadline).await?))
@@ -114,9 +129,19 @@ impl Request for Join {
     executed_by!(ShareCoordinator::execute(Shard::join) -> u32);
 
     fn encode(self, id: &str, _: Instant) -> wire::ShareRequest {
-        let Member { client_id, host, user, partitions } = self.member;
+        let Member { client_id, host, user, partitions, follows_topics } = self.member;
         let (member_id, partitions) = (self.member_id.to_string(), lists(&partitions));
-        request(id, Kind::Join(wire::ShareJoin { member_id, client_id, host, user, partitions }))
+        request(
+            id,
+            Kind::Join(wire::ShareJoin {
+                member_id,
+                client_id,
+                host,
+                user,
+                partitions,
+                follows_topics,
+            }),
+        )
     }
 
     answered_by!(Some(Answer::LeaseMs(lease_ms)) => Ok(lease_ms));
@@ -184,7 +209,11 @@ impl Request for Alter {
     fn encode(self, id: &str, _: Instant) -> wire::ShareRequest {
         let (group, options, replace) = (id.to_owned(), Some(self.options), self.replace);
         let alter = v1::AlterShareGroupRequest { group, options, replace, ..Default::default() };
-        wire::ShareRequest { fencing_token: self.fencing_token, ..request(id, Kind::Alter(alter)) }
+        wire::ShareRequest {
+            fencing_token: self.fencing_token,
+            user: self.user,
+            ..request(id, Kind::Alter(alter))
+        }
     }
 
     answered_by!(None => Ok(()));
@@ -232,8 +261,13 @@ impl Request for Cancel {
     executed_by!(ShareCoordinator::execute(Shard::cancel) -> u64);
 
     fn encode(self, id: &str, _: Instant) -> wire::ShareRequest {
-        let Self { offset, all_before, fencing_token, .. } = self;
-        let cancel = wire::ShareCancel { partition: partition(self.partition), offset, all_before };
+        let Self { offset, all_before, request_id, fencing_token, .. } = self;
+        let cancel = wire::ShareCancel {
+            partition: partition(self.partition),
+            offset,
+            all_before,
+            request_id,
+        };
         wire::ShareRequest { fencing_token, ..request(id, Kind::Cancel(cancel)) }
     }
 
@@ -264,13 +298,45 @@ impl Request for Delete {
     answered_by!(None => Ok(()));
 }
 
+impl Request for Restore {
+    executed_by!(ShareCoordinator::execute(Shard::restore) -> ());
+
+    fn encode(self, id: &str, _: Instant) -> wire::ShareRequest {
+        wire::ShareRequest { user: self.user, ..request(id, Kind::Restore(self.request)) }
+    }
+
+    answered_by!(None => Ok(()));
+}
+
+/// Implements the requests that are their own wire messages.
+macro_rules! wire_requests {
+    ($($kind:ident($request:ty): $handler:expr => $response:ty, $answer:pat => $result:expr;)*) => {
+        $(impl Request for $request {
+            executed_by!(ShareCoordinator::execute($handler) -> $response);
+
+            fn encode(self, id: &str, _: Instant) -> wire::ShareRequest {
+                request(id, Kind::$kind(self))
+            }
+
+            answered_by!($answer => Ok($result));
+        })*
+    };
+}
+
+wire_requests! {
+    Bind(wire::ShareBind): Shard::bind => v1::BindShareGroupResponse, Some(Answer::Bound(it)) => it;
+    AlterPush(wire::ShareAlterPush): Shard::alter_push => (), None => ();
+    ListJobs(wire::ShareListJobs): Shard::list_jobs => v1::ListJobsResponse,
+        Some(Answer::Jobs(it)) => it;
+}
+
 fn verdict(of: Verdict) -> (v1::Verdict, Option<u64>) {
     match of {
-        Verdict::Accept => (v1::Verdict::Accept, None),
+        Verdict::Accept | Verdict::Lost => (v1::Verdict::Accept, None),
         Verdict::Release(pause) => (v1::Verdict::Release, pause),
         Verdict::Reject => (v1::Verdict::Reject, None),
         Verdict::Extend | Verdict::Renew => (v1::Verdict::Extend, None),
-        Verdict::Return => (v1::Verdict::Return, None),
+        Verdict::Return(pause) => (v1::Verdict::Return, Some(pause)),
     }
 }
 
@@ -284,7 +350,7 @@ pub fn read_verdict(verdict: i32, pause_ms: Option<u64>) -> Result<Verdict> {
         Ok(v1::Verdict::Release) => Ok(Verdict::Release(pause_ms)),
         Ok(v1::Verdict::Reject) => Ok(Verdict::Reject),
         Ok(v1::Verdict::Extend) => Ok(Verdict::Extend),
-        Ok(v1::Verdict::Return) => Ok(Verdict::Return),
+        Ok(v1::Verdict::Return) => Ok(Verdict::Return(pause_ms.unwrap_or(0))),
         Err(_) => {
             let what = format!(
                 "unknown verdict {verdict}; expected accept, release, reject, extend or return"
@@ -305,6 +371,7 @@ fn acknowledgement(one: Acknowledgement) -> wire::ShareSettlement {
         cause: one.cause,
         lease_id: one.record.lease.id,
         keeps_owner: one.verdict == Verdict::Renew,
+        is_lost: one.verdict == Verdict::Lost,
     }
 }
 
@@ -312,6 +379,7 @@ fn read_acknowledgement(one: wire::ShareSettlement) -> Result<Acknowledgement> {
     let record = read_record(one.partition, one.offset, one.deliveries, one.lease_id)?;
     let verdict = match read_verdict(one.verdict, one.pause_ms)? {
         Verdict::Extend if one.keeps_owner => Verdict::Renew,
+        Verdict::Accept if one.is_lost => Verdict::Lost,
         verdict => verdict,
     };
     Ok(Acknowledgement { record, verdict, cause: one.cause })

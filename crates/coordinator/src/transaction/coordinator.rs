@@ -42,6 +42,12 @@ impl TransactionCoordinator {
         Self { runtime, producer_ids, open }
     }
 
+    /// Describes the partitions that repeatedly fail to load or write.
+    #[must_use]
+    pub fn stuck(&self) -> Vec<String> {
+        self.runtime.stuck()
+    }
+
     /// Stops all tasks. Pending requests fail.
     pub async fn shutdown(&self) {
         self.runtime.shutdown().await;

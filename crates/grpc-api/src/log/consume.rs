@@ -5,7 +5,7 @@ use crate::service::{Api, ResponseSender};
 use bytes::Bytes;
 use ottla_broker::connection::{LARGE_MESSAGE_BYTES, Reservation};
 use ottla_broker::group::topic_id;
-use ottla_broker::log::{Consume, Consumer, FetchParams, Format};
+use ottla_broker::log::{Consume, Consumer, FetchParams, Format, Selection};
 use ottla_broker::metrics::RequestKind;
 use ottla_broker::{Broker, RequestContext};
 use ottla_proto::ApiError;
@@ -145,7 +145,7 @@ fn start(first: v1::ConsumeRequest) -> Result<Consume, ApiError> {
         from: read_from(start.allow_follower),
         isolation: isolation(start.isolation)?,
     };
-    Ok(Consume(params, Format::of(start.format)?))
+    Ok(Consume(params, Selection::new(Format::of(start.format)?, start.filter.as_ref())?))
 }
 
 fn response(fetched: v1::FetchResponse) -> v1::ConsumeResponse {
@@ -158,6 +158,7 @@ fn response(fetched: v1::FetchResponse) -> v1::ConsumeResponse {
         throttle_ms: fetched.throttle_ms,
         last_stable_offset: fetched.last_stable_offset,
         aborted: fetched.aborted,
+        filtered: fetched.filtered,
         payload: fetched.payload.map(|payload| match payload {
             fetch_response::Payload::Records(set) => consume_response::Payload::Records(set),
             fetch_response::Payload::RecordBatches(bytes) => {

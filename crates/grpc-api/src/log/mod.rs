@@ -8,7 +8,7 @@ use crate::limits::{Screening, with_reservation};
 use crate::service::{Api, Reply, ResponseStream};
 use ottla_broker::group::topic_id;
 use ottla_broker::log::{
-    Fetch, FetchParams, Format, Isolation, ListOffset, OffsetPosition, Produce, ReadFrom,
+    Fetch, FetchParams, Format, Isolation, ListOffset, OffsetPosition, Produce, ReadFrom, Selection,
 };
 use ottla_broker::metrics::RequestKind;
 use ottla_grpc::{Answers, Messages, answer};
@@ -123,7 +123,7 @@ fn fetch(request: v1::FetchRequest, deadline: Instant) -> Result<Fetch, ApiError
         from: read_from(request.allow_follower),
         isolation: isolation(request.isolation)?,
     };
-    Ok(Fetch(params, Format::of(request.format)?))
+    Ok(Fetch(params, Selection::new(Format::of(request.format)?, request.filter.as_ref())?))
 }
 
 fn list_offset(request: v1::ListOffsetsRequest) -> Result<ListOffset, ApiError> {

@@ -257,6 +257,13 @@ pub(super) const FIXED: &[NodeOption] = &[
          http://localhost:4317. Default: tracing is disabled.",
     ),
     fixed(
+        "push_allow",
+        NodeValue::List,
+        NodeDefault::None,
+        "Where queues may push jobs: origins such as https://*.example.net, and the non-public \
+         networks that they may resolve to. Default: nowhere.",
+    ),
+    fixed(
         "rack",
         NodeValue::Text,
         NodeDefault::None,
@@ -267,6 +274,13 @@ pub(super) const FIXED: &[NodeOption] = &[
         MS,
         NodeDefault::Number(50),
         "The interval between the Raft leader's heartbeats.",
+    ),
+    fixed(
+        "rest_listen",
+        NodeValue::Listen,
+        NodeDefault::None,
+        "The bind address, IP:PORT, for the REST API. It uses the TLS and authentication of \
+         `http_listener`. Default: disabled.",
     ),
     fixed(
         "schema_registry_credentials",

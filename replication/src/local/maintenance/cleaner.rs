@@ -4,7 +4,7 @@
 mod postponed;
 
 use crate::local::Context;
-use crate::local::maintenance::{pause, settle};
+use crate::local::maintenance::{held, pause, settle};
 use crate::local::partition::Partition;
 use crate::options::Limits;
 use ottla_commitlog::{Cleaner, Dirtiness, Log, LogError};
@@ -65,19 +65,26 @@ pub(super) async fn run(context: Arc<Context>) {
 
 /// The dirtiest first, but those past `max.compaction.lag.ms` before all others.
 fn all_due(context: &Context) -> Vec<Due> {
-    let mut all: Vec<Due> = context.all_partitions().into_iter().filter_map(due).collect();
+    let mut all: Vec<Due> = context
+        .all_partitions()
+        .into_iter()
+        .filter_map(|partition| due(context, partition))
+        .collect();
     all.sort_by_key(|due| std::cmp::Reverse((due.dirt.overdue, due.dirt.ratio_permille)));
     all
 }
 
-fn due(partition: Arc<Partition>) -> Option<Due> {
+fn due(context: &Context, partition: Arc<Partition>) -> Option<Due> {
     let up_to = partition.committed()?;
     let log = Arc::clone(partition.log()?);
     if !log.config().cleanup.compact {
         return None;
     }
-    match log.dirty(wall_clock_ms(), up_to) {
-        Ok(dirt) => dirt.due.then_some(Due { partition, log, dirt, up_to }),
+    let now_ms = wall_clock_ms();
+    let limit = held(context, &partition).map_or(Ok(up_to), |held| log.first_held(now_ms, &held));
+    let up_to = limit.map(|limit| limit.min(up_to));
+    match up_to.and_then(|up_to| Ok((log.dirty(now_ms, up_to)?, up_to))) {
+        Ok((dirt, up_to)) => dirt.due.then_some(Due { partition, log, dirt, up_to }),
         Err(error) => {
             tracing::warn!(
                 partition = %partition.id,

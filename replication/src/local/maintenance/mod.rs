@@ -13,10 +13,12 @@ use crate::options::Limits;
 use ottla_commitlog::{Held, Log, LogError};
 use ottla_host::blocking;
 use ottla_host::wall_clock_ms;
-use ottla_proto::{Offset, SHARES_TOPIC};
+use ottla_proto::{GROUPS_TOPIC, Offset, SHARES_TOPIC, TRANSACTIONS_TOPIC};
+use std::ops::ControlFlow::{Break, Continue};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::Instant;
+use tokio_util::sync::CancellationToken;
 
 /// Longest wait before the first check, as Kafka's. Logs are opened first.
 const MAX_INITIAL_DELAY: Duration = Duration::from_secs(30);
@@ -101,11 +103,10 @@ async fn retain(context: &Context, partition: Arc<Partition>, log: Arc<Log>) {
         return;
     }
     let before = log.bounds().start;
-    let coordinators = context.image().topic_by_name(SHARES_TOPIC).map_or(0, |it| it.partitions);
-    let held = context.holds.read().of(partition.id, coordinators, context.clock.now());
+    let (held, stop) = (held(context, &partition), context.stop.clone());
     let retained = blocking({
         let log = Arc::clone(&log);
-        move || retain_all(&log, up_to, held)
+        move || retain_all(&log, up_to, held.as_ref(), &stop)
     })
     .await;
     let result = retained.map_err(|lost| lost.to_string());
@@ -119,14 +120,41 @@ async fn retain(context: &Context, partition: Arc<Partition>, log: Arc<Log>) {
     }
 }
 
-/// Deletes old segments. Returns a timestamp in the future if it prevents retention by time.
-fn retain_all(log: &Log, up_to: Offset, held: Option<Held>) -> Result<Option<i64>, LogError> {
-    loop {
+/// The records of a partition that work queues need.
+fn held(context: &Context, partition: &Partition) -> Option<Held> {
+    let image = context.image();
+    // The coordinators' own topics must be compacted even while a report is missing.
+    let name = &*image.topics.get(&partition.id.topic)?.name;
+    if [GROUPS_TOPIC, SHARES_TOPIC, TRANSACTIONS_TOPIC].contains(&name) {
+        return None;
+    }
+    let coordinators = image.topic_by_name(SHARES_TOPIC).map_or(0, |it| it.partitions);
+    context.holds.read().of(partition.id, coordinators, context.clock.now())
+}
+
+/// Deletes old records. Returns a timestamp in the future if it prevents retention by time.
+fn retain_all(
+    log: &Log,
+    up_to: Offset,
+    held: Option<&Held>,
+    stop: &CancellationToken,
+) -> Result<Option<i64>, LogError> {
+    let future_timestamp_ms = loop {
         let done = log.retain_but(wall_clock_ms(), up_to, held)?;
         if !done.more {
-            return Ok(done.future_timestamp_ms);
+            break done.future_timestamp_ms;
         }
+    };
+    let mut pace = |_| if stop.is_cancelled() { Break(()) } else { Continue(()) };
+    match held.map(|held| log.thin(wall_clock_ms(), up_to, held, &mut pace)) {
+        // As after a failed compaction, the log is unchanged and usable.
+        Some(Err(error)) if log.offline_reason().is_none() => {
+            tracing::warn!(%error, "failed to remove finished jobs");
+        }
+        Some(Err(error)) => return Err(error),
+        Some(Ok(_)) | None => {}
     }
+    Ok(future_timestamp_ms)
 }
 
 /// A failed disk takes the partition offline. A full one is retried at the next interval.

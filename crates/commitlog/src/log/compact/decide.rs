@@ -19,6 +19,7 @@
 
 use super::keymap::Cleaner;
 use crate::format::{BatchHeader, Record};
+use crate::log::Held;
 use crate::log::compact::superseded::Superseded;
 use crate::producers::AbortedTxn;
 use ottla_proto::Offset;
@@ -42,6 +43,8 @@ pub(super) enum Keys<'a> {
     Latest(&'a Cleaner),
     /// The records that are superseded.
     Superseded(Superseded),
+    /// Keys do not matter: only held records stay.
+    Ignored(&'a Held),
 }
 
 impl Keys<'_> {
@@ -50,6 +53,7 @@ impl Keys<'_> {
         match self {
             Self::Latest(keys) => keys.latest(keys.hash(key)).is_some_and(|latest| latest > offset),
             Self::Superseded(records) => records.contains(offset),
+            Self::Ignored(_) => false,
         }
     }
 }
@@ -91,6 +95,8 @@ pub(super) struct Transactions {
     aborted: HashMap<i64, Vec<AbortedTxn>>,
     /// Producers with records that stay since their last marker.
     with_data: HashSet<i64>,
+    /// Batches were skipped, so any marker may belong to records that stay.
+    pub(super) has_gap: bool,
 }
 
 impl Transactions {
@@ -137,6 +143,8 @@ impl Rules<'_> {
             Fate::Whole
         } else if header.last_offset() < self.clean_to && self.transactions.aborts(header) {
             Fate::Nothing
+        } else if let Keys::Ignored(held) = self.keys {
+            judge_held(held, header, records)?
         } else {
             self.judge_data(header, records()?)
         };
@@ -181,7 +189,8 @@ impl Rules<'_> {
         header: &BatchHeader,
         records: impl FnOnce() -> Result<Vec<Record>, E>,
     ) -> Result<Fate, E> {
-        let has_data = self.transactions.with_data.remove(&header.producer_id);
+        let has_data =
+            self.transactions.with_data.remove(&header.producer_id) || self.transactions.has_gap;
         if has_data || header.last_offset() >= self.clean_to || self.producers.contain(header) {
             return Ok(Fate::Whole);
         }
@@ -207,6 +216,27 @@ impl Rules<'_> {
     fn horizon(&self) -> i64 {
         self.now_ms.saturating_add_unsigned(self.delete_retention_ms)
     }
+}
+
+fn judge_held<E>(
+    held: &Held,
+    header: &BatchHeader,
+    records: impl FnOnce() -> Result<Vec<Record>, E>,
+) -> Result<Fate, E> {
+    let offsets = header.base_offset..header.next_offset();
+    Ok(match held.count(&offsets) {
+        0 => Fate::Nothing,
+        all if all == offsets.end - offsets.start => Fate::Whole,
+        _ => {
+            let mut records = records()?;
+            records.retain(|record| held.count(&(record.offset..record.offset + 1)) > 0);
+            match records.len() {
+                0 => Fate::Nothing,
+                left if left == header.record_count as usize => Fate::Whole,
+                _ => Fate::Some(records, None),
+            }
+        }
+    })
 }
 
 fn is_tombstone(record: &Record) -> bool {

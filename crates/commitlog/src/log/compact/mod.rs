@@ -35,6 +35,7 @@ mod rewrite;
 mod spill;
 mod superseded;
 mod swap;
+mod thin;
 
 pub(crate) use checkpoint::CLEANER_FILE;
 pub(in crate::log) use checkpoint::read as read_clean;
@@ -42,6 +43,7 @@ pub(in crate::log) use follow::rest_of_placeholder;
 pub use keymap::{Cleaner, DEFAULT_KEY_MAP_BYTES};
 pub use range::Dirtiness;
 pub(in crate::log) use swap::settle;
+pub(in crate::log) use thin::Thinned;
 
 use crate::log::Log;
 use crate::{LogConfig, LogError};
@@ -136,21 +138,29 @@ impl Log {
         }
         let result = self.run(&config, now_ms, &range, cleaner, &mut Pace(pace), &mut done);
         cleaner.end();
-        done.end = match result {
-            Ok(end) => end,
-            Err(Stop::Cancelled) => CompactionEnd::Cancelled,
-            // The data may have been truncated while it was read.
-            Err(Stop::Failed(_)) if self.state.read().generation != range.generation => {
-                CompactionEnd::Overtaken
-            }
-            Err(Stop::Failed(LogError::OutOfRange { .. })) => CompactionEnd::Overtaken,
-            Err(Stop::Failed(error)) => {
-                self.state.write().uncleanable |= matches!(error, LogError::Corrupt { .. });
-                return Err(error);
-            }
-        };
+        done.end = self.conclude(&range, result)?;
         tracing::info!(dir = %self.dir.display(), ?done, "compacted");
         Ok(done)
+    }
+
+    fn conclude(
+        &self,
+        range: &Range,
+        result: Result<CompactionEnd, Stop>,
+    ) -> Result<CompactionEnd, LogError> {
+        match result {
+            Ok(end) => Ok(end),
+            Err(Stop::Cancelled) => Ok(CompactionEnd::Cancelled),
+            // The data may have been truncated while it was read.
+            Err(Stop::Failed(_)) if self.state.read().generation != range.generation => {
+                Ok(CompactionEnd::Overtaken)
+            }
+            Err(Stop::Failed(LogError::OutOfRange { .. })) => Ok(CompactionEnd::Overtaken),
+            Err(Stop::Failed(error)) => {
+                self.state.write().uncleanable |= matches!(error, LogError::Corrupt { .. });
+                Err(error)
+            }
+        }
     }
 
     fn run(
@@ -190,39 +200,8 @@ impl Log {
             transactions,
         };
         for group in groups(range, clean_to, config) {
-            let old = &range.slots[group.clone()];
-            let end = range.ends_at(group.end - 1);
-            let before: u64 = old.iter().map(|slot| slot.size).sum();
-            let new = rewrite::rewrite(self, old, &mut rules, pace);
-            let cleaned = cleaned_path(&self.dir, old[0].segment.base);
-            let outcome = match new {
-                Ok(new) if !new.changed => {
-                    remove_unfinished(self.vfs(), &cleaned)?;
-                    continue;
-                }
-                Ok(new) => {
-                    let (after, removed) = (new.slot.size, new.removed);
-                    self.swap(range.generation, old, end, new)
-                        .map(|swapped| (swapped, after, removed))
-                        .map_err(Stop::Failed)
-                }
-                Err(stop) => Err(self.stopped(stop)),
-            };
-            match outcome {
-                Ok((true, after, removed)) => {
-                    done.bytes_before += before;
-                    done.bytes_after += after;
-                    done.records_removed += removed;
-                }
-                Ok((false, ..)) => {
-                    remove_unfinished(self.vfs(), &cleaned)?;
-                    return Ok(CompactionEnd::Overtaken);
-                }
-                Err(stop) => {
-                    // Best effort: the next attempt or the next start removes it.
-                    let _ = self.vfs().remove_file(&cleaned);
-                    return Err(stop);
-                }
+            if !self.replace_group(range, group, &mut rules, pace, done)? {
+                return Ok(CompactionEnd::Overtaken);
             }
         }
         if !self.record_clean(range.generation, clean_to)? {
@@ -230,6 +209,52 @@ impl Log {
         }
         done.clean_to = clean_to;
         Ok(CompactionEnd::Done)
+    }
+
+    /// Replaces neighbouring segments by what `rules` keep. Returns false if they changed meanwhile.
+    fn replace_group(
+        &self,
+        range: &Range,
+        group: std::ops::Range<usize>,
+        rules: &mut Rules<'_>,
+        pace: &mut Pace<'_>,
+        done: &mut Compacted,
+    ) -> Result<bool, Stop> {
+        let old = &range.slots[group.clone()];
+        let end = range.ends_at(group.end - 1);
+        let before: u64 = old.iter().map(|slot| slot.size).sum();
+        let new = rewrite::rewrite(self, old, rules, pace);
+        let cleaned = cleaned_path(&self.dir, old[0].segment.base);
+        let outcome = match new {
+            Ok(new) if !new.changed => {
+                remove_unfinished(self.vfs(), &cleaned)?;
+                return Ok(true);
+            }
+            Ok(new) => {
+                let (after, removed) = (new.slot.size, new.removed);
+                self.swap(range.generation, old, end, new)
+                    .map(|swapped| (swapped, after, removed))
+                    .map_err(Stop::Failed)
+            }
+            Err(stop) => Err(self.stopped(stop)),
+        };
+        match outcome {
+            Ok((true, after, removed)) => {
+                done.bytes_before += before;
+                done.bytes_after += after;
+                done.records_removed += removed;
+                Ok(true)
+            }
+            Ok((false, ..)) => {
+                remove_unfinished(self.vfs(), &cleaned)?;
+                Ok(false)
+            }
+            Err(stop) => {
+                // Best effort: the next attempt or the next start removes it.
+                let _ = self.vfs().remove_file(&cleaned);
+                Err(stop)
+            }
+        }
     }
 
     /// A failed write or sync takes the log offline, even of a temporary file: it is the log's

@@ -79,11 +79,40 @@ fn nothing_above_the_bound_goes() {
 #[test]
 fn what_is_needed_stays_for_a_while() {
     let (vfs, log) = log_of(config(Some(DAY), Some(0)), &[0; 6]);
-    let held = Some(Held { from: 3, longest_ms: 30 * DAY.unsigned_abs() });
+    let held = Some(&Held::new(3, 30 * DAY.unsigned_abs()));
     log.retain_but(9 * DAY, 6, held).expect("runs");
     assert_eq!((bases(&vfs), log.bounds().start), (vec![2, 4], 2));
     log.retain_but(30 * DAY + 1, 6, held).expect("runs");
     assert_eq!(log.bounds().start, 6);
+}
+
+#[test]
+fn one_held_record_does_not_keep_the_finished_ones_behind_it() {
+    let offsets = |log: &Log| values(log).into_iter().map(|(offset, _)| offset).collect::<Vec<_>>();
+    let held = Held { from: 1, longest_ms: u64::MAX, finished: vec![2..5, 6..12] };
+    let thin = |log: &Log| {
+        let mut pace = |_| std::ops::ControlFlow::Continue(());
+        log.thin(9 * DAY, 12, &held, &mut pace).expect("runs").records_removed
+    };
+    let by_time = config(Some(DAY), None);
+    let (vfs, log) = log_of(by_time, &[0; 12]);
+    assert_eq!((thin(&log), offsets(&log)), (10, vec![1, 5]));
+    assert_eq!((thin(&log), thin(&log)), (0, 0));
+    assert!(bases(&vfs).len() < 7, "the remainders are merged: {:?}", bases(&vfs));
+    drop(log);
+    assert_eq!(offsets(&open(&vfs, by_time, OpenMode::Recover).0), [1, 5]);
+
+    let (_, log) = log_of(config(None, Some(4 * timed(0).len() as u64)), &[0; 12]);
+    assert_eq!((thin(&log), offsets(&log)), (6, vec![1, 5, 8, 9, 10, 11]));
+    let (_, log) = log_of(by_time, &[9 * DAY; 12]);
+    assert_eq!(thin(&log), 0, "retention has not reached them");
+}
+
+#[test]
+fn compaction_stops_at_the_first_held_record_that_is_young_enough() {
+    let (_, log) = log_of(config(None, None), &[0, 0, 0, 0, DAY, DAY, DAY]);
+    let first = |longest: i64| log.first_held(2 * DAY, &Held::new(1, longest.unsigned_abs()));
+    assert_eq!((first(2 * DAY).expect("runs"), first(DAY).expect("runs")), (1, 4));
 }
 
 #[test]

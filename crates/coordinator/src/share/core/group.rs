@@ -1,17 +1,20 @@
 //! A share group: the queues of its partitions, and who works for it.
 
-use super::kept::Change;
 use super::options::GroupOptions;
 use super::queue::{Leased, NotLeased, Queue, Verdict};
 use super::{LeaseId, Millis, Worker};
 use crate::group::consumer::MemberId;
-use ottla_proto::PartitionId;
+use ottla_proto::{Offset, PartitionId};
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
 
 /// How long a worker without jobs may say nothing before it is forgotten. One with a job has the
 /// time of its lease.
 const SILENCE_MS: Millis = 60_000;
+
+/// The jobs and ids that a group keeps in memory, at about 200 bytes each. Beyond that it reads only
+/// partitions that have next to none.
+const MAX_TRACKED: usize = 4_000_000;
 
 /// Who works for a group.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -24,6 +27,8 @@ pub struct Member {
     pub user: Option<String>,
     /// What it takes jobs of.
     pub partitions: BTreeSet<PartitionId>,
+    /// It takes jobs of whichever topics the group has.
+    pub follows_topics: bool,
 }
 
 #[derive(Clone, Debug)]
@@ -33,6 +38,10 @@ struct Known {
     heard: Millis,
     /// For each partition, the newest metadata offset at which its leader has fetched for it.
     fetched_at: BTreeMap<PartitionId, u64>,
+    /// The last suspect that it got, and until when it gets no other job beside it.
+    suspect: Option<(PartitionId, Offset, Millis)>,
+    /// The group's topics have changed since it joined.
+    is_stale: bool,
 }
 
 /// A job that is leased to a worker.
@@ -59,6 +68,8 @@ pub struct Group {
     ready: BTreeSet<PartitionId>,
     /// The queue that was served last: the next one is the next one's turn.
     served: Option<PartitionId>,
+    /// The worker that gets no jobs until it is idle for a suspect, and until when at most.
+    draining: Option<(Worker, Millis)>,
 }
 
 impl Group {
@@ -72,6 +83,7 @@ impl Group {
     pub fn set_options(&mut self, options: GroupOptions) {
         self.queues.values_mut().for_each(|queue| queue.set_options(options.of_queues()));
         self.options = options;
+        self.touched.extend(self.queues.keys());
     }
 
     /// Its queues.
@@ -108,9 +120,41 @@ impl Group {
         self.wanted.contains_key(&id)
     }
 
-    /// See [`Queue::changes`].
-    pub fn changes(&mut self, id: PartitionId) -> Vec<Change> {
-        self.queues.get_mut(&id).map(Queue::changes).unwrap_or_default()
+    /// Whether more of a queue is to be read.
+    #[must_use]
+    pub fn wants_more(&self, queue: &Queue) -> bool {
+        let is_small = queue.tracked() < self.options.queue.max_waiting;
+        let tracked = || self.queues.values().map(Queue::tracked).sum::<usize>();
+        queue.wants_more() && (is_small || tracked() < MAX_TRACKED || queue.start() == queue.next())
+    }
+
+    /// Whether writes to its topics are to be rejected.
+    #[must_use]
+    pub fn is_full(&self) -> bool {
+        self.options.limit.is_some_and(|limit| limit.rejects && self.waiting() >= limit.jobs)
+    }
+
+    fn waiting(&self) -> usize {
+        self.queues.values().map(Queue::waiting).sum()
+    }
+
+    /// Turns the jobs beyond the length limit into dead letters, in the longest partitions first.
+    /// Returns whether there were any.
+    pub fn shed(&mut self) -> bool {
+        let Some(limit) = self.options.limit.filter(|limit| !limit.rejects) else { return false };
+        let excess = self.waiting().saturating_sub(limit.jobs);
+        let mut left = excess;
+        while left > 0
+            && let share = left.div_ceil(self.queues.len())
+            && let Some((id, queue)) =
+                self.queues.iter_mut().max_by_key(|(_, queue)| queue.waiting())
+        {
+            let count = share.min(queue.waiting());
+            queue.shed(count, self.options.has_priorities);
+            self.touched.insert(*id);
+            left -= count;
+        }
+        excess > 0
     }
 
     /// Forgets a queue.
@@ -123,6 +167,11 @@ impl Group {
     /// The queue, for anything that can happen to it.
     pub fn queue(&mut self, id: PartitionId) -> Option<&mut Queue> {
         self.touched.insert(id);
+        self.queues.get_mut(&id)
+    }
+
+    /// The queue, for changes that need no follow-up.
+    pub fn untouched(&mut self, id: PartitionId) -> Option<&mut Queue> {
         self.queues.get_mut(&id)
     }
 
@@ -145,11 +194,24 @@ impl Group {
         std::mem::take(&mut self.touched)
     }
 
-    /// Takes note of which queues have ready jobs now, before they are handed out.
-    pub fn note_ready(&mut self) {
+    /// Expires jobs, and takes note of which queues have ready ones, before they are handed out.
+    pub fn note_ready(&mut self, now: Millis) {
         for id in self.touched.clone() {
+            if let Some(queue) = self.queues.get_mut(&id) {
+                queue.tick(now);
+            }
             self.note_ready_in(id);
         }
+    }
+
+    /// Makes the members that follow the group's topics join again.
+    pub fn topics_changed(&mut self) {
+        self.workers.values_mut().for_each(|known| known.is_stale = known.member.follows_topics);
+    }
+
+    #[must_use]
+    pub fn is_stale(&self, id: &MemberId) -> bool {
+        self.workers.get(id).is_some_and(|known| known.is_stale)
     }
 
     /// A worker begins, goes on, or takes jobs of other partitions than before.
@@ -160,7 +222,7 @@ impl Group {
         }
         match self.workers.get_mut(id) {
             Some(known) => {
-                known.heard = now;
+                (known.heard, known.is_stale) = (now, false);
                 let before = std::mem::replace(&mut known.member, member);
                 self.no_longer_wants(&before);
             }
@@ -171,6 +233,8 @@ impl Group {
                     number: self.last_number,
                     heard: now,
                     fetched_at: BTreeMap::new(),
+                    suspect: None,
+                    is_stale: false,
                 };
                 self.workers.insert(id.clone(), known);
             }
@@ -205,6 +269,7 @@ impl Group {
     pub fn detach(&mut self, id: &MemberId) {
         if let Some(known) = self.workers.remove(id) {
             self.no_longer_wants(&known.member);
+            self.draining.take_if(|(worker, _)| *worker == known.number);
         }
     }
 
@@ -278,6 +343,9 @@ impl Group {
         let in_turn: Vec<PartitionId> =
             in_turn.take(queues).filter(|id| wanted.contains(id)).copied().collect();
         let number = known.number;
+        if let Some(alone) = self.isolate(id, &in_turn, lease_id, now) {
+            return alone;
+        }
         let mut handed = Vec::new();
         while handed.len() < most
             && let Some(partition) = self.next_to_serve(&in_turn)
@@ -291,6 +359,46 @@ impl Group {
             self.note_ready_in(partition);
         }
         handed
+    }
+
+    /// Keeps a suspect apart from other jobs, so that a crash costs them no delivery. Returns the
+    /// worker's jobs, or `None` if it may have ordinary ones.
+    ///
+    /// One worker at a time is drained for that. Neither the draining nor the isolation lasts longer
+    /// than a lease, so a slow job does not stall its worker.
+    fn isolate(
+        &mut self,
+        id: &MemberId,
+        partitions: &[PartitionId],
+        lease_id: LeaseId,
+        now: Millis,
+    ) -> Option<Vec<AcquiredRecord>> {
+        let (known, until) = (self.workers.get(id)?, now + u64::from(self.options.queue.lease_ms));
+        let number = known.number;
+        if let Some((partition, offset, alone_until)) = known.suspect
+            && self.look(partition).is_some_and(|queue| queue.is_leased_to(number, offset))
+        {
+            return (now < alone_until).then(Vec::new);
+        }
+        let has_suspect = |id: &&PartitionId| self.look(**id).is_some_and(Queue::has_suspect);
+        let Some(&partition) = partitions.iter().find(has_suspect) else {
+            self.draining.take_if(|(worker, _)| *worker == number);
+            return None;
+        };
+        match self.draining {
+            _ if !self.has_jobs(known) => {}
+            Some((worker, deadline)) if now < deadline => return (worker == number).then(Vec::new),
+            Some((worker, _)) if worker == number => {}
+            _ => {
+                self.draining = Some((number, until));
+                return Some(Vec::new());
+            }
+        }
+        self.draining.take_if(|(worker, _)| *worker == number);
+        let lease = self.queue(partition)?.take_suspect(number, lease_id, now)?;
+        self.note_ready_in(partition);
+        self.workers.get_mut(id)?.suspect = Some((partition, lease.offset, until));
+        Some(vec![AcquiredRecord { partition, lease }])
     }
 
     /// The first of these queues that can lease a job, or the one with the most urgent job.

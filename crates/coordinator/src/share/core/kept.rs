@@ -1,6 +1,6 @@
 //! What is remembered of a queue, in blocks: a change of a job writes only those near it.
 
-use super::{KeyHash, LeaseId, Millis};
+use super::{Death, KeyHash, LeaseId, Millis};
 use ottla_proto::Offset;
 use std::collections::BTreeMap;
 
@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 const BLOCK: u64 = 64;
 
 /// An open job as it is remembered.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Kept {
     /// Where it is in the log.
     pub offset: Offset,
@@ -19,32 +19,57 @@ pub struct Kept {
     pub key: Option<KeyHash>,
     /// As in [`Job`](super::Job).
     pub rank: Millis,
+    /// When it expires; 0: never.
+    pub expires: Millis,
     /// What is to become of it.
     pub state: KeptState,
+    /// The last error of a dead job.
+    pub error: String,
 }
 
 /// What is to become of an open job.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum KeptState {
     /// Somebody may take it.
+    #[default]
     Waiting,
     /// Somebody may take it from this time on.
     Later(Millis),
     /// Leased to a worker. The deadline is not stored: the lease restarts on load.
     Leased(LeaseId),
     /// Its dead letter is to be written.
-    Dead,
+    Dead(Death),
     /// It is not read yet, and will be done then.
     Cancelled,
 }
 
 /// What is known of a queue beside its jobs.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Head {
     /// The first record that was not read yet.
     pub end: Offset,
-    /// Jobs that became dead letters.
+    pub totals: Totals,
+    pub letters: Letters,
+}
+
+/// The counters of [`ListedShareGroup`](ottla_proto::v1::ListedShareGroup).
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Totals {
     pub dead_letters: u64,
+    pub skipped: u64,
+    pub unparsable: u64,
+    pub lost: u64,
+}
+
+/// The write of dead letters that is in flight.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Letters {
+    pub pending: Vec<Offset>,
+    /// 0: none yet.
+    pub producer_id: i64,
+    pub producer_epoch: i16,
+    /// The jobs of the previous write, until their blocks are stored.
+    pub written: Vec<Offset>,
 }
 
 /// A part of what is remembered that is another now.
@@ -63,6 +88,29 @@ pub enum Change {
     },
 }
 
+impl Change {
+    /// Removes what feature level 4 does not store. There, a key also means that order matters.
+    #[must_use]
+    pub fn at_level_4(mut self, is_ordered: bool) -> Self {
+        match &mut self {
+            Self::Head(head) => {
+                head.totals =
+                    Totals { dead_letters: head.totals.dead_letters, ..Totals::default() };
+                head.letters = Letters::default();
+            }
+            Self::Block { jobs, .. } => {
+                for job in jobs {
+                    (job.key, job.expires) = (job.key.filter(|_| is_ordered), 0);
+                    if let KeptState::Dead(death) = &mut job.state {
+                        (*death, job.error) = (Death::Failed, String::new());
+                    }
+                }
+            }
+        }
+        self
+    }
+}
+
 /// All that is remembered of a queue.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Remembered {
@@ -76,7 +124,7 @@ impl Remembered {
     /// Of a queue that begins here.
     #[must_use]
     pub fn from(end: Offset) -> Self {
-        Self { head: Head { end, dead_letters: 0 }, ..Self::default() }
+        Self { head: Head { end, ..Head::default() }, ..Self::default() }
     }
 
     /// Remembers a change.

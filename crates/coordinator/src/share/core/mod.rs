@@ -10,7 +10,8 @@
 //!   ready ───────────▶ leased ───────────────▶ done
 //!     ▲                 │  │ reject, or released for the last time
 //!     │ due    release, │  └──────────▶ dead ──▶ done, once its dead letter is written
-//!     └──── later ◀─────┘ lease over, worker gone
+//!     └──── later ◀─────┘ lease over,    ▲
+//!                         worker gone    └── expired, over the length limit, invalid header
 //! ```
 //!
 //! - A lease is no lock: it ends with its time, and the job goes to somebody else, even if the
@@ -25,10 +26,13 @@
 //!
 //! Not its job: reading jobs, and writing state and dead letters.
 
+pub(super) mod bindings;
+mod death;
 mod fence;
 mod group;
 mod job;
 mod kept;
+mod listing;
 mod options;
 mod order;
 mod queue;
@@ -38,12 +42,13 @@ mod subscription;
 #[cfg(test)]
 mod tests;
 
+pub use death::Death;
 pub use fence::Fence;
 pub use group::{AcquiredRecord, Group, Member};
 pub use job::read_job;
-pub use kept::{Change, Head, Kept, KeptState, Remembered};
-pub use options::{DeadLetters, GroupOptions, QueueOptions};
-pub use queue::{Job, Leased, NotLeased, Queue, Verdict};
+pub use kept::{Change, Head, Kept, KeptState, Letters, Remembered, Totals};
+pub use options::{DeadLetters, GroupOptions, LengthLimit, QueueOptions};
+pub use queue::{Job, Leased, Letter, LetterBatch, NotLeased, Queue, Verdict};
 pub use records::{Record, ShareRecord};
 pub use subscription::Subscription;
 

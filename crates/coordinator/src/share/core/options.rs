@@ -1,6 +1,7 @@
 //! How a share group treats its jobs.
 
 use super::Millis;
+use ottla_proto::redrive::dead_letter_topic;
 use ottla_proto::v1;
 use std::ops::RangeInclusive;
 use std::sync::Arc;
@@ -14,8 +15,10 @@ pub struct QueueOptions {
     pub max_deliveries: u16,
     /// Jobs that are leased at the same time.
     pub max_leased: usize,
-    /// Jobs that are read ahead: those that are ready, or wait for another with their key.
+    /// Ready jobs that are read ahead.
     pub max_waiting: usize,
+    /// Jobs that wait for an earlier one with their key, and are read past to find other keys.
+    pub max_behind: usize,
     /// Jobs that are read and not done, those that are due later among them. Behind that many the
     /// others wait in the log.
     pub max_open: usize,
@@ -25,6 +28,8 @@ pub struct QueueOptions {
     pub longest_pause_ms: u32,
     /// A job with the id of another that was sent so shortly before is none. 0: ids say nothing.
     pub repeats_ms: u32,
+    /// Jobs with the same key are worked on one after the other.
+    pub is_ordered: bool,
 }
 
 impl Default for QueueOptions {
@@ -35,17 +40,20 @@ impl Default for QueueOptions {
             max_deliveries: 5,
             max_leased: 2_000,
             max_waiting: 4_000,
+            max_behind: 250_000,
             max_open: 2_000_000,
             first_pause_ms: 1_000,
             longest_pause_ms: 3_600_000,
             repeats_ms: 0,
+            is_ordered: false,
         }
     }
 }
 
 impl QueueOptions {
     /// The pause after so many deliveries.
-    pub(super) fn pause_ms(&self, deliveries: u16) -> Millis {
+    #[must_use]
+    pub fn pause_ms(&self, deliveries: u16) -> Millis {
         let factor = 1_u64.checked_shl(u32::from(deliveries.saturating_sub(1))).unwrap_or(u64::MAX);
         let pause = u64::from(self.first_pause_ms).saturating_mul(factor);
         pause.min(self.longest_pause_ms.into())
@@ -69,11 +77,19 @@ impl DeadLetters {
     #[must_use]
     pub fn topic(&self, of: &str) -> Option<String> {
         match self {
-            Self::BesideTheirTopic => Some(format!("{of}-dead")),
+            Self::BesideTheirTopic => Some(dead_letter_topic(of)),
             Self::Into(topic) => Some(topic.to_string()),
             Self::Dropped => None,
         }
     }
+}
+
+/// The most jobs that may wait.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct LengthLimit {
+    pub jobs: usize,
+    /// Writes are rejected at the limit. Otherwise the oldest jobs become dead letters.
+    pub rejects: bool,
 }
 
 /// How a group treats its jobs.
@@ -81,10 +97,15 @@ impl DeadLetters {
 pub struct GroupOptions {
     /// Limits and times of each partition.
     pub queue: QueueOptions,
-    /// Jobs with the same key are worked on one after the other.
-    pub is_ordered: bool,
     /// Jobs with a higher priority go first.
     pub has_priorities: bool,
+    /// The waiting time that one level of priority outweighs.
+    pub priority_step_ms: u32,
+    /// How long a due job may wait; 0: forever.
+    pub ttl_ms: u64,
+    pub limit: Option<LengthLimit>,
+    /// How long the group may be unused before it is deleted; 0: forever.
+    pub idle_timeout_ms: u64,
     /// Where dead jobs go.
     pub dead_letters: DeadLetters,
     /// Retention leaves jobs that are not done until they are so old.
@@ -111,11 +132,24 @@ const AHEAD_FOR_PRIORITIES: usize = 1_000_000;
 /// Longer than a job may be delayed: a year.
 const KEEP_MS: u64 = 366 * 86_400_000;
 
+const PRIORITY_STEP_MS: u32 = 60_000;
+
+/// A limited queue reads that many jobs ahead to count them.
+const MAX_LENGTH: u32 = 1_000_000;
+
 impl Default for GroupOptions {
     fn default() -> Self {
-        let (queue, dead_letters) = Default::default();
-        let (is_ordered, has_priorities, begins_at_end) = Default::default();
-        Self { queue, is_ordered, has_priorities, dead_letters, keep_ms: KEEP_MS, begins_at_end }
+        Self {
+            queue: QueueOptions::default(),
+            has_priorities: false,
+            priority_step_ms: PRIORITY_STEP_MS,
+            ttl_ms: 0,
+            limit: None,
+            idle_timeout_ms: 0,
+            dead_letters: DeadLetters::default(),
+            keep_ms: KEEP_MS,
+            begins_at_end: false,
+        }
     }
 }
 
@@ -142,11 +176,20 @@ impl GroupOptions {
             first_pause_ms: within("first_pause_ms", first_pause_ms, 0..=MAX_PAUSE_MS)?,
             longest_pause_ms: within("longest_pause_ms", longest_pause_ms, 0..=MAX_PAUSE_MS)?,
             repeats_ms: within("repeat_window_ms", repeats_ms, 0..=MAX_REPEATS_MS)?,
+            is_ordered: set.ordered.unwrap_or(false),
             ..own
         };
+        let jobs = within("max_length", set.max_length(), 0..=MAX_LENGTH)? as usize;
+        let overflow = v1::Overflow::try_from(set.overflow.unwrap_or(0));
+        let rejects =
+            overflow.map_err(|error| format!("overflow: {error}"))? != v1::Overflow::DeadLetter;
+        let step_ms = set.priority_step_ms.unwrap_or(PRIORITY_STEP_MS);
         Ok(Self {
             queue,
-            is_ordered: set.ordered.unwrap_or(false),
+            priority_step_ms: within("priority_step_ms", step_ms, 1..=MAX_PAUSE_MS)?,
+            ttl_ms: set.ttl_ms(),
+            limit: (jobs > 0).then_some(LengthLimit { jobs, rejects }),
+            idle_timeout_ms: set.idle_timeout_ms(),
             has_priorities: set.priorities.unwrap_or(false),
             dead_letters: match set.dead_letter_topic.as_deref() {
                 None => DeadLetters::BesideTheirTopic,
@@ -166,7 +209,7 @@ impl GroupOptions {
             max_deliveries: Some(self.queue.max_deliveries.into()),
             first_pause_ms: Some(self.queue.first_pause_ms),
             longest_pause_ms: Some(self.queue.longest_pause_ms),
-            ordered: Some(self.is_ordered),
+            ordered: Some(self.queue.is_ordered),
             priorities: Some(self.has_priorities),
             repeat_window_ms: Some(self.queue.repeats_ms),
             dead_letter_topic: match &self.dead_letters {
@@ -176,6 +219,14 @@ impl GroupOptions {
             },
             begins_at_end: Some(self.begins_at_end),
             keep_ms: Some(self.keep_ms),
+            ttl_ms: Some(self.ttl_ms),
+            max_length: Some(self.limit.map_or(0, |limit| limit.jobs as u32)),
+            overflow: Some(match self.limit {
+                Some(LengthLimit { rejects: false, .. }) => v1::Overflow::DeadLetter.into(),
+                _ => v1::Overflow::Reject.into(),
+            }),
+            idle_timeout_ms: Some(self.idle_timeout_ms),
+            priority_step_ms: Some(self.priority_step_ms),
         }
     }
 
@@ -183,6 +234,11 @@ impl GroupOptions {
     #[must_use]
     pub fn of_queues(&self) -> QueueOptions {
         let ahead = if self.has_priorities { AHEAD_FOR_PRIORITIES } else { 0 };
-        QueueOptions { max_waiting: self.queue.max_waiting.max(ahead), ..self.queue }
+        let counted = self.limit.map_or(0, |limit| limit.jobs + 1);
+        QueueOptions {
+            max_waiting: self.queue.max_waiting.max(ahead).max(2 * counted),
+            max_behind: self.queue.max_behind.max(counted),
+            ..self.queue
+        }
     }
 }

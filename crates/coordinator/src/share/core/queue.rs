@@ -1,29 +1,19 @@
-//! The jobs of one partition for one group.
+//! The jobs of one partition for one group, and their transitions.
 
-use super::kept::{Change, Head, Kept, KeptState, Remembered, block_of, offsets_of};
+mod intake;
+mod letters;
+mod storage;
+
+pub use intake::Job;
+pub use letters::{Letter, LetterBatch};
+
+use super::kept::{Head, KeptState, Letters, Totals, block_of};
 use super::order::Order;
 use super::repeats::Repeats;
-use super::{KeyHash, LeaseId, Millis, QueueOptions, Worker};
+use super::{Death, KeyHash, LeaseId, Millis, QueueOptions, Worker};
+use letters::Errors;
 use ottla_proto::Offset;
 use std::collections::{BTreeMap, BTreeSet};
-
-/// Blocks in one call of [`Queue::changes`]: less than 1 MiB when encoded.
-const BLOCKS_PER_WRITE: usize = 128;
-
-/// A record that is to be worked on.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Job {
-    /// Where it is in the log.
-    pub offset: Offset,
-    /// Its key, if the group keeps the order of keys.
-    pub key: Option<KeyHash>,
-    /// Not before this time.
-    pub due: Option<Millis>,
-    /// Jobs with a lower one go first; among equals the earlier one.
-    pub rank: Millis,
-    /// Hash of the id that its sender gave it, and when it was sent.
-    pub id: Option<(u128, Millis)>,
-}
 
 /// A lease of a job.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -50,8 +40,10 @@ pub enum Verdict {
     /// The same from a worker that had the lease before. If its client has moved the lease to a new
     /// stream since, this request was delayed, and the lease stays with the new one.
     Renew,
-    /// It was never begun with: as if it had not been delivered.
-    Return,
+    /// The delivery does not count, and the job is ready again after this pause.
+    Return(Millis),
+    /// Its record is no longer in the log.
+    Lost,
 }
 
 /// The lease is over, or never was.
@@ -63,10 +55,14 @@ pub struct NotLeased(pub Leased);
 #[derive(Clone, Copy, Debug)]
 struct Open {
     deliveries: u16,
+    /// It may be what crashes its workers, and half of its deliveries are used.
+    is_suspect: bool,
     /// Of its latest lease.
     lease_id: LeaseId,
     key: Option<KeyHash>,
     rank: Millis,
+    /// 0: never.
+    expires: Millis,
     state: State,
 }
 
@@ -77,7 +73,9 @@ enum State {
     Behind,
     Leased(Worker, Millis),
     Later(Millis),
-    Dead,
+    Dead(Death),
+    /// Its dead letter was rejected, and is retried at this time.
+    Unwritable(Death, Millis),
 }
 
 impl Open {
@@ -95,8 +93,20 @@ impl State {
             Self::Ready | Self::Behind => KeptState::Waiting,
             Self::Leased(..) => KeptState::Leased(lease_id),
             Self::Later(due) => KeptState::Later(due),
-            Self::Dead => KeptState::Dead,
+            Self::Dead(death) | Self::Unwritable(death, _) => KeptState::Dead(death),
         }
+    }
+
+    fn is_waiting(self) -> bool {
+        matches!(self, Self::Ready | Self::Behind)
+    }
+
+    fn is_dead(self) -> bool {
+        matches!(self, Self::Dead(_) | Self::Unwritable(..))
+    }
+
+    fn can_expire(self) -> bool {
+        matches!(self, Self::Ready | Self::Behind | Self::Later(_))
     }
 }
 
@@ -108,144 +118,51 @@ pub struct Queue {
     /// All that are read and not done.
     open: BTreeMap<Offset, Open>,
     ready: BTreeSet<(Millis, Offset)>,
-    /// Ends of leases, and jobs that are due later.
+    /// Ready jobs that are delivered alone. They are not in `ready`.
+    suspects: BTreeSet<Offset>,
+    /// Ends of leases, jobs that are due later, and retries of dead letters.
     times: BTreeSet<(Millis, Offset)>,
+    expiries: BTreeSet<(Millis, Offset)>,
     dead: BTreeSet<Offset>,
+    unwritable: BTreeSet<Offset>,
     leased: BTreeSet<(Worker, Offset)>,
     behind: usize,
+    /// Empty unless the queue is ordered. Dead jobs block no key.
     order: Order,
     repeats: Repeats,
     /// Jobs that are done as soon as they are read.
     cancelled: BTreeSet<Offset>,
-    dead_letters: u64,
+    errors: Errors,
+    letters: Letters,
+    totals: Totals,
     /// Blocks that are another than was written.
     changed: BTreeSet<u64>,
     written: Option<Head>,
 }
 
 impl Queue {
-    /// Restores the stored state. Leases restart.
-    #[must_use]
-    pub fn new(remembered: Remembered, options: QueueOptions, now: Millis) -> Self {
-        let mut queue = Self {
-            options,
-            end: remembered.head.end,
-            dead_letters: remembered.head.dead_letters,
-            written: Some(remembered.head),
-            ..Self::default()
-        };
-        for (jobs, ids) in remembered.blocks.into_values() {
-            jobs.into_iter().for_each(|job| queue.recall(job, now));
-            for (offset, id, sent) in ids {
-                queue.repeats.remember(offset, id, sent);
-            }
-        }
-        queue.changed.clear();
-        queue
-    }
-
-    /// The same for one that is new, so that even its beginning is to be written.
-    #[must_use]
-    pub fn begin(at: Offset, options: QueueOptions, now: Millis) -> Self {
-        Self { written: None, ..Self::new(Remembered::from(at), options, now) }
-    }
-
-    fn recall(&mut self, kept: Kept, now: Millis) {
-        let Kept { offset, deliveries, key, rank, state } = kept;
-        let is_first = match state {
-            KeptState::Cancelled => {
-                self.cancelled.insert(offset);
-                return;
-            }
-            _ => self.order.enter(key, offset),
-        };
-        let lease_id = if let KeptState::Leased(id) = state { id } else { 0 };
-        self.insert(offset, Open { deliveries, lease_id, key, rank, state: State::Behind });
-        match state {
-            KeptState::Later(due) => self.becomes(offset, State::Later(due)),
-            KeptState::Leased(_) => {
-                self.becomes(offset, State::Leased(0, now + u64::from(self.options.lease_ms)));
-            }
-            KeptState::Dead => self.becomes(offset, State::Dead),
-            KeptState::Waiting | KeptState::Cancelled if is_first => {
-                self.becomes(offset, State::Ready);
-            }
-            KeptState::Waiting | KeptState::Cancelled => {}
-        }
-    }
-
-    /// Other limits and times, from now on.
+    /// Other limits and times, from now on. Ordering also applies to the jobs that are read.
     pub fn set_options(&mut self, options: QueueOptions) {
-        self.options = options;
-    }
-
-    /// The next unwritten changes; empty once there are none. The caller writes each result
-    /// atomically and in order, or forgets the queue. A successor can resume after any of them.
-    pub fn changes(&mut self) -> Vec<Change> {
-        let mut changes = Vec::new();
-        let blocks = std::iter::from_fn(|| self.changed.pop_first());
-        let blocks: Vec<u64> = blocks.take(BLOCKS_PER_WRITE).collect();
-        // The stored end must not pass an unwritten block: its jobs would count as done.
-        let unwritten = self.changed.first().map_or(Offset::MAX, |block| offsets_of(*block).start);
-        let end = unwritten.max(self.written.map_or(0, |head| head.end)).min(self.end);
-        let head = Head { end, dead_letters: self.dead_letters };
-        if self.written != Some(head) {
-            self.written = Some(head);
-            changes.push(Change::Head(head));
+        if std::mem::replace(&mut self.options, options).is_ordered != options.is_ordered {
+            self.reorder();
         }
-        for number in blocks {
-            let offsets = offsets_of(number);
-            let kept = |(offset, job): (&Offset, &Open)| Kept {
-                offset: *offset,
-                deliveries: job.deliveries,
-                key: job.key,
-                rank: job.rank,
-                state: job.state.kept(job.lease_id),
-            };
-            let cancelled = |offset: &Offset| Kept {
-                offset: *offset,
-                deliveries: 0,
-                key: None,
-                rank: 0,
-                state: KeptState::Cancelled,
-            };
-            let jobs = self.open.range(offsets.clone()).map(kept);
-            let jobs = jobs.chain(self.cancelled.range(offsets.clone()).map(cancelled)).collect();
-            changes.push(Change::Block {
-                number,
-                jobs,
-                ids: self.repeats.within(offsets).collect(),
-            });
+        self.retry_unwritable();
+    }
+
+    /// Decides anew which jobs wait for their key.
+    fn reorder(&mut self) {
+        self.order = Order::default();
+        let alive = self.open.iter().filter(|(_, job)| !job.state.is_dead());
+        for (offset, job) in alive.map(|(offset, job)| (*offset, *job)).collect::<Vec<_>>() {
+            match job.state.is_waiting() {
+                true => self.enqueue(offset, job.key),
+                false => _ = self.order.enter(self.ordering(job.key), offset),
+            }
         }
-        changes
     }
 
-    /// The changes that take back all that is remembered of it, but for its end.
-    #[must_use]
-    pub fn forget(self) -> Vec<Change> {
-        let open = self.open.keys().chain(&self.cancelled).map(|offset| block_of(*offset));
-        let ids = self.repeats.offsets().map(block_of);
-        let numbers: BTreeSet<u64> = open.chain(ids).chain(self.changed.iter().copied()).collect();
-        let none = |number| Change::Block { number, jobs: Vec::new(), ids: Vec::new() };
-        numbers.into_iter().map(none).collect()
-    }
-
-    /// Drops the state of all jobs, and continues at `start`. Returns the changes, which the caller
-    /// writes atomically. There are none if the stored queue is already in that state.
-    pub fn reset(&mut self, start: Offset) -> Vec<Change> {
-        let Self { options, dead_letters, .. } = *self;
-        let head = Head { end: start, dead_letters };
-        let empty =
-            Self { options, end: start, dead_letters, written: Some(head), ..Self::default() };
-        let old = std::mem::replace(self, empty);
-        let moved = (old.written != Some(head)).then_some(Change::Head(head));
-        old.forget().into_iter().chain(moved).collect()
-    }
-
-    /// How many blocks are unwritten.
-    #[must_use]
-    pub fn changed_blocks(&self) -> usize {
-        self.changed.len()
+    fn ordering(&self, key: Option<KeyHash>) -> Option<KeyHash> {
+        key.filter(|_| self.options.is_ordered)
     }
 
     /// All jobs before this offset are done.
@@ -260,30 +177,22 @@ impl Queue {
         self.end
     }
 
-    /// Whether more jobs are to be read: not for a few at a time.
-    #[must_use]
-    pub fn wants_more(&self) -> bool {
-        let waiting = self.ready.len() + self.behind;
-        waiting <= self.options.max_waiting / 2 && self.open.len() < self.options.max_open
-    }
-
     /// Jobs that somebody could take.
     #[must_use]
     pub fn ready(&self) -> usize {
-        self.ready.len()
+        self.ready.len() + self.suspects.len()
     }
 
-    /// Whether a job waits for a worker, or for another with its key.
+    /// Jobs that wait for a worker, or for another with their key.
+    #[must_use]
+    pub fn waiting(&self) -> usize {
+        self.ready() + self.behind
+    }
+
+    /// Whether a job is one of those.
     #[must_use]
     pub fn is_waiting(&self, offset: Offset) -> bool {
-        let job = self.open.get(&offset);
-        job.is_some_and(|job| matches!(job.state, State::Ready | State::Behind))
-    }
-
-    /// Whether a job is read and not done.
-    #[must_use]
-    pub fn is_open(&self, offset: Offset) -> bool {
-        self.open.contains_key(&offset)
+        self.open.get(&offset).is_some_and(|job| job.state.is_waiting())
     }
 
     /// Whether a worker has any job.
@@ -292,90 +201,73 @@ impl Queue {
         self.leased.range((worker, 0)..=(worker, Offset::MAX)).next().is_some()
     }
 
-    /// Jobs by what becomes of them: ready (also behind another), leased, later, dead.
+    #[must_use]
+    pub fn is_leased_to(&self, worker: Worker, offset: Offset) -> bool {
+        self.leased.contains(&(worker, offset))
+    }
+
+    /// Jobs by what becomes of them: waiting, leased, later, dead.
     #[must_use]
     pub fn counts(&self) -> [usize; 4] {
-        let (waiting, leased) = (self.ready.len() + self.behind, self.leased.len());
-        let dead = self.dead.len();
+        let (waiting, leased) = (self.waiting(), self.leased.len());
+        let dead = self.dead.len() + self.unwritable.len();
         [waiting, leased, self.open.len() - waiting - leased - dead, dead]
     }
 
-    /// The job that is taken next.
     #[must_use]
-    pub fn first_ready(&self) -> Option<Offset> {
-        self.ready.first().map(|(_, offset)| *offset)
+    pub fn totals(&self) -> Totals {
+        self.totals
     }
 
-    /// The rank of that job, if it can be taken now.
+    /// The job that is taken next or, if all wait for their keys, the first of those.
+    #[must_use]
+    pub fn first_waiting(&self) -> Option<Offset> {
+        let ready = self.suspects.first().or(self.ready.first().map(|(_, offset)| offset));
+        ready.copied().or_else(|| self.behind_jobs().next())
+    }
+
+    fn behind_jobs(&self) -> impl Iterator<Item = Offset> {
+        let behind = self.open.iter().filter(|(_, job)| job.state == State::Behind);
+        behind.map(|(offset, _)| *offset).take(self.behind)
+    }
+
+    /// The rank of the job that [`take`](Self::take) would lease now.
     #[must_use]
     pub fn first_rank(&self) -> Option<Millis> {
         let has_room = self.leased.len() < self.options.max_leased;
         self.ready.first().map(|(rank, _)| *rank).filter(|_| has_room)
     }
 
-    /// Takes jobs in that were read from the log, up to `end`. Offsets without one, such as those of
-    /// aborted transactions, are done.
-    pub fn read(&mut self, jobs: impl IntoIterator<Item = Job>, end: Offset, now: Millis) {
-        // Ids grow old as the log is read, not by the clock: a repeat may have waited there for
-        // longer than the window.
-        let mut read_until = if end <= self.end { now } else { 0 };
-        for Job { offset, key, due, rank, id } in jobs {
-            read_until = id.map_or(read_until, |(_, sent)| sent.min(now));
-            if offset < self.end || self.is_cancelled(offset) || self.is_repeated(offset, id) {
-                continue;
-            }
-            let is_first = self.order.enter(key, offset);
-            self.insert(
-                offset,
-                Open { deliveries: 0, lease_id: 0, key, rank, state: State::Behind },
-            );
-            match due.filter(|due| *due > now) {
-                Some(due) => self.becomes(offset, State::Later(due)),
-                None if is_first => self.becomes(offset, State::Ready),
-                None => {}
-            }
-        }
-        self.advance(end);
-        let forgotten =
-            self.repeats.forget(read_until.saturating_sub(self.options.repeats_ms.into()));
-        self.changed.extend(forgotten.into_iter().map(block_of));
-    }
-
-    fn is_cancelled(&mut self, offset: Offset) -> bool {
-        let is_cancelled = self.cancelled.remove(&offset);
-        if is_cancelled {
-            self.changed.insert(block_of(offset));
-        }
-        is_cancelled
-    }
-
-    fn is_repeated(&mut self, offset: Offset, id: Option<(u128, Millis)>) -> bool {
-        let window = u64::from(self.options.repeats_ms);
-        let Some((id, sent)) = id.filter(|_| window > 0) else { return false };
-        self.changed.insert(block_of(offset));
-        self.repeats.is_repeated(offset, id, sent, window)
-    }
-
-    fn insert(&mut self, offset: Offset, job: Open) {
-        self.open.insert(offset, job);
-        self.behind += 1;
-        self.changed.insert(block_of(offset));
-    }
-
-    /// Leases up to `most` jobs to a worker.
+    /// Leases up to `most` jobs to a worker, except suspects.
     pub fn take(&mut self, worker: Worker, most: usize, id: LeaseId, now: Millis) -> Vec<Leased> {
         let most = most.min(self.options.max_leased.saturating_sub(self.leased.len()));
         let taken: Vec<Offset> = self.ready.iter().take(most).map(|(_, offset)| *offset).collect();
-        let until = now + u64::from(self.options.lease_ms);
-        let lease = |offset| {
-            let job = self.open.get_mut(&offset)?;
-            job.deliveries = job.deliveries.saturating_add(1);
-            job.lease_id = id;
-            let deliveries = job.deliveries;
-            self.becomes(offset, State::Leased(worker, until));
-            Some(Leased { offset, deliveries, id })
-        };
-        taken.into_iter().filter_map(lease).collect()
+        taken.into_iter().filter_map(|offset| self.lease(offset, worker, id, now)).collect()
+    }
+
+    /// Whether a job is ready that may crash its worker, and must not take other jobs with it.
+    #[must_use]
+    pub fn has_suspect(&self) -> bool {
+        !self.suspects.is_empty() && self.leased.len() < self.options.max_leased
+    }
+
+    /// Leases one of those.
+    pub fn take_suspect(&mut self, worker: Worker, id: LeaseId, now: Millis) -> Option<Leased> {
+        self.lease(*self.suspects.first()?, worker, id, now)
+    }
+
+    fn lease(
+        &mut self,
+        offset: Offset,
+        worker: Worker,
+        id: LeaseId,
+        now: Millis,
+    ) -> Option<Leased> {
+        let job = self.open.get_mut(&offset)?;
+        (job.deliveries, job.lease_id) = (job.deliveries.saturating_add(1), id);
+        let deliveries = job.deliveries;
+        self.becomes(offset, State::Leased(worker, now + u64::from(self.options.lease_ms)));
+        Some(Leased { offset, deliveries, id })
     }
 
     /// Hears of a job from the worker that has it.
@@ -390,104 +282,94 @@ impl Queue {
         now: Millis,
     ) -> Result<(), NotLeased> {
         let offset = lease.offset;
-        let job = self.open.get(&offset).copied().ok_or(NotLeased(lease))?;
+        let job = self.open.get_mut(&offset).ok_or(NotLeased(lease))?;
         let owner = job.owner_of(lease).ok_or(NotLeased(lease))?;
         match verdict {
             Verdict::Accept => self.done(offset),
-            Verdict::Reject => self.becomes(offset, State::Dead),
+            Verdict::Lost => self.lost(offset),
+            Verdict::Reject => self.kill(offset, Death::Failed),
+            // Clients release all their jobs like this when one of them panics or they close.
+            Verdict::Release(Some(0)) => self.again(offset, Death::Failed, None, now),
             Verdict::Release(pause) => {
                 let pause = pause.unwrap_or_else(|| self.options.pause_ms(job.deliveries));
-                self.again(offset, job, pause, now);
+                self.again(offset, Death::Failed, Some(pause), now);
             }
             Verdict::Extend | Verdict::Renew => {
                 let worker = if verdict == Verdict::Renew && owner != 0 { owner } else { worker };
                 let until = now + u64::from(self.options.lease_ms);
                 self.becomes(offset, State::Leased(worker, until));
             }
-            Verdict::Return => self.take_back(lease),
+            Verdict::Return(pause) => {
+                job.deliveries = job.deliveries.saturating_sub(1);
+                self.delay(offset, pause, now);
+            }
         }
         Ok(())
-    }
-
-    /// The worker never heard of its lease: it was no delivery.
-    pub fn take_back(&mut self, lease: Leased) {
-        let Some(job) = self.open.get_mut(&lease.offset) else { return };
-        if job.owner_of(lease).is_some() {
-            job.deliveries -= 1;
-            self.becomes(lease.offset, State::Ready);
-        }
     }
 
     /// A worker is gone: others get its jobs, without a pause. False: it had none.
     pub fn gone(&mut self, worker: Worker, now: Millis) -> bool {
         let had = self.leased.range((worker, 0)..=(worker, Offset::MAX));
         let had: Vec<Offset> = had.map(|(_, offset)| *offset).collect();
-        for offset in &had {
-            if let Some(job) = self.open.get(offset).copied() {
-                self.again(*offset, job, 0, now);
-            }
-        }
+        had.iter().for_each(|offset| self.again(*offset, Death::Abandoned, None, now));
         !had.is_empty()
     }
 
-    /// Ends leases, and makes jobs ready that are due.
+    /// Ends leases, makes due jobs ready, and expires jobs.
     pub fn tick(&mut self, now: Millis) {
         while let Some((at, offset)) = self.times.first().copied().filter(|(at, _)| *at <= now) {
-            let Some(job) = self.open.get(&offset).copied() else {
-                self.times.remove(&(at, offset));
-                continue;
-            };
-            match job.state {
-                State::Leased(..) => self.again(offset, job, 0, now),
-                _ => self.try_now(offset, job),
+            match self.open.get(&offset).map(|job| (job.state, job.key)) {
+                Some((State::Leased(..), _)) => self.again(offset, Death::Abandoned, None, now),
+                Some((State::Unwritable(death, _), _)) => self.becomes(offset, State::Dead(death)),
+                Some((_, key)) => self.enqueue(offset, key),
+                None => _ = self.times.remove(&(at, offset)),
             }
+        }
+        while self.expiries.first().is_some_and(|(at, _)| *at <= now)
+            && let Some((_, offset)) = self.expiries.pop_first()
+        {
+            self.kill(offset, Death::Expired);
         }
     }
 
     /// When [`tick`](Self::tick) has something to do.
     #[must_use]
     pub fn next_time(&self) -> Option<Millis> {
-        self.times.first().map(|(at, _)| *at)
+        self.times.first().into_iter().chain(self.expiries.first()).map(|(at, _)| *at).min()
     }
 
-    /// Jobs that nobody could do, and how often each was delivered. They are done once
-    /// [`dead_lettered`](Self::dead_lettered).
-    pub fn dead(&self) -> impl Iterator<Item = Leased> {
-        self.dead.iter().filter_map(|offset| {
-            let deliveries = self.open.get(offset)?.deliveries;
-            Some(Leased { offset: *offset, deliveries, id: 0 })
-        })
+    /// Turns waiting jobs into dead letters: the oldest or, `by_rank`, the least urgent.
+    pub fn shed(&mut self, count: usize, by_rank: bool) {
+        let offset = |(_, offset): &(Millis, Offset)| *offset;
+        let mut shed: Vec<Offset> = match by_rank {
+            true => self.ready.iter().rev().take(count).map(offset).collect(),
+            false => self.ready.iter().take(count).map(offset).collect(),
+        };
+        let others = self.suspects.iter().copied().chain(self.behind_jobs());
+        shed.extend(others.take(count - shed.len()));
+        shed.into_iter().for_each(|offset| self.kill(offset, Death::Overflow));
     }
 
-    /// The dead letter of a job is written, or nobody wants one.
-    pub fn dead_lettered(&mut self, offset: Offset) {
-        if self.dead.contains(&offset) {
-            self.dead_letters += 1;
-            self.done(offset);
-        }
-    }
-
-    /// Jobs that became dead letters.
-    #[must_use]
-    pub fn dead_letters(&self) -> u64 {
-        self.dead_letters
-    }
-
-    /// Nobody is to work on a job any more. False: it is done, or somebody works on it.
+    /// Nobody is to work on a job any more, and its id is free. False: it is done or leased.
     pub fn cancel(&mut self, offset: Offset) -> bool {
         if offset >= self.end {
             self.changed.insert(block_of(offset));
             let has_room = self.cancelled.len() < self.options.max_open;
             return has_room && self.cancelled.insert(offset);
         }
-        let is_open = self
-            .open
-            .get(&offset)
-            .is_some_and(|job| matches!(job.state, State::Ready | State::Behind | State::Later(_)));
-        if is_open {
+        let can_cancel =
+            self.open.get(&offset).is_some_and(|job| !matches!(job.state, State::Leased(..)));
+        if can_cancel {
+            self.repeats.release(offset);
             self.done(offset);
         }
-        is_open
+        can_cancel
+    }
+
+    /// Jobs that were cancelled before they were read.
+    #[must_use]
+    pub fn cancelled_unread(&self) -> usize {
+        self.cancelled.len()
     }
 
     /// Nobody is to work on any job before this offset, except for those that are leased. Returns
@@ -495,82 +377,138 @@ impl Queue {
     pub fn skip(&mut self, to: Offset) -> u64 {
         let open: Vec<Offset> = self.open.range(..to).map(|(offset, _)| *offset).collect();
         let gone = open.into_iter().filter(|offset| self.cancel(*offset)).count() as u64;
-        let unread = to.saturating_sub(self.end);
-        self.advance(to);
-        gone + unread
+        gone + self.advance(to)
     }
 
-    /// The log begins at this offset now: jobs before it are lost.
-    pub fn truncated(&mut self, log_start: Offset) {
-        let lost: Vec<Offset> = self.open.range(..log_start).map(|(offset, _)| *offset).collect();
-        lost.into_iter().for_each(|offset| self.done(offset));
-        self.advance(log_start);
+    /// The log begins at this offset now: jobs before it are lost. Returns how many offsets.
+    pub fn truncated(&mut self, log_start: Offset) -> u64 {
+        let open: Vec<Offset> = self.open.range(..log_start).map(|(offset, _)| *offset).collect();
+        open.iter().for_each(|offset| self.done(*offset));
+        let lost = open.len() as u64 + self.advance(log_start);
+        self.totals.lost += lost;
+        lost
     }
 
-    fn advance(&mut self, end: Offset) {
+    /// A job's record is no longer in the log.
+    pub fn lost(&mut self, offset: Offset) {
+        self.totals.lost += u64::from(self.open.contains_key(&offset));
+        self.done(offset);
+    }
+
+    /// Moves the end. Returns how many offsets it passed that were not cancelled.
+    fn advance(&mut self, end: Offset) -> u64 {
+        let mut passed = end.saturating_sub(self.end);
         self.end = self.end.max(end);
         while let Some(offset) = self.cancelled.first().copied().filter(|one| *one < self.end) {
-            self.is_cancelled(offset);
+            passed = passed.saturating_sub(self.take_cancelled(offset).into());
         }
+        passed
     }
 
-    /// A delivery was in vain.
-    fn again(&mut self, offset: Offset, job: Open, pause: Millis, now: Millis) {
+    fn take_cancelled(&mut self, offset: Offset) -> bool {
+        let is_cancelled = self.cancelled.remove(&offset);
+        if is_cancelled {
+            self.changed.insert(block_of(offset));
+        }
+        is_cancelled
+    }
+
+    /// A delivery was in vain. Without a `pause`, the worker may have crashed.
+    fn again(&mut self, offset: Offset, death: Death, pause: Option<Millis>, now: Millis) {
+        let Some(job) = self.open.get_mut(&offset) else { return };
         if job.deliveries >= self.options.max_deliveries {
-            self.becomes(offset, State::Dead);
-        } else if pause > 0 {
-            self.becomes(offset, State::Later(now.saturating_add(pause)));
-        } else {
-            self.becomes(offset, State::Ready);
+            return self.kill(offset, death);
+        }
+        job.is_suspect =
+            pause.is_none() && job.deliveries >= self.options.max_deliveries.div_ceil(2);
+        self.delay(offset, pause.unwrap_or(0), now);
+    }
+
+    fn delay(&mut self, offset: Offset, pause: Millis, now: Millis) {
+        match self.open.get(&offset) {
+            Some(_) if pause > 0 => self.becomes(offset, State::Later(now.saturating_add(pause))),
+            Some(job) => self.enqueue(offset, job.key),
+            None => {}
         }
     }
 
     /// A job is due. It may still have to wait for one with its key.
-    fn try_now(&mut self, offset: Offset, job: Open) {
-        let is_first = self.order.enter(job.key, offset);
+    fn enqueue(&mut self, offset: Offset, key: Option<KeyHash>) {
+        let is_first = self.order.enter(self.ordering(key), offset);
         self.becomes(offset, if is_first { State::Ready } else { State::Behind });
     }
 
+    fn kill(&mut self, offset: Offset, death: Death) {
+        self.becomes(offset, State::Dead(death));
+        self.release_key(offset);
+    }
+
     fn done(&mut self, offset: Offset) {
-        self.becomes(offset, State::Behind);
+        self.release_key(offset);
         let Some(job) = self.open.remove(&offset) else { return };
-        self.behind -= 1;
+        self.index(offset, &job, false);
+        self.errors.remove(offset);
         self.changed.insert(block_of(offset));
-        let Some(next) = self.order.leave(job.key, offset) else { return };
-        if self.open.get(&next).is_some_and(|job| job.state == State::Behind) {
+    }
+
+    fn release_key(&mut self, offset: Offset) {
+        if self.options.is_ordered
+            && let Some(job) = self.open.get(&offset)
+            && let Some(next) = self.order.leave(job.key, offset)
+            && self.open.get(&next).is_some_and(|job| job.state == State::Behind)
+        {
             self.becomes(next, State::Ready);
         }
+    }
+
+    /// Adds a job. If it waits, its key decides whether it is ready.
+    fn insert(&mut self, offset: Offset, mut job: Open) {
+        let is_first = job.state.is_dead() || self.order.enter(self.ordering(job.key), offset);
+        if job.state.is_waiting() {
+            job.state = if is_first { State::Ready } else { State::Behind };
+        }
+        self.index(offset, &job, true);
+        self.open.insert(offset, job);
+        self.changed.insert(block_of(offset));
     }
 
     /// The only thing that changes a job's state, and so all that follows from it.
     fn becomes(&mut self, offset: Offset, state: State) {
         let Some(job) = self.open.get_mut(&offset) else { return };
-        let (rank, before) = (job.rank, std::mem::replace(&mut job.state, state));
+        let before = *job;
+        job.state = state;
         // A successor sees from the stored time that the job is due.
-        let fell_due =
-            matches!(before, State::Later(_)) && state.kept(job.lease_id) == KeptState::Waiting;
-        if before.kept(job.lease_id) != state.kept(job.lease_id) && !fell_due {
+        let fell_due = matches!(before.state, State::Later(_)) && state.is_waiting();
+        if before.state.kept(before.lease_id) != state.kept(before.lease_id) && !fell_due {
             self.changed.insert(block_of(offset));
         }
-        match before {
-            State::Ready => _ = self.ready.remove(&(rank, offset)),
+        self.index(offset, &before, false);
+        self.index(offset, &Open { state, ..before }, true);
+    }
+
+    /// Adds a job to the indexes of its state, or removes it from them.
+    fn index(&mut self, offset: Offset, job: &Open, adds: bool) {
+        fn update<T: Ord>(set: &mut BTreeSet<T>, entry: T, adds: bool) {
+            _ = if adds { set.insert(entry) } else { set.remove(&entry) };
+        }
+        match job.state {
+            State::Ready if job.is_suspect => update(&mut self.suspects, offset, adds),
+            State::Ready => update(&mut self.ready, (job.rank, offset), adds),
+            State::Behind if adds => self.behind += 1,
             State::Behind => self.behind -= 1,
             State::Leased(worker, until) => {
-                self.leased.remove(&(worker, offset));
-                self.times.remove(&(until, offset));
+                update(&mut self.leased, (worker, offset), adds);
+                update(&mut self.times, (until, offset), adds);
             }
-            State::Later(due) => _ = self.times.remove(&(due, offset)),
-            State::Dead => _ = self.dead.remove(&offset),
+            State::Later(due) => update(&mut self.times, (due, offset), adds),
+            State::Dead(_) => update(&mut self.dead, offset, adds),
+            State::Unwritable(_, retry) => {
+                update(&mut self.unwritable, offset, adds);
+                update(&mut self.times, (retry, offset), adds);
+            }
         }
-        match state {
-            State::Ready => _ = self.ready.insert((rank, offset)),
-            State::Behind => self.behind += 1,
-            State::Leased(worker, until) => {
-                self.leased.insert((worker, offset));
-                self.times.insert((until, offset));
-            }
-            State::Later(due) => _ = self.times.insert((due, offset)),
-            State::Dead => _ = self.dead.insert(offset),
+        if job.expires > 0 && job.state.can_expire() {
+            update(&mut self.expiries, (job.expires, offset), adds);
         }
     }
 }

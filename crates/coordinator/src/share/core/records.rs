@@ -1,7 +1,7 @@
 //! The records of `__share_group_state`.
 
-use super::kept::{Change, Head, Kept, KeptState};
-use super::{KeyHash, Millis, Subscription};
+use super::kept::{Change, Head, Kept, KeptState, Letters, Totals};
+use super::{Death, KeyHash, Millis, Subscription};
 use crate::group::consumer::GroupId;
 use crate::records::{EncodedRecord, UnreadableRecord, topic_id};
 use ottla_proto::internal::v1 as wire;
@@ -26,6 +26,12 @@ pub enum ShareRecord {
     Options(Option<Box<v1::ShareGroupOptions>>),
     /// Its subscription to the topic with this name; `None`: it has none any more.
     Topic(String, Option<Subscription>),
+    /// Its filters on the topic with this name.
+    Bindings(String, Option<Box<wire::ShareBindingsValue>>),
+    /// Where its jobs are pushed.
+    Push(Option<Box<wire::SharePushValue>>),
+    /// Who set its length limit.
+    LimitSetBy(Option<wire::ShareUser>),
     /// How far it is in a partition.
     Queue(PartitionId, Change),
     /// It has nothing to do with the partition any more. Each of its blocks is taken back as well.
@@ -54,7 +60,7 @@ fn job(kept: &Kept) -> wire::OpenJob {
         KeptState::Waiting => (State::Waiting, 0),
         KeptState::Later(due) => (State::Later, due),
         KeptState::Leased(_) => (State::Leased, 0),
-        KeptState::Dead => (State::Dead, 0),
+        KeptState::Dead(_) => (State::Dead, 0),
         KeptState::Cancelled => (State::Cancelled, 0),
     };
     wire::OpenJob {
@@ -65,6 +71,9 @@ fn job(kept: &Kept) -> wire::OpenJob {
         state: state.into(),
         due_ms,
         lease_id: if let KeptState::Leased(id) = kept.state { id } else { 0 },
+        expires_ms: kept.expires,
+        reason: if let KeptState::Dead(death) = kept.state { death.into() } else { 0 },
+        error: kept.error.clone(),
     }
 }
 
@@ -73,7 +82,7 @@ fn read_job(job: wire::OpenJob) -> Result<Kept, UnreadableRecord> {
         State::Waiting => KeptState::Waiting,
         State::Later => KeptState::Later(job.due_ms),
         State::Leased => KeptState::Leased(job.lease_id),
-        State::Dead => KeptState::Dead,
+        State::Dead => KeptState::Dead(Death::try_from(job.reason).unwrap_or_default()),
         State::Cancelled => KeptState::Cancelled,
     };
     Ok(Kept {
@@ -81,8 +90,44 @@ fn read_job(job: wire::OpenJob) -> Result<Kept, UnreadableRecord> {
         deliveries: u16::try_from(job.deliveries).unwrap_or(u16::MAX),
         key: KeyHash::new(job.key),
         rank: job.rank,
+        expires: job.expires_ms,
         state,
+        error: job.error,
     })
+}
+
+fn head(Head { end, totals, letters }: &Head) -> wire::ShareQueueValue {
+    wire::ShareQueueValue {
+        end: *end,
+        dead_letters: totals.dead_letters,
+        skipped: totals.skipped,
+        unparsable: totals.unparsable,
+        lost: totals.lost,
+        letters: letters.pending.clone(),
+        producer_id: letters.producer_id,
+        producer_epoch: letters.producer_epoch.into(),
+        written_letters: letters.written.clone(),
+    }
+}
+
+fn read_head(value: &[u8]) -> Result<Head, UnreadableRecord> {
+    let value = wire::ShareQueueValue::decode(value)?;
+    let wire::ShareQueueValue { end, dead_letters, skipped, unparsable, lost, producer_id, .. } =
+        value;
+    let producer_epoch = value.producer_epoch.try_into().map_err(|_| UnreadableRecord::Unknown)?;
+    let (pending, written) = (value.letters, value.written_letters);
+    let letters = Letters { pending, producer_id, producer_epoch, written };
+    Ok(Head { end, totals: Totals { dead_letters, skipped, unparsable, lost }, letters })
+}
+
+fn encode(value: Option<&impl prost::Message>) -> Option<Vec<u8>> {
+    value.map(prost::Message::encode_to_vec)
+}
+
+fn decode<M: prost::Message + Default>(
+    value: Option<&[u8]>,
+) -> Result<Option<M>, UnreadableRecord> {
+    Ok(value.map(M::decode).transpose()?)
 }
 
 fn read_id(id: wire::JobId) -> Result<(Offset, u128, Millis), UnreadableRecord> {
@@ -100,9 +145,17 @@ impl Record {
     #[must_use]
     pub fn encode(&self) -> EncodedRecord {
         let (kind, value) = match &self.body {
-            ShareRecord::Options(options) => {
-                let value = options.as_ref().map(|options| options.encode_to_vec());
-                (Of::OptionsOf(wire::ShareOptionsKey {}), value)
+            ShareRecord::Options(value) => {
+                (Of::OptionsOf(wire::ShareOptionsKey {}), encode(value.as_ref()))
+            }
+            ShareRecord::Bindings(name, value) => {
+                (Of::BindingsOf(name.clone()), encode(value.as_ref()))
+            }
+            ShareRecord::Push(value) => {
+                (Of::PushOf(wire::ShareOptionsKey {}), encode(value.as_ref()))
+            }
+            ShareRecord::LimitSetBy(user) => {
+                (Of::LimitOf(wire::ShareOptionsKey {}), encode(user.as_ref()))
             }
             ShareRecord::Topic(name, subscription) => {
                 let value = subscription.map(|Subscription { topic, partitions }| {
@@ -111,9 +164,8 @@ impl Record {
                 (Of::TopicOf(name.clone()), value.map(|value| value.encode_to_vec()))
             }
             ShareRecord::Forgotten(id) => (Of::QueueOf(partition_key(*id)), None),
-            ShareRecord::Queue(id, Change::Head(Head { end, dead_letters })) => {
-                let value = wire::ShareQueueValue { end: *end, dead_letters: *dead_letters };
-                (Of::QueueOf(partition_key(*id)), Some(value.encode_to_vec()))
+            ShareRecord::Queue(id, Change::Head(value)) => {
+                (Of::QueueOf(partition_key(*id)), Some(head(value).encode_to_vec()))
             }
             ShareRecord::Queue(id, Change::Block { number, jobs, ids }) => {
                 let key = wire::ShareBlockKey { partition: partition(*id), number: *number };
@@ -141,10 +193,10 @@ impl Record {
     pub fn decode(key: &[u8], value: Option<&[u8]>) -> Result<Self, UnreadableRecord> {
         let key = wire::ShareRecordKey::decode(key)?;
         let body = match key.fact.ok_or(UnreadableRecord::Unknown)? {
-            Of::OptionsOf(_) => {
-                let options = value.map(v1::ShareGroupOptions::decode).transpose()?;
-                ShareRecord::Options(options.map(Box::new))
-            }
+            Of::OptionsOf(_) => ShareRecord::Options(decode(value)?),
+            Of::BindingsOf(name) => ShareRecord::Bindings(name, decode(value)?),
+            Of::PushOf(_) => ShareRecord::Push(decode(value)?),
+            Of::LimitOf(_) => ShareRecord::LimitSetBy(decode(value)?),
             Of::TopicOf(name) => {
                 ShareRecord::Topic(name, value.map(read_subscription).transpose()?)
             }
@@ -152,11 +204,7 @@ impl Record {
                 let id = read_partition(Some(id))?;
                 match value {
                     None => ShareRecord::Forgotten(id),
-                    Some(value) => {
-                        let value = wire::ShareQueueValue::decode(value)?;
-                        let wire::ShareQueueValue { end, dead_letters } = value;
-                        ShareRecord::Queue(id, Change::Head(Head { end, dead_letters }))
-                    }
+                    Some(value) => ShareRecord::Queue(id, Change::Head(read_head(value)?)),
                 }
             }
             Of::BlockOf(wire::ShareBlockKey { partition, number }) => {

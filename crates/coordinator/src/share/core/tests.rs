@@ -1,8 +1,10 @@
 //! Queues by example, and under random histories.
 
+mod failures;
+mod intake;
+
 use super::*;
-use ottla_proto::headers::{DELIVER_AT, JOB_ID, PRIORITY, REPLAYED_FOR};
-use ottla_proto::{Offset, PartitionId, v1};
+use ottla_proto::{Offset, PartitionId};
 use proptest::prelude::*;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -11,10 +13,12 @@ const OPTIONS: QueueOptions = QueueOptions {
     max_deliveries: 3,
     max_leased: 5,
     max_waiting: 8,
+    max_behind: 8,
     max_open: 100,
     first_pause_ms: 100,
     longest_pause_ms: 300,
     repeats_ms: 1_000,
+    is_ordered: true,
 };
 
 fn empty() -> Queue {
@@ -97,10 +101,10 @@ fn a_lease_ends_with_its_time_and_can_be_longer() {
 fn a_returned_lease_is_not_its_successor_even_after_a_failover() {
     let mut queue = queue(1);
     let first = queue.take(1, 1, 7, 0)[0];
-    queue.settle(1, first, Verdict::Return, 0).expect("it has it");
+    queue.settle(1, first, Verdict::Return(0), 0).expect("it has it");
     let second = queue.take(2, 1, 8, 0)[0];
     let mut queue = next_of(&mut queue, &mut Remembered::default(), 0);
-    assert_eq!(queue.settle(1, first, Verdict::Return, 0), Err(NotLeased(first)));
+    assert_eq!(queue.settle(1, first, Verdict::Return(0), 0), Err(NotLeased(first)));
     queue.settle(2, second, Verdict::Accept, 0).expect("it has it");
 }
 
@@ -119,10 +123,13 @@ fn what_fails_too_often_is_dead_until_it_is_dead_lettered() {
     queue.tick(300);
     queue.take(1, 1, 0, 300);
     queue.gone(1, 300);
-    assert_eq!(queue.dead().collect::<Vec<_>>(), [at(0, 3), at(1, 1)]);
+    let letters = queue.next_letters(|| 1).expect("two are dead").letters;
+    assert_eq!(
+        Vec::from_iter(letters.iter().map(|one| (one.offset, one.deliveries))),
+        [(0, 3), (1, 1)]
+    );
     assert_eq!(queue.start(), 0);
-    queue.dead_lettered(0);
-    queue.dead_lettered(1);
+    queue.letters_written(&[0, 1]);
     assert_eq!((queue.start(), queue.next_time()), (2, None));
 }
 
@@ -188,7 +195,7 @@ fn a_worker_keeps_its_job_when_the_coordinator_changes() {
     queue.tick(1_500);
     assert_eq!(queue.take(7, 9, 0, 1_500), [at(1, 2)]);
     // One that the worker never heard of was none.
-    queue.take_back(at(1, 2));
+    queue.settle(7, at(1, 2), Verdict::Return(0), 1_500).expect("it has it");
     assert_eq!(queue.take(7, 9, 0, 1_500), [at(1, 2)]);
 }
 
@@ -200,7 +207,7 @@ fn what_retention_has_taken_is_not_waited_for() {
     assert_eq!((queue.start(), queue.next_time()), (3, None));
     assert_eq!(queue.settle(1, at(0, 1), Verdict::Accept, 0), Err(NotLeased(at(0, 1))));
     queue.truncated(10);
-    assert_eq!((queue.start(), queue.next()), (10, 10));
+    assert_eq!((queue.start(), queue.next(), queue.totals().lost), (10, 10, 10));
 }
 
 /// Also one that is not read yet, by another coordinator. One that is worked on stays.
@@ -212,7 +219,8 @@ fn a_job_can_be_cancelled() {
     let mut queue = next_of(&mut queue, &mut Remembered::default(), 0);
     queue.read((3..7).map(|offset| Job { offset, ..Job::default() }), 7, 0);
     assert_eq!(offsets(&queue.take(1, 9, 0, 0)), [2, 3, 4, 6]);
-    assert_eq!(queue.skip(10), 3, "none that is worked on, and three that were not read");
+    assert!(queue.cancel(8));
+    assert_eq!(queue.skip(10), 2, "none that is worked on, and two that were not read");
     assert_eq!(queue.next(), 10);
 }
 
@@ -228,7 +236,7 @@ fn a_job_that_is_sent_again_is_done_once() {
     let mut queue = next_of(&mut queue, &mut remembered, 6_000);
     queue.read([job(2, 5_999), job(3, 6_000)], 4, 6_000);
     assert_eq!(offsets(&queue.take(1, 9, 0, 6_000)), [3]);
-    queue.read([], 4, 9_000);
+    queue.forget_ids(9_000, 9_000);
     queue.settle(1, at(3, 1), Verdict::Accept, 9_000).expect("it has it");
     next_of(&mut queue, &mut remembered, 9_000);
     assert_eq!(remembered.blocks().count(), 0, "old ids are forgotten");
@@ -243,6 +251,7 @@ fn a_repeat_is_known_however_late_it_is_read() {
     queue.read([Job { offset: 1, ..Job::default() }], 2, 3_600_000);
     queue.read([job(2, 9, 5_999), job(3, 8, 7_000)], 4, 3_600_000);
     assert_eq!(offsets(&queue.take(1, 9, 0, 3_600_000)), [0, 1, 3]);
+    queue.forget_ids(7_000, 3_602_000);
     let Some(Change::Block { ids, .. }) = queue.changes().pop() else { panic!("no block") };
     assert_eq!(ids, [(3, 8, 7_000)], "the log is beyond the first one's window");
 }
@@ -266,7 +275,7 @@ fn a_silent_worker_has_its_job_as_long_as_its_lease_says() {
     let queue = QueueOptions { lease_ms: 600_000, ..OPTIONS };
     group.set_options(GroupOptions { queue, ..GroupOptions::default() });
     group.join(&slow, member(&[partition(0)]), 0);
-    group.note_ready();
+    group.note_ready(0);
     assert_eq!(places(group.hand_out(&slow, 1, None, 0, 0)), [(0, 0)]);
     assert!(group.forget_silent(599_999).is_empty());
     group.queue(partition(0)).expect("it was added").tick(600_000);
@@ -278,7 +287,7 @@ fn a_worker_can_be_spared_only_if_no_job_would_wait_for_it() {
     let (mut group, one, other) = (Group::default(), "one".into(), "other".into());
     group.add(partition(0), queue(2));
     group.join(&one, member(&[partition(0)]), 0);
-    group.note_ready();
+    group.note_ready(0);
     assert!(!group.can_spare(&one, [&other]), "jobs are ready");
     for job in group.hand_out(&one, 2, None, 0, 0) {
         assert!(!group.can_spare(&one, [&other]), "it has a job");
@@ -301,41 +310,8 @@ fn priorities_count_across_partitions() {
     let queue = QueueOptions { max_leased: 2, ..OPTIONS };
     group.set_options(GroupOptions { queue, has_priorities: true, ..GroupOptions::default() });
     group.join(&worker, member(&[0, 1].map(partition)), 0);
-    group.note_ready();
+    group.note_ready(0);
     assert_eq!(places(group.hand_out(&worker, 9, None, 0, 0)), [(1, 0), (0, 1), (1, 1), (0, 0)]);
-}
-
-/// Headers say what a record is as a job. A higher priority is worth a minute.
-#[test]
-fn headers_describe_a_job() {
-    let record = |headers: &[(&str, &str)]| v1::ConsumedRecord {
-        timestamp_ms: 1_000_000,
-        key: Some("bob".into()),
-        headers: headers
-            .iter()
-            .map(|(name, value)| v1::Header {
-                name: name.to_string().into(),
-                value: Some(value.to_string().into()),
-            })
-            .collect(),
-        ..v1::ConsumedRecord::default()
-    };
-    let options =
-        GroupOptions { is_ordered: true, has_priorities: true, ..GroupOptions::default() };
-    let read = |headers: &[(&str, &str)]| read_job(&record(headers), "mail", &options);
-    let plain = read(&[]).expect("a job");
-    assert!(plain.key.is_some() && plain.due.is_none() && plain.id.is_none());
-    let urgent = read(&[(PRIORITY, "2"), (DELIVER_AT, "77"), (JOB_ID, "a")]).expect("a job");
-    assert_eq!((plain.rank - urgent.rank, urgent.due), (120_000, Some(77)));
-    assert_eq!(urgent.id.map(|(_, sent)| sent), Some(1_000_000));
-    assert_eq!(read(&[(PRIORITY, "many"), (DELIVER_AT, "soon")]), Some(plain));
-    assert!(
-        read(&[(REPLAYED_FOR, "mail")]).is_some() && read(&[(REPLAYED_FOR, "bills")]).is_none()
-    );
-    let delayed = read(&[(DELIVER_AT, "1000500")]).expect("a job");
-    assert_eq!(delayed.rank - plain.rank, 500, "it waits from when it is due");
-    let unordered = read_job(&record(&[(PRIORITY, "2")]), "mail", &GroupOptions::default());
-    assert_eq!(unordered, Some(Job::default()));
 }
 
 /// A group's workers get the jobs of all its partitions in turn, and those of one that goes go to
@@ -349,7 +325,7 @@ fn a_group_shares_its_partitions_among_its_workers() {
     group.join(&few, member(&[two]), 0);
     group.add(one, queue(3));
     group.add(two, queue(3));
-    group.note_ready();
+    group.note_ready(0);
     assert_eq!(group.ready(), 6);
     assert_eq!(places(group.hand_out(&all, 1, None, 0, 0)), [(1, 0)]);
     assert_eq!(places(group.hand_out(&all, 1, None, 0, 0)), [(2, 0)]);
@@ -357,16 +333,16 @@ fn a_group_shares_its_partitions_among_its_workers() {
     let only = BTreeSet::from([two]);
     assert!(group.hand_out(&all, 9, Some(&only), 0, 0).is_empty());
     group.give_back(&few, &BTreeSet::from([one]), 0);
-    group.note_ready();
+    group.note_ready(0);
     assert!(
         group.hand_out(&all, 9, Some(&only), 0, 0).is_empty(),
         "they are of the other partition"
     );
     group.give_back(&few, &only, 0);
-    group.note_ready();
+    group.note_ready(0);
     assert_eq!(places(group.hand_out(&few, 9, None, 0, 0)), [(2, 1), (2, 2)]);
     group.leave(&few, 0);
-    group.note_ready();
+    group.note_ready(0);
     assert_eq!(places(group.hand_out(&all, 9, Some(&only), 0, 0)), [(2, 1), (2, 2)]);
     assert!(group.is_wanted(two) && !group.hear(&few, 0));
     group.leave(&all, 0);
@@ -444,7 +420,8 @@ impl World {
     }
 
     fn take(&mut self, worker: Worker, most: usize) {
-        for lease in self.queue.take(worker, most, 0, self.now) {
+        let suspect = self.queue.take_suspect(worker, 0, self.now);
+        for lease in self.queue.take(worker, most, 0, self.now).into_iter().chain(suspect) {
             let Leased { offset, deliveries, .. } = lease;
             assert!(!self.ended.contains(&offset), "{offset} has ended");
             assert!(
@@ -471,6 +448,7 @@ impl World {
                     1 => Verdict::Extend,
                     2 => Verdict::Release(None),
                     3 => Verdict::Release(Some(50)),
+                    4 => Verdict::Return(n as u64 * 20),
                     _ => Verdict::Accept,
                 };
                 if verdict != Verdict::Extend {
@@ -507,8 +485,10 @@ impl World {
             let end = (next + 5).min(JOBS);
             self.queue.read((next..end).map(Self::job), end, self.now);
         }
-        for Leased { offset, .. } in self.queue.dead().collect::<Vec<_>>() {
-            self.queue.dead_lettered(offset);
+        for Letter { offset, .. } in
+            self.queue.next_letters(|| 1).into_iter().flat_map(|it| it.letters)
+        {
+            self.queue.letters_written(&[offset]);
             self.end(offset);
         }
     }

@@ -34,16 +34,19 @@ impl ShareShard {
         let now = self.clock.now();
         if let Some(entry) = self.groups.get_mut(&id)
             && entry.group.hear(&member, now)
+            && !entry.group.is_stale(&member)
         {
             if let Some(led) = &mut only {
                 entry.group.fence_fetch(&member, led, metadata_offset);
                 has_none_of.retain(|partition| led.contains(partition));
             }
             entry.group.give_back(&member, &has_none_of, now);
+            // Requests that timed out would otherwise stay until a job is ready.
+            while entry.waiting.pop_front_if(|fetch| fetch.reply.is_closed()).is_some() {}
             entry.waiting.push_back(PendingFetch { member, most, only, held: None, reply });
             self.active.insert(id);
         } else {
-            batch.respond(reply, Err(ApiError::new(R::UnknownMember, "join the group first")));
+            batch.respond(reply, Err(must_join()));
         }
     }
 
@@ -85,7 +88,7 @@ impl ShareShard {
         let mut responses: Vec<Response> = Vec::new();
         for id in &self.active {
             let Some(entry) = self.groups.get_mut(id) else { continue };
-            entry.group.note_ready();
+            entry.group.note_ready(now);
             let lease_ms = entry.group.options().queue.lease_ms;
             let mut unserved = VecDeque::new();
             while let Some(fetch) = entry.waiting.pop_front() {
@@ -106,7 +109,7 @@ impl ShareShard {
                 }
                 let mut deliveries = Vec::with_capacity(jobs.len());
                 for job in jobs {
-                    let record = entry.take_record(job.partition, job.lease.offset);
+                    let record = entry.cache.take(job.partition, job.lease.offset);
                     self.held_bytes -= record.as_ref().map_or(0, |(_, bytes)| *bytes);
                     deliveries.push((job, record.map(|(record, _)| record)));
                 }
@@ -131,6 +134,23 @@ impl ShareShard {
         // Workers that get jobs are woken first.
         batch.responses.splice(..0, responses);
     }
+}
+
+impl Entry<PendingFetch> {
+    /// Makes the members that follow the group's topics join again, even if they wait for jobs.
+    pub(super) fn topics_changed(&mut self, batch: &mut WriteBatch) {
+        self.group.topics_changed();
+        for fetch in std::mem::take(&mut self.waiting) {
+            match self.group.is_stale(&fetch.member) {
+                true => batch.respond(fetch.reply, Err(must_join())),
+                false => self.waiting.push_back(fetch),
+            }
+        }
+    }
+}
+
+fn must_join() -> ApiError {
+    ApiError::new(R::UnknownMember, "join the group first")
 }
 
 /// Responds to acknowledgements that acquire no new jobs.

@@ -1,11 +1,14 @@
 //! Handles membership and administrative requests.
 
-use super::{ShareShard, append};
+use super::ShareShard;
 use crate::group::consumer::GroupId;
 use crate::runtime::WriteBatch;
+use crate::share::coordinator::Needed;
 use crate::share::core::ShareRecord;
 use crate::share::requests::{Alter, Cancel, Delete, Describe, Join, Leave, Subscribe};
 use crate::share::state::Entry;
+use ottla_commitlog::Held;
+use ottla_metadata::records::FeatureLevel;
 use ottla_proto::v1::{DescribeShareGroupResponse, ErrorReason as R};
 use ottla_proto::{ApiError, Offset, PartitionId};
 use std::sync::Arc;
@@ -13,11 +16,16 @@ use std::sync::Arc;
 /// The users that a group remembers as its workers.
 const MAX_USERS: usize = 64;
 
+/// The ranges of finished jobs that retention learns of, at about 10 bytes each.
+const RANGES_PER_QUEUE: usize = 4_096;
+const RANGES_PER_REPORT: usize = 16_384;
+
 type Result<T> = std::result::Result<T, ApiError>;
 
 impl ShareShard {
     pub(crate) fn join(&mut self, _: &mut WriteBatch, id: &GroupId, join: Join) -> Result<u32> {
-        let Entry { group, users, .. } = self.groups.entry(id.clone()).or_default();
+        let Entry { group, users, idle_since, .. } = self.groups.entry(id.clone()).or_default();
+        *idle_since = None;
         if users.len() >= MAX_USERS && !users.contains_key(&join.member.user) {
             users.pop_last();
         }
@@ -42,8 +50,16 @@ impl ShareShard {
         alter: Alter,
     ) -> Result<()> {
         self.check_fence(id, None, alter.fencing_token)?;
+        let level = self.images.borrow().feature_level;
         let entry = self.groups.entry(id.clone()).or_default();
-        append(batch, id, [entry.alter(alter.options, alter.replace)?]);
+        let options = entry.altered(&alter.options, alter.replace, level)?;
+        let user = alter.user.filter(|_| level >= FeatureLevel::QUEUE_ROUTING);
+        entry.set(
+            batch,
+            id,
+            [options].into_iter().chain(user.map(|user| ShareRecord::LimitSetBy(Some(user)))),
+        );
+        entry.idle_since = None;
         Ok(())
     }
 
@@ -56,6 +72,9 @@ impl ShareShard {
         let (image, now) = (Arc::clone(&self.images.borrow()), self.clock.now());
         let entry = self.groups.entry(id.clone()).or_default();
         let begins_at_end = entry.group.options().begins_at_end;
+        if to.partitions.iter().any(|(partition, _)| !entry.group.has(*partition)) {
+            entry.topics_changed(batch);
+        }
         for (partition, offsets) in to.partitions {
             let at = if begins_at_end { offsets.end } else { offsets.start };
             entry.add_queue(&image, partition, at, now);
@@ -65,7 +84,7 @@ impl ShareShard {
     }
 
     pub(crate) fn cancel(&mut self, _: &mut WriteBatch, id: &GroupId, jobs: Cancel) -> Result<u64> {
-        let Cancel { partition, offset, all_before, fencing_token } = jobs;
+        let Cancel { partition, offset, all_before, request_id, fencing_token } = jobs;
         self.check_fence(id, (!all_before).then_some((partition, offset)), fencing_token)?;
         let entry = self.groups.get_mut(id).ok_or_else(|| unknown_group(id))?;
         let cancelled = match entry.group.queue(partition) {
@@ -74,7 +93,11 @@ impl ShareShard {
             None => 0,
         };
         self.held_bytes -= entry.evict(partition);
-        Ok(cancelled)
+        let (last_id, counts) = &mut entry.cancelled;
+        if std::mem::replace(last_id, request_id) != request_id || request_id == 0 {
+            counts.clear();
+        }
+        Ok(*counts.entry(partition).and_modify(|count| *count += cancelled).or_insert(cancelled))
     }
 
     pub(crate) fn delete(
@@ -87,7 +110,6 @@ impl ShareShard {
         self.groups.get(id).ok_or_else(|| unknown_group(id))?;
         self.check_no_workers(id)?;
         self.remove_group(batch, id);
-        append(batch, id, [ShareRecord::Options(None)]);
         Ok(())
     }
 
@@ -97,25 +119,47 @@ impl ShareShard {
         id: &GroupId,
         _: Describe,
     ) -> Result<DescribeShareGroupResponse> {
-        let image = Arc::clone(&self.images.borrow());
-        Ok(self.groups.get(id).ok_or_else(|| unknown_group(id))?.describe(id, &image))
+        let entry = self.groups.get(id).ok_or_else(|| unknown_group(id))?;
+        Ok(entry.describe(id, &self.image(), self.board.push_problems().get(id).cloned()))
     }
 
-    /// Returns the index of the shard's partition, and its groups.
-    pub(crate) fn list(&self) -> (u32, Vec<DescribeShareGroupResponse>) {
-        let image = Arc::clone(&self.images.borrow());
-        let groups = self.groups.iter().map(|(id, entry)| entry.describe(id, &image));
-        (self.partition.index, groups.collect())
+    pub(crate) fn list(&self) -> Vec<DescribeShareGroupResponse> {
+        let (image, problems) = (self.image(), self.board.push_problems());
+        self.groups
+            .iter()
+            .map(|(id, entry)| entry.describe(id, &image, problems.get(id).cloned()))
+            .collect()
+    }
+
+    /// Returns the index of the shard's partition, and the records that its groups need.
+    pub(crate) fn needed(&self) -> (u32, Needed) {
+        let queues = || {
+            let groups = self.groups.values().map(|entry| &entry.group);
+            groups.flat_map(|group| {
+                group.queues().map(|(id, queue)| (id, queue, group.options().keep_ms))
+            })
+        };
+        let ranges = (RANGES_PER_REPORT / queues().count().max(1)).clamp(1, RANGES_PER_QUEUE);
+        let mut needed = Needed::new();
+        for (id, queue, longest_ms) in queues() {
+            let held =
+                Held { from: queue.start(), longest_ms, finished: queue.finished_ranges(ranges) };
+            needed.entry(id).and_modify(|other| *other = other.and(&held)).or_insert(held);
+        }
+        (self.partition.index, needed)
     }
 
     pub(super) fn check_no_workers(&self, id: &GroupId) -> Result<()> {
-        if self.groups.get(id).is_some_and(|entry| entry.group.members().next().is_some()) {
-            return Err(ApiError::new(R::GroupNotEmpty, format!("share group `{id}` has workers")));
+        if let Some(entry) =
+            self.groups.get(id).filter(|entry| entry.group.members().next().is_some())
+        {
+            let which = if entry.push.is_some() { "push" } else { "workers" };
+            return Err(ApiError::new(R::GroupNotEmpty, format!("share group `{id}` has {which}")));
         }
         Ok(())
     }
 
-    fn check_fence(
+    pub(super) fn check_fence(
         &mut self,
         id: &GroupId,
         job: Option<(PartitionId, Offset)>,

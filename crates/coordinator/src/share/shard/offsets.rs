@@ -19,6 +19,15 @@ impl ShareShard {
     ) -> Result<(), ApiError> {
         self.check_no_workers(id)?;
         batch.check_capacity()?;
+        self.reset_queues(batch, id, request)
+    }
+
+    pub(super) fn reset_queues(
+        &mut self,
+        batch: &mut WriteBatch,
+        id: &GroupId,
+        request: SetStart,
+    ) -> Result<(), ApiError> {
         let (image, now) = (Arc::clone(&self.images.borrow()), self.clock.now());
         let mut partitions = request.partitions.iter().map(|(partition, _)| partition);
         if let Some(unknown) = partitions.find(|one| !image.partitions.contains_key(*one)) {
@@ -71,6 +80,9 @@ impl ShareShard {
             let Some(topic) = entry.topics.remove(&name) else { continue };
             if topic.is_stored {
                 append(batch, id, [ShareRecord::Topic(name.clone(), None)]);
+            }
+            if entry.bindings.contains_key(&name) {
+                entry.set(batch, id, [ShareRecord::Bindings(name.clone(), None)]);
             }
             removed.push(name);
         }

@@ -4,6 +4,7 @@ use super::{PendingFetch, ShareShard, append};
 use crate::group::consumer::GroupId;
 use crate::runtime::WriteBatch;
 use crate::share::core::{Millis, Queue, ShareRecord, Subscription};
+use crate::share::notices::Notice;
 use crate::share::state::{Entry, Topic};
 use ottla_metadata::image::Image;
 use ottla_metadata::records::FeatureLevel;
@@ -34,13 +35,39 @@ impl ShareShard {
         }
     }
 
-    /// Removes a group with its queues and subscriptions.
+    /// Removes the temporary groups that have been unused for their idle timeout.
+    pub(super) fn remove_idle_groups(&mut self, batch: &mut WriteBatch) {
+        let (now, mut idle) = (self.clock.now(), Vec::new());
+        for (id, Entry { group, idle_since, .. }) in &mut self.groups {
+            let timeout = group.options().idle_timeout_ms;
+            let has_leases = || group.queues().any(|(_, queue)| queue.counts()[1] > 0);
+            if timeout == 0 || group.members().next().is_some() || has_leases() {
+                *idle_since = None;
+            } else if now.saturating_sub(*idle_since.get_or_insert(now)) >= timeout {
+                idle.push(id.clone());
+            }
+        }
+        for id in idle {
+            tracing::info!(group = %id, "deleting an idle queue");
+            self.remove_group(batch, &id);
+        }
+    }
+
+    /// Removes a group with its queues and settings.
     pub(super) fn remove_group(&mut self, batch: &mut WriteBatch, id: &GroupId) {
         self.remove_queues(batch, id, |_| true);
-        let topics = self.groups.remove(id).into_iter().flat_map(|entry| entry.topics);
-        for (name, _) in topics.filter(|(_, topic)| topic.is_stored) {
-            append(batch, id, [ShareRecord::Topic(name, None)]);
+        let Some(entry) = self.groups.remove(id) else { return };
+        if entry.notice != Notice::default() {
+            self.board.publish(id, &Notice::default());
         }
+        let options = entry.has_options().then_some(ShareRecord::Options(None));
+        let topics = entry.topics.into_iter().filter(|(_, topic)| topic.is_stored);
+        let settings = topics
+            .map(|(name, _)| ShareRecord::Topic(name, None))
+            .chain(entry.bindings.into_keys().map(|name| ShareRecord::Bindings(name, None)))
+            .chain(entry.push.map(|_| ShareRecord::Push(None)))
+            .chain(entry.limit_set_by.map(|_| ShareRecord::LimitSetBy(None)));
+        append(batch, id, settings.chain(options));
     }
 
     pub(super) fn remove_queues(
@@ -93,6 +120,7 @@ impl Entry<PendingFetch> {
         image: &Image,
         now: Millis,
     ) -> bool {
+        self.sync_bindings(batch, id, image);
         // Without a subscription, as below feature level 5, a topic's last queue gives its size.
         let mut sizes = BTreeMap::new();
         sizes.extend(self.group.queues().map(|(id, _)| (id.topic, id.index.saturating_add(1))));
@@ -111,6 +139,9 @@ impl Entry<PendingFetch> {
             let partitions = image.partitions_of(topic.id).map(|(id, _)| id);
             added
                 .extend(partitions.filter(|id| subscription.predates(*id) && !self.group.has(*id)));
+        }
+        if added.iter().any(|partition| partition.index == 0) {
+            self.topics_changed(batch);
         }
         added.iter().for_each(|partition| self.add_queue(image, *partition, 0, now));
         !added.is_empty()

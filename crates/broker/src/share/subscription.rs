@@ -1,0 +1,78 @@
+//! The topics of a worker that names none: those of its queue, which may be temporary.
+
+use super::admin::{describe_or_default, send, topics_of};
+use super::routing::check_filters;
+use crate::operation::{Call, Operation as _};
+use ottla_coordinator::share::Alter;
+use ottla_metadata::controller::check_topic_name;
+use ottla_proto::{ApiError, v1};
+
+const MAX_TOPICS: usize = 1_000;
+
+/// How long a temporary queue outlives its workers. It covers a reconnect during a failover.
+const TEMPORARY_IDLE_MS: u64 = 60_000;
+
+pub(super) fn check_start(call: Call<'_>, start: &v1::WorkStart) -> Result<(), ApiError> {
+    let count = start.topics.len() + start.temporary.len();
+    if count > MAX_TOPICS {
+        return Err(ApiError::invalid(format!("{count} topics, expected at most {MAX_TOPICS}")));
+    }
+    check_filters(start.temporary.iter().flat_map(|bindings| &bindings.filters))?;
+    // A worker would wait forever for a topic that cannot be created.
+    let image = call.broker.metadata.image();
+    let mut absent = start.topics.iter().filter(|name| image.topic_by_name(name).is_none());
+    absent.try_for_each(|name| check_topic_name(name))
+}
+
+/// Returns the queue's topics, or else the one with its name.
+pub(super) async fn topics(call: Call<'_>, group: &str) -> Result<Vec<String>, ApiError> {
+    let described = describe_or_default(call, group).await?;
+    let topics = Vec::from_iter(topics_of(&described).into_iter().cloned());
+    Ok(if topics.is_empty() { vec![group.to_owned()] } else { topics })
+}
+
+/// Creates a temporary queue, or adds the bindings that it lacks. Like any queue that its first
+/// worker creates, that needs no permission to alter it.
+pub(super) async fn ensure_temporary(
+    call: Call<'_>,
+    start: &v1::WorkStart,
+) -> Result<(), ApiError> {
+    let described = describe_or_default(call, &start.group).await?;
+    match described.options.as_ref().map(v1::ShareGroupOptions::idle_timeout_ms) {
+        Some(0) => {
+            return Err(ApiError::invalid(format!(
+                "queue `{}` exists and is not temporary",
+                start.group
+            )));
+        }
+        Some(_) => {}
+        None => {
+            let options = v1::ShareGroupOptions {
+                idle_timeout_ms: Some(TEMPORARY_IDLE_MS),
+                begins_at_end: Some(true),
+                dead_letter_topic: Some(String::new()),
+                ..Default::default()
+            };
+            send(
+                call,
+                &start.group,
+                Alter { options, replace: false, fencing_token: None, user: None },
+            )
+            .await?;
+        }
+    }
+    for v1::TopicBindings { topic, filters, .. } in start.temporary.iter().cloned() {
+        let add = if filters.is_empty() { vec![v1::RecordFilter::default()] } else { filters };
+        let bound = described.bindings.iter().find(|bound| bound.topic == topic);
+        if !bound.is_some_and(|bound| add.iter().all(|filter| bound.filters.contains(filter))) {
+            let bind = v1::BindShareGroupRequest {
+                group: start.group.clone(),
+                topic,
+                add,
+                ..Default::default()
+            };
+            Box::pin(bind.execute(call)).await?;
+        }
+    }
+    Ok(())
+}

@@ -1,0 +1,87 @@
+//! Takes in the jobs that are read from the log.
+
+use super::{Open, Queue, State};
+use crate::share::core::kept::block_of;
+use crate::share::core::{Death, KeyHash, Millis};
+use ottla_proto::Offset;
+
+/// A record that is to be worked on.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Job {
+    /// Where it is in the log.
+    pub offset: Offset,
+    pub key: Option<KeyHash>,
+    /// Not before this time.
+    pub due: Option<Millis>,
+    pub expires: Option<Millis>,
+    /// Jobs with a lower one go first; among equals the earlier one.
+    pub rank: Millis,
+    /// Hash of the id that its sender gave it, and when it was sent.
+    pub id: Option<(u128, Millis)>,
+    /// Set if a header is malformed.
+    pub invalid: Option<Death>,
+}
+
+impl Queue {
+    /// Whether more jobs are to be read: not for a few at a time.
+    #[must_use]
+    pub fn wants_more(&self) -> bool {
+        self.ready.len() <= self.options.max_waiting / 2
+            && self.behind < self.options.max_behind
+            && self.open.len() < self.options.max_open
+    }
+
+    /// The jobs and ids in memory.
+    #[must_use]
+    pub fn tracked(&self) -> usize {
+        self.open.len() + self.repeats.len() + self.cancelled.len()
+    }
+
+    /// Takes jobs in that were read from the log, up to `end`. Offsets without one, such as those of
+    /// aborted transactions, are done.
+    pub fn read(&mut self, jobs: impl IntoIterator<Item = Job>, end: Offset, now: Millis) {
+        let mut log_time = 0;
+        for Job { offset, key, due, expires, rank, id, invalid } in jobs {
+            log_time = id.map_or(log_time, |(_, sent)| sent.min(now));
+            // A partly stored write can leave open jobs beyond the stored end.
+            let is_known = offset < self.end || self.open.contains_key(&offset);
+            if is_known || self.take_cancelled(offset) {
+                continue;
+            }
+            let state = match (invalid, due) {
+                (Some(death), _) => State::Dead(death),
+                _ if self.is_repeated(offset, id, now) => continue,
+                (None, Some(due)) if due > now => State::Later(due),
+                (None, _) => State::Ready,
+            };
+            let expires = expires.unwrap_or(0);
+            let job =
+                Open { deliveries: 0, is_suspect: false, lease_id: 0, key, rank, expires, state };
+            self.insert(offset, job);
+        }
+        self.advance(end);
+        self.forget_ids(log_time, now);
+    }
+
+    /// Forgets the ids that cannot match a job sent at `log_time`. That is the current time only at
+    /// the end of the log: a repeat may wait there for longer than the window.
+    pub fn forget_ids(&mut self, log_time: Millis, now: Millis) {
+        let window = self.options.repeats_ms.into();
+        let forgotten =
+            self.repeats.forget(log_time.saturating_sub(window), now.saturating_sub(window));
+        self.changed.extend(forgotten.into_iter().map(block_of));
+    }
+
+    /// Counts records that matched no binding.
+    pub fn count_skipped(&mut self, skipped: u64, unparsable: u64) {
+        self.totals.skipped += skipped;
+        self.totals.unparsable += unparsable;
+    }
+
+    fn is_repeated(&mut self, offset: Offset, id: Option<(u128, Millis)>, now: Millis) -> bool {
+        let window = u64::from(self.options.repeats_ms);
+        let Some(id) = id.filter(|_| window > 0) else { return false };
+        self.changed.insert(block_of(offset));
+        self.repeats.is_repeated(offset, id, window, now)
+    }
+}

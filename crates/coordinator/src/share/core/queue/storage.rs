@@ -1,0 +1,185 @@
+//! Loads a queue, and reports what must be stored or retained.
+
+use super::{Open, Queue, State};
+use crate::share::core::kept::{
+    Block, Change, Head, Kept, KeptState, Letters, Remembered, block_of, offsets_of,
+};
+use crate::share::core::{Millis, QueueOptions};
+use ottla_proto::Offset;
+use std::cmp::Reverse;
+use std::collections::{BTreeSet, BinaryHeap};
+use std::ops::Range;
+
+/// Blocks in one call of [`Queue::changes`]: less than 1 MiB when encoded, without errors.
+const BLOCKS_PER_WRITE: usize = 128;
+
+impl Queue {
+    /// Restores the stored state. Leases restart.
+    #[must_use]
+    pub fn new(remembered: Remembered, options: QueueOptions, now: Millis) -> Self {
+        let Head { end, totals, letters } = remembered.head.clone();
+        let written = Some(remembered.head);
+        let mut queue = Self { options, end, totals, letters, written, ..Self::default() };
+        remembered.blocks.into_values().for_each(|block| queue.load(block, now));
+        queue.changed.clear();
+        queue.letters.written.clone().into_iter().for_each(|offset| queue.done(offset));
+        queue
+    }
+
+    /// The same for one that is new, so that even its beginning is to be written.
+    #[must_use]
+    pub fn begin(at: Offset, options: QueueOptions, now: Millis) -> Self {
+        Self { written: None, ..Self::new(Remembered::from(at), options, now) }
+    }
+
+    fn load(&mut self, (jobs, ids): Block, now: Millis) {
+        for Kept { offset, deliveries, key, rank, expires, state, error } in jobs {
+            let (state, lease_id) = match state {
+                _ if self.open.contains_key(&offset) => continue,
+                KeptState::Waiting => (State::Ready, 0),
+                KeptState::Later(due) => (State::Later(due), 0),
+                KeptState::Leased(id) => {
+                    (State::Leased(0, now + u64::from(self.options.lease_ms)), id)
+                }
+                KeptState::Dead(death) => (State::Dead(death), 0),
+                KeptState::Cancelled => {
+                    self.cancelled.insert(offset);
+                    self.changed.insert(block_of(offset));
+                    continue;
+                }
+            };
+            // A job that waits again without a backoff was abandoned.
+            let is_suspect =
+                state == State::Ready && deliveries >= self.options.max_deliveries.div_ceil(2);
+            self.insert(
+                offset,
+                Open { deliveries, is_suspect, lease_id, key, rank, expires, state },
+            );
+            self.set_error(offset, &error);
+        }
+        for (offset, id, sent) in ids {
+            self.repeats.remember(offset, id, sent, now);
+            self.changed.insert(block_of(offset));
+        }
+    }
+
+    /// Adds jobs from a backup, among those that are read already.
+    pub(in crate::share::core) fn import(&mut self, block: Block, now: Millis) {
+        self.load(block, now);
+        if self.options.is_ordered {
+            self.reorder();
+        }
+    }
+
+    /// The open and cancelled jobs with these offsets, and the ids.
+    pub(in crate::share::core) fn export(&self, offsets: Range<Offset>) -> Block {
+        let kept = |(offset, job): (&Offset, &Open)| Kept {
+            offset: *offset,
+            deliveries: job.deliveries,
+            key: job.key,
+            rank: job.rank,
+            expires: job.expires,
+            state: job.state.kept(job.lease_id),
+            error: job
+                .state
+                .is_dead()
+                .then(|| self.errors.get(*offset))
+                .flatten()
+                .unwrap_or("")
+                .into(),
+        };
+        let cancelled = |offset: &Offset| Kept {
+            offset: *offset,
+            state: KeptState::Cancelled,
+            ..Kept::default()
+        };
+        let jobs = self.open.range(offsets.clone()).map(kept);
+        let jobs = jobs.chain(self.cancelled.range(offsets.clone()).map(cancelled)).collect();
+        (jobs, self.repeats.within(offsets).collect())
+    }
+
+    /// The offset at which a page from `start` ends if it has `count` entries of each kind at most.
+    pub(in crate::share::core) fn page_end(&self, start: Offset, count: usize) -> Option<Offset> {
+        let ends = [
+            self.open.range(start..).nth(count).map(|(offset, _)| *offset),
+            self.cancelled.range(start..).nth(count).copied(),
+            self.repeats.within(start..Offset::MAX).nth(count).map(|(offset, ..)| offset),
+        ];
+        ends.into_iter().flatten().min()
+    }
+
+    /// The next unwritten changes; empty once there are none. The caller writes each result
+    /// atomically and in order, or forgets the queue. A successor can resume after any of them.
+    pub fn changes(&mut self) -> Vec<Change> {
+        let mut changes = Vec::new();
+        let blocks = std::iter::from_fn(|| self.changed.pop_first());
+        let blocks: Vec<u64> = blocks.take(BLOCKS_PER_WRITE).collect();
+        // The stored end must not pass an unwritten block: its jobs would count as done.
+        let unwritten = self.changed.first().map_or(Offset::MAX, |block| offsets_of(*block).start);
+        let end = unwritten.max(self.written.as_ref().map_or(0, |head| head.end)).min(self.end);
+        if self.changed.is_empty() {
+            self.letters.written.clear();
+        }
+        let is_idle = self.letters.pending.is_empty() && self.letters.written.is_empty();
+        let letters = if is_idle { Letters::default() } else { self.letters.clone() };
+        let head = Head { end, totals: self.totals, letters };
+        if self.written.as_ref() != Some(&head) {
+            self.written = Some(head.clone());
+            changes.push(Change::Head(head));
+        }
+        for number in blocks {
+            let (jobs, ids) = self.export(offsets_of(number));
+            changes.push(Change::Block { number, jobs, ids });
+        }
+        changes
+    }
+
+    /// The changes that take back all that is remembered of it, but for its end.
+    #[must_use]
+    pub fn forget(self) -> Vec<Change> {
+        let open = self.open.keys().chain(&self.cancelled).map(|offset| block_of(*offset));
+        let ids = self.repeats.offsets().map(block_of);
+        let numbers: BTreeSet<u64> = open.chain(ids).chain(self.changed.iter().copied()).collect();
+        let none = |number| Change::Block { number, jobs: Vec::new(), ids: Vec::new() };
+        numbers.into_iter().map(none).collect()
+    }
+
+    /// Drops the state of all jobs, and continues at `start`. Returns the changes, which the caller
+    /// writes atomically. There are none if the stored queue is already in that state.
+    pub fn reset(&mut self, start: Offset) -> Vec<Change> {
+        let Self { options, totals, .. } = *self;
+        let head = Head { end: start, totals, letters: Letters::default() };
+        let written = Some(head.clone());
+        let old = std::mem::replace(
+            self,
+            Self { options, end: start, totals, written, ..Self::default() },
+        );
+        let moved = (old.written.as_ref() != Some(&head)).then_some(Change::Head(head));
+        old.forget().into_iter().chain(moved).collect()
+    }
+
+    /// How many blocks are unwritten.
+    #[must_use]
+    pub fn changed_blocks(&self) -> usize {
+        self.changed.len()
+    }
+
+    /// The longest ranges of finished offsets above the start, in ascending order.
+    #[must_use]
+    pub fn finished_ranges(&self, most: usize) -> Vec<Range<Offset>> {
+        let starts = self.open.keys().map(|offset| offset + 1);
+        let ends = self.open.keys().copied().skip(1).chain([self.end]);
+        let mut longest = BinaryHeap::new();
+        for (start, end) in starts.zip(ends).filter(|(start, end)| start < end && *end <= self.end)
+        {
+            longest.push(Reverse((end - start, start)));
+            if longest.len() > most {
+                longest.pop();
+            }
+        }
+        let mut ranges: Vec<_> =
+            longest.into_iter().map(|Reverse((len, start))| start..start + len).collect();
+        ranges.sort_by_key(|range| range.start);
+        ranges
+    }
+}

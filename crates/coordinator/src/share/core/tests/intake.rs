@@ -1,0 +1,168 @@
+//! Headers, duplicates, busy keys, expiry and length limits.
+
+use super::*;
+use ottla_proto::headers::{DELIVER_AT, EXPIRES_AT, JOB_ID, PRIORITY, REPLAYED_FOR};
+use ottla_proto::v1;
+
+const SENT: Millis = 1_798_000_000_000;
+
+fn job(options: &GroupOptions, headers: &[(&str, &str)]) -> Option<Job> {
+    let header = |(name, value): &(&str, &str)| v1::Header {
+        name: name.to_string().into(),
+        value: Some(value.to_string().into()),
+    };
+    let headers = headers.iter().map(header).collect();
+    let record = v1::ConsumedRecord { timestamp_ms: SENT as i64, headers, ..Default::default() };
+    read_job(&record, "mail", options, SENT)
+}
+
+#[test]
+fn headers_describe_a_job() {
+    let options = GroupOptions { has_priorities: true, ttl_ms: 9_000, ..GroupOptions::default() };
+    let read = |headers: &[(&str, &str)]| job(&options, headers).expect("a job");
+    let plain = read(&[]);
+    assert_eq!((plain.due, plain.id, plain.expires), (None, None, Some(SENT + 9_000)));
+    let urgent = read(&[(PRIORITY, "2"), (JOB_ID, "a"), (EXPIRES_AT, "1798000000007")]);
+    assert_eq!((plain.rank - urgent.rank, urgent.expires), (120_000, Some(SENT + 7)));
+    assert_eq!(urgent.id.map(|(_, sent)| sent), Some(SENT));
+    let delayed = read(&[(DELIVER_AT, "1798000000499.5")]);
+    assert_eq!((delayed.due, delayed.expires), (Some(SENT + 500), Some(SENT + 9_500)));
+    assert_eq!(delayed.rank - plain.rank, 500, "it waits from when it is due");
+    assert_eq!(job(&options, &[(REPLAYED_FOR, "bills")]), None);
+    assert_eq!(job(&GroupOptions::default(), &[(PRIORITY, "many")]), Some(Job::default()));
+}
+
+#[test]
+fn a_malformed_header_never_means_now() {
+    let options = GroupOptions { has_priorities: true, ..GroupOptions::default() };
+    for (name, value, death) in [
+        (DELIVER_AT, "1798000000", Death::InvalidDeliverAt),
+        (DELIVER_AT, "1798000000000000", Death::InvalidDeliverAt),
+        (DELIVER_AT, "2026-12-25T10:00:00Z", Death::InvalidDeliverAt),
+        (DELIVER_AT, "\0\0\u{1}\u{2}abcd", Death::InvalidDeliverAt),
+        (DELIVER_AT, "", Death::InvalidDeliverAt),
+        (DELIVER_AT, "1862000000000", Death::DueTooLate),
+        (EXPIRES_AT, "60000", Death::InvalidExpiresAt),
+        (PRIORITY, "-1", Death::InvalidPriority),
+    ] {
+        assert_eq!(job(&options, &[(name, value)]).expect("a job").invalid, Some(death), "{value}");
+        let redriven = job(&options, &[(name, value), (REPLAYED_FOR, "mail")]).expect("a job");
+        assert_eq!((redriven.invalid, redriven.due, redriven.expires), (None, None, None));
+    }
+}
+
+#[test]
+fn repeats_are_found_behind_an_open_transaction_and_with_old_timestamps() {
+    let job = |offset, id, sent| Job { offset, id: Some((id, sent)), ..Job::default() };
+    let mut queue = empty();
+    queue.read([job(0, 9, 5_000)], 1, 5_000);
+    queue.read([], 1, 19_000);
+    queue.read([job(2, 9, 5_140), job(3, 7, 10)], 4, 19_000);
+    queue.read([job(4, 8, 19_000)], 5, 19_000);
+    queue.read([job(5, 7, 20)], 6, 19_100);
+    assert_eq!(offsets(&queue.take(1, 9, 0, 19_100)), [0, 3, 4]);
+}
+
+#[test]
+fn a_purge_frees_the_ids_of_its_jobs() {
+    let (mut queue, job) = (empty(), |offset| Job { offset, id: Some((9, 0)), ..Job::default() });
+    queue.read([job(0)], 1, 0);
+    queue.skip(1);
+    queue.read([job(1)], 2, 0);
+    assert_eq!(queue.ready(), 1);
+}
+
+#[test]
+fn an_ordered_queue_reads_past_120_000_jobs_of_one_key() {
+    let mut queue =
+        Queue::begin(0, QueueOptions { is_ordered: true, ..QueueOptions::default() }, 0);
+    queue.read(
+        (0..120_001).map(|offset| Job { offset, key: key(1), ..Job::default() }),
+        120_001,
+        0,
+    );
+    assert!(queue.wants_more());
+}
+
+#[test]
+fn ordering_applies_to_jobs_that_are_already_read() {
+    let mut queue = Queue::begin(0, QueueOptions { is_ordered: false, ..OPTIONS }, 0);
+    let due = |offset| (offset == 0).then_some(50);
+    queue.read(
+        (0..3).map(|offset| Job { offset, key: key(1), due: due(offset), ..Job::default() }),
+        3,
+        0,
+    );
+    queue.set_options(OPTIONS);
+    assert_eq!((queue.ready(), queue.first_waiting()), (0, Some(1)), "blocked jobs have an age");
+    queue.set_options(QueueOptions { is_ordered: false, ..OPTIONS });
+    assert_eq!(queue.ready(), 2);
+}
+
+#[test]
+fn a_job_expires_anywhere_in_the_queue_but_not_during_its_lease() {
+    let expires = |offset| [Some(100), None, Some(100)][offset as usize];
+    let mut queue = empty();
+    queue.read(
+        (0..3).map(|offset| Job { offset, expires: expires(offset), ..Job::default() }),
+        3,
+        0,
+    );
+    queue.take(1, 1, 0, 0);
+    let mut queue = next_of(&mut queue, &mut Remembered::default(), 0);
+    assert_eq!(queue.next_time(), Some(100));
+    queue.tick(100);
+    assert_eq!(queue.counts(), [1, 1, 0, 1]);
+    queue.settle(1, at(0, 1), Verdict::Release(None), 100).expect("it has it");
+    queue.tick(100);
+    let letters = queue.next_letters(|| 1).expect("two expired").letters;
+    assert_eq!(Vec::from_iter(letters.iter().map(|one| &*one.cause)), ["expired"; 2]);
+}
+
+#[test]
+fn a_length_limit_rejects_or_sheds_the_oldest() {
+    let mut group = Group::default();
+    group.add(partition(0), queue(6));
+    group.add(partition(1), queue(1));
+    let limited = |rejects| GroupOptions {
+        limit: Some(LengthLimit { jobs: 4, rejects }),
+        ..GroupOptions::default()
+    };
+    group.set_options(limited(true));
+    assert!(group.is_full() && !group.shed());
+    group.set_options(limited(false));
+    assert!(!group.is_full() && group.shed() && !group.shed());
+    let first = |index| group.look(partition(index)).and_then(Queue::first_waiting);
+    assert_eq!((first(0), first(1)), (Some(3), Some(0)));
+}
+
+#[test]
+fn finished_ranges_lie_between_open_jobs() {
+    let mut queue = empty();
+    queue.read([2, 3, 5, 20].map(|offset| Job { offset, ..Job::default() }), 30, 0);
+    assert_eq!(queue.finished_ranges(9), [4..5, 6..20, 21..30]);
+    assert_eq!(queue.finished_ranges(2), [6..20, 21..30]);
+}
+
+#[test]
+fn a_listed_queue_is_restored() {
+    let job = |offset| Job {
+        offset,
+        id: Some((offset.into(), 0)),
+        due: (offset == 2).then_some(70),
+        ..Job::default()
+    };
+    let mut queue = empty();
+    queue.read((0..30_000).map(job), 30_000, 0);
+    assert!(queue.cancel(1) && queue.cancel(30_001));
+    queue.take(1, 1, 0, 0);
+    let (mut copy, mut start) = (Queue::begin(30_000, OPTIONS, 0), Some(0));
+    while let Some((page, resume)) = start.map(|start| queue.list(start)) {
+        Queue::check_page(&page).expect("valid");
+        copy.restore(page, 0);
+        start = resume;
+    }
+    assert_eq!(copy.counts(), [29_998, 0, 1, 0]);
+    copy.read([Job { offset: 30_000, ..job(5) }, job(30_001)], 30_002, 0);
+    assert_eq!((copy.waiting(), copy.take(1, 1, 0, 0)), (29_998, vec![at(0, 1)]));
+}

@@ -1,0 +1,91 @@
+//! Starts and completes the writes of dead letters.
+
+use super::{QueueId, ShareShard};
+use crate::runtime::WriteBatch;
+use crate::share::core::DeadLetters;
+use crate::share::jobs::{DeadLetterOutcome, DeadLetterWrite};
+use ottla_proto::{ApiError, RequestId};
+use std::time::Duration;
+use tokio::sync::oneshot;
+
+/// Backoff before a write is retried whose batch did not commit.
+const RETRY_BACKOFF: Duration = Duration::from_millis(100);
+
+impl ShareShard {
+    /// Starts writing the dead letters of a queue, unless a write is in flight.
+    pub(super) fn write_dead_letters(&mut self, batch: &mut WriteBatch, queue_id: &QueueId) {
+        let (id, partition) = (&queue_id.0, queue_id.1);
+        let Some(entry) = self.groups.get_mut(id).filter(|_| !self.writing.contains(queue_id))
+        else {
+            return;
+        };
+        let to = entry.group.options().dead_letters.clone();
+        let Some(queue) = entry.group.untouched(partition) else { return };
+        let letters = match to {
+            DeadLetters::Dropped if queue.drop_dead() => None,
+            DeadLetters::Dropped => return,
+            _ => match queue.next_letters(|| RequestId::random().0.as_u64_pair().1) {
+                None => return,
+                letters => letters,
+            },
+        };
+        // Jobs that expired or were shed have cached records.
+        self.held_bytes -= entry.evict(partition);
+        let workers = entry.users.clone();
+        let written = letters.map(|batch| {
+            self.jobs.dead_letters(DeadLetterWrite {
+                group: id.clone(),
+                partition,
+                batch,
+                to,
+                workers,
+            })
+        });
+        // The write waits for the batch to commit: a replaced coordinator sees leases expire on
+        // jobs that its successor has accepted.
+        let (reply, committed) = oneshot::channel();
+        batch.respond(reply, Ok::<_, ApiError>(()));
+        self.writing.insert(queue_id.clone());
+        let queue_id = queue_id.clone();
+        self.letters.spawn(async move {
+            let outcome = match (committed.await, written) {
+                (Ok(Ok(())), Some(written)) => written.await,
+                (Ok(Ok(())), None) => DeadLetterOutcome::Written(Vec::new()),
+                _ => {
+                    tokio::time::sleep(RETRY_BACKOFF).await;
+                    DeadLetterOutcome::Failed("the coordinator cannot commit".to_owned())
+                }
+            };
+            (queue_id, outcome)
+        });
+    }
+
+    /// Completes a write. One that failed is retried with the group's current options.
+    pub(super) fn on_dead_letters(&mut self, queue_id: &QueueId, outcome: DeadLetterOutcome) {
+        self.writing.remove(queue_id);
+        let (id, partition, now) = (&queue_id.0, queue_id.1, self.clock.now());
+        let Some(entry) = self.groups.get_mut(id) else { return };
+        self.active.insert(id.clone());
+        let Some(queue) = entry.group.queue(partition) else { return };
+        self.must_flush = true;
+        let problem = match outcome {
+            DeadLetterOutcome::Written(offsets) => {
+                queue.letters_written(&offsets);
+                if entry.group.queues().all(|(_, queue)| !queue.has_unwritable()) {
+                    entry.letter_problem = None;
+                }
+                return;
+            }
+            DeadLetterOutcome::Lost(offsets) => {
+                tracing::warn!(group = %id, %partition, ?offsets, "dead jobs were deleted from the log");
+                return offsets.into_iter().for_each(|offset| queue.lost(offset));
+            }
+            DeadLetterOutcome::Rejected(offset, error) => {
+                queue.letter_rejected(offset, now);
+                format!("partition {}, offset {offset}: {error}", partition.index)
+            }
+            DeadLetterOutcome::Failed(error) => error,
+        };
+        entry.letter_problem = Some(format!("cannot write dead letters: {problem}"));
+    }
+}

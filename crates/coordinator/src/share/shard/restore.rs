@@ -1,0 +1,68 @@
+//! Lists the state of a group's jobs, and restores it from a backup.
+
+use super::ShareShard;
+use super::handlers::unknown_group;
+use crate::group::consumer::GroupId;
+use crate::runtime::WriteBatch;
+use crate::share::core::{Queue, ShareRecord};
+use crate::share::requests::{Restore, SetStart};
+use crate::share::wire::read_partition;
+use ottla_filter::Bindings;
+use ottla_proto::internal::v1 as wire;
+use ottla_proto::v1::{self, ErrorReason as R};
+use ottla_proto::{ApiError, PartitionId};
+
+impl ShareShard {
+    pub(crate) fn list_jobs(
+        &mut self,
+        _: &mut WriteBatch,
+        id: &GroupId,
+        request: wire::ShareListJobs,
+    ) -> Result<v1::ListJobsResponse, ApiError> {
+        let partition = read_partition(request.partition)?;
+        let entry = self.groups.get(id).ok_or_else(|| unknown_group(id))?;
+        let absent =
+            || ApiError::invalid(format!("share group `{id}` does not have this partition"));
+        let (jobs, resume_offset) =
+            entry.group.look(partition).ok_or_else(absent)?.list(request.offset);
+        let topic_id = partition.topic.to_wire().into();
+        Ok(v1::ListJobsResponse { header: None, jobs: Some(jobs), resume_offset, topic_id })
+    }
+
+    pub(crate) fn restore(
+        &mut self,
+        batch: &mut WriteBatch,
+        id: &GroupId,
+        Restore { request, user }: Restore,
+    ) -> Result<(), ApiError> {
+        let image = self.image_at_level_5("restores of queues")?;
+        self.check_no_workers(id)?;
+        batch.check_capacity()?;
+        let topic_id = |name: &str| {
+            let unknown =
+                || ApiError::new(R::UnknownTopic, format!("topic {name:?} does not exist"));
+            image.topic_by_name(name).map(|topic| topic.id).ok_or_else(unknown)
+        };
+        request.jobs.as_ref().map_or(Ok(()), Queue::check_page).map_err(ApiError::invalid)?;
+        self.check_fence(id, None, request.fencing_token)?;
+        let entry = self.groups.entry(id.clone()).or_default();
+        if let Some(options) = &request.options {
+            let options = entry.altered(options, true, image.feature_level)?;
+            entry.set(batch, id, [options, ShareRecord::LimitSetBy(user)]);
+        }
+        for bindings in request.bindings {
+            Bindings::parse(&bindings)?;
+            let record = entry.bindings_record(topic_id(&bindings.topic)?, bindings)?;
+            entry.set(batch, id, [record]);
+        }
+        let Some(page) = request.jobs else { return Ok(()) };
+        let partition = PartitionId { topic: topic_id(&request.topic)?, index: request.partition };
+        if !request.append {
+            self.reset_queues(batch, id, SetStart { partitions: vec![(partition, page.next)] })?;
+        }
+        let now = self.clock.now();
+        let restored =
+            self.update_queue(&(id.clone(), partition), |queue| queue.restore(page, now));
+        restored.ok_or_else(|| ApiError::invalid("`append` needs an earlier request without it"))
+    }
+}

@@ -1,0 +1,147 @@
+//! Changes a group's bindings, and where its jobs are pushed.
+
+use super::handlers::unknown_group;
+use super::{PendingFetch, ShareShard};
+use crate::group::consumer::GroupId;
+use crate::runtime::WriteBatch;
+use crate::share::core::{ShareRecord, bindings};
+use crate::share::requests::Subscribe;
+use crate::share::state::{Entry, needs_level_5};
+use crate::share::wire::read_partition;
+use ottla_metadata::image::Image;
+use ottla_metadata::records::FeatureLevel;
+use ottla_proto::internal::v1 as wire;
+use ottla_proto::v1::{self, ErrorReason as R};
+use ottla_proto::{ApiError, TopicId};
+use prost::Message as _;
+
+/// The encoded size of a group's bindings, including those that only apply to its backlog.
+const MAX_BINDINGS_BYTES: usize = 256 * 1024;
+
+type Result<T> = std::result::Result<T, ApiError>;
+
+impl ShareShard {
+    pub(crate) fn bind(
+        &mut self,
+        batch: &mut WriteBatch,
+        id: &GroupId,
+        request: wire::ShareBind,
+    ) -> Result<v1::BindShareGroupResponse> {
+        let (image, change) =
+            (self.image_at_level_5("bindings")?, request.change.unwrap_or_default());
+        batch.check_capacity()?;
+        let range =
+            |one: wire::ShareOffsets| Ok((read_partition(one.partition)?, one.start..one.end));
+        let partitions = request.partitions.into_iter().map(range).collect::<Result<Vec<_>>>()?;
+        let topic = image.topic_by_name(&change.topic).filter(|topic| {
+            partitions.len() == topic.partitions as usize
+                && partitions.iter().all(|(id, _)| id.topic == topic.id)
+        });
+        let changed = || ApiError::new(R::UnknownTopic, "the topic has changed meanwhile");
+        let topic = topic.ok_or_else(changed)?.id;
+        self.check_fence(id, None, change.fencing_token)?;
+
+        let none = Entry::default();
+        let entry = self.groups.get(id).unwrap_or(&none);
+        let next = |partition| entry.group.look(partition).map(|queue| queue.next());
+        let is_new = partitions.iter().all(|(partition, _)| next(*partition).is_none());
+        let positions =
+            partitions.iter().map(|(id, offsets)| (next(*id).unwrap_or(0), offsets.end));
+        let positions: Vec<_> = positions.filter(|_| !is_new).collect();
+        let before = entry.bindings.get(&change.topic).map(|bound| &bound.bindings);
+        if before.is_none() && is_new && change.add.is_empty() {
+            let message = format!("share group `{id}` does not have topic `{}`", change.topic);
+            return Err(ApiError::invalid(message));
+        }
+        let after = bindings::apply(before, &change, &positions)?;
+        let filters = after.filters.clone();
+        let record = entry.bindings_record(topic, after)?;
+
+        let entry = self.groups.entry(id.clone()).or_default();
+        // First, because the record omits the filters of what has been read.
+        for (partition, _) in &partitions {
+            entry.write_changes(batch, id, *partition, image.feature_level);
+            entry.group.touch(*partition);
+        }
+        entry.set(batch, id, [record]);
+        partitions.iter().for_each(|(partition, _)| self.discard_read(&(id.clone(), *partition)));
+        self.subscribe(batch, id, Subscribe { partitions })?;
+        Ok(v1::BindShareGroupResponse { header: None, filters })
+    }
+
+    pub(crate) fn alter_push(
+        &mut self,
+        batch: &mut WriteBatch,
+        id: &GroupId,
+        request: wire::ShareAlterPush,
+    ) -> Result<()> {
+        self.image_at_level_5("push subscriptions")?;
+        let change = request.change.unwrap_or_default();
+        self.check_fence(id, None, change.fencing_token)?;
+        let entry = self.groups.get_mut(id).ok_or_else(|| unknown_group(id))?;
+        let wire::SharePushValue { push: old, user } =
+            entry.push.as_deref().cloned().unwrap_or_default();
+        let old = old.unwrap_or_default();
+        let push = change.push.map(|new| v1::Push {
+            url: new.url.or(old.url),
+            secrets: if new.secrets.is_empty() { old.secrets } else { new.secrets },
+            paused: new.paused.or(old.paused),
+            max_concurrency: new.max_concurrency.or(old.max_concurrency),
+            ca: new.ca.or(old.ca),
+        });
+        if push.as_ref().is_some_and(|push| push.url.is_none() || push.secrets.is_empty()) {
+            let message = format!("share group `{id}` has no push yet: set a URL and a secret");
+            return Err(ApiError::invalid(message));
+        }
+        let value =
+            push.map(|push| wire::SharePushValue { push: Some(push), user: request.user.or(user) });
+        entry.set(batch, id, [ShareRecord::Push(value.map(Box::new))]);
+        Ok(())
+    }
+
+    pub(super) fn image_at_level_5(&self, what: &str) -> Result<std::sync::Arc<Image>> {
+        let image = self.image();
+        if image.feature_level < FeatureLevel::QUEUE_ROUTING {
+            return Err(needs_level_5(what));
+        }
+        Ok(image)
+    }
+}
+
+impl Entry<PendingFetch> {
+    /// Returns the record of a topic's bindings, unless the group's would become too large.
+    pub(super) fn bindings_record(
+        &self,
+        topic: TopicId,
+        bindings: v1::TopicBindings,
+    ) -> Result<ShareRecord> {
+        let size = |bindings: &v1::TopicBindings| bindings.encoded_len();
+        let all: usize = self.bindings.values().map(|bound| size(&bound.bindings)).sum();
+        let replaced = self.bindings.get(&bindings.topic).map_or(0, |bound| size(&bound.bindings));
+        let bytes = all - replaced + size(&bindings);
+        if bytes > MAX_BINDINGS_BYTES {
+            let message = format!(
+                "the queue's bindings would have {bytes} bytes, and the limit is \
+                 {MAX_BINDINGS_BYTES}; replaced bindings count until their records are read"
+            );
+            return Err(ApiError::new(R::InvalidConfig, message));
+        }
+        let name = bindings.topic.clone();
+        let value =
+            wire::ShareBindingsValue { topic_id: topic.to_wire().into(), bindings: Some(bindings) };
+        Ok(ShareRecord::Bindings(name, Some(Box::new(value))))
+    }
+
+    /// Drops the replaced filters of re-created topics, whose offsets start again.
+    pub(super) fn sync_bindings(&mut self, batch: &mut WriteBatch, id: &GroupId, image: &Image) {
+        let recreated = self.bindings.iter().filter_map(|(name, bound)| {
+            let topic = image.topic_by_name(name).filter(|topic| Some(topic.id) != bound.topic)?;
+            let bindings = v1::TopicBindings { earlier: Vec::new(), ..bound.bindings.clone() };
+            self.bindings_record(topic.id, bindings).ok()
+        });
+        let records: Vec<_> = recreated.collect();
+        if !records.is_empty() {
+            self.set(batch, id, records);
+        }
+    }
+}

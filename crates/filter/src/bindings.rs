@@ -1,0 +1,50 @@
+//! The filters that select a queue's jobs in one topic, by offset.
+
+use crate::{Filter, FilterError, Match, Message};
+use ottla_proto::headers::REPLAYED_FOR;
+use ottla_proto::{Offset, v1};
+
+/// Compiled [`v1::TopicBindings`].
+#[derive(Debug)]
+pub struct Bindings {
+    /// Oldest first, each with the offset at which it ends in each partition.
+    earlier: Vec<(Vec<Offset>, Vec<Filter>)>,
+    current: Vec<Filter>,
+}
+
+impl Bindings {
+    /// # Errors
+    /// A filter is invalid.
+    pub fn parse(bindings: &v1::TopicBindings) -> Result<Self, FilterError> {
+        let parse = |filters: &[v1::RecordFilter]| {
+            filters.iter().map(Filter::parse).collect::<Result<_, _>>()
+        };
+        let earlier =
+            bindings.earlier.iter().map(|one| Ok((one.until.clone(), parse(&one.filters)?)));
+        Ok(Self { earlier: earlier.collect::<Result<_, _>>()?, current: parse(&bindings.filters)? })
+    }
+
+    /// See [`Filter::reads_values`].
+    #[must_use]
+    pub fn reads_values(&self) -> bool {
+        let earlier = self.earlier.iter().flat_map(|(_, filters)| filters);
+        earlier.chain(&self.current).any(Filter::reads_values)
+    }
+
+    /// Matches a record with the filters that were bound when it was written. A redriven job has
+    /// been routed before, and always matches.
+    #[must_use]
+    pub fn matches(&self, partition: u32, offset: Offset, record: &impl Message) -> Match {
+        let covers =
+            |until: &[Offset]| until.get(partition as usize).is_some_and(|end| offset < *end);
+        let earlier = self.earlier.iter().find(|(until, _)| covers(until));
+        let mut result = Match::No;
+        for filter in earlier.map_or(&self.current, |(_, filters)| filters) {
+            result = result.max(filter.matches(record));
+            if result == Match::Yes {
+                return result;
+            }
+        }
+        if record.header(REPLAYED_FOR).is_some() { Match::Yes } else { result }
+    }
+}

@@ -1,0 +1,91 @@
+//! Reads parts of JSON text without building a tree, which could be many times as large.
+
+use serde::de::{Deserialize, Deserializer, Error as _, MapAccess, SeqAccess, Visitor};
+use serde_json::Value;
+use serde_json::value::RawValue;
+use std::borrow::Cow;
+use std::fmt;
+
+/// A string that borrows from the text unless it has escapes.
+#[derive(serde::Deserialize)]
+pub(crate) struct Text<'a>(#[serde(borrow)] pub(crate) Cow<'a, str>);
+
+/// Calls `visit` with each field of an object, or with each element of an array and an empty name.
+/// Returns `None` if the text is neither.
+pub(crate) fn for_each<'a>(text: &'a str, visit: impl FnMut(&str, &'a str)) -> Option<()> {
+    let mut deserializer = serde_json::Deserializer::from_str(text);
+    deserializer.deserialize_any(Children(visit)).and_then(|()| deserializer.end()).ok()
+}
+
+struct Children<F>(F);
+
+impl<'a, F: FnMut(&str, &'a str)> Visitor<'a> for Children<F> {
+    type Value = ();
+
+    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("an object or an array")
+    }
+
+    fn visit_map<A: MapAccess<'a>>(mut self, mut map: A) -> Result<(), A::Error> {
+        while let Some((name, value)) = map.next_entry::<Text<'a>, &RawValue>()? {
+            self.0(&name.0, value.get());
+        }
+        Ok(())
+    }
+
+    fn visit_seq<A: SeqAccess<'a>>(mut self, mut elements: A) -> Result<(), A::Error> {
+        while let Some(element) = elements.next_element::<&RawValue>()? {
+            self.0("", element.get());
+        }
+        Ok(())
+    }
+}
+
+/// A JSON value without duplicate names. `Value` would silently keep only the last condition.
+pub(crate) struct Strict(pub(crate) Value);
+
+impl<'a> Deserialize<'a> for Strict {
+    fn deserialize<D: Deserializer<'a>>(deserializer: D) -> Result<Self, D::Error> {
+        deserializer.deserialize_any(StrictVisitor).map(Self)
+    }
+}
+
+struct StrictVisitor;
+
+macro_rules! scalars {
+    ($($method:ident($kind:ty)),*) => {
+        $(fn $method<E>(self, value: $kind) -> Result<Value, E> {
+            Ok(value.into())
+        })*
+    };
+}
+
+impl<'a> Visitor<'a> for StrictVisitor {
+    type Value = Value;
+
+    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("JSON")
+    }
+
+    scalars!(visit_bool(bool), visit_i64(i64), visit_u64(u64), visit_f64(f64), visit_str(&str));
+
+    fn visit_unit<E>(self) -> Result<Value, E> {
+        Ok(Value::Null)
+    }
+
+    fn visit_seq<A: SeqAccess<'a>>(self, mut elements: A) -> Result<Value, A::Error> {
+        let next = || elements.next_element().map(|it| it.map(|Strict(value)| value)).transpose();
+        std::iter::from_fn(next).collect()
+    }
+
+    fn visit_map<A: MapAccess<'a>>(self, mut map: A) -> Result<Value, A::Error> {
+        let mut fields = serde_json::Map::new();
+        while let Some(name) = map.next_key::<String>()? {
+            if fields.contains_key(&name) {
+                return Err(A::Error::custom(format!("duplicate name {name:?}")));
+            }
+            fields.insert(name, map.next_value::<Strict>()?.0);
+        }
+        Ok(fields.into())
+    }
+}

@@ -1,0 +1,195 @@
+//! The rules of a filter policy: the values and operators that one field can match.
+
+use crate::json::Text;
+use serde_json::Value;
+use std::borrow::Cow;
+use std::cmp::Ordering;
+
+/// A position in a policy, and what is wrong there.
+pub(crate) type Invalid = (String, String);
+
+pub(crate) fn invalid<T>(path: &str, reason: &str) -> Result<T, Invalid> {
+    Err((path.to_owned(), reason.to_owned()))
+}
+
+/// The value of a field.
+pub(crate) enum Scalar<'a> {
+    /// A header has no type: it can match a string, a number or a boolean.
+    Untyped(&'a [u8]),
+    String(Cow<'a, str>),
+    Number(Number),
+    Bool(bool),
+    Null,
+}
+
+impl<'a> Scalar<'a> {
+    /// Parses valid JSON. Returns `None` for an object or an array.
+    pub(crate) fn of_json(text: &'a str) -> Option<Self> {
+        Some(match text.as_bytes().first()? {
+            b'"' => Self::String(serde_json::from_str::<Text<'a>>(text).ok()?.0),
+            b't' | b'f' => Self::Bool(text == "true"),
+            b'n' => Self::Null,
+            _ => Self::Number(Number::parse(text)?),
+        })
+    }
+
+    fn bytes(&self) -> Option<&[u8]> {
+        match self {
+            Self::Untyped(bytes) => Some(bytes),
+            Self::String(text) => Some(text.as_bytes()),
+            _ => None,
+        }
+    }
+
+    fn number(&self) -> Option<Number> {
+        match self {
+            Self::Untyped(bytes) => Number::parse(str::from_utf8(bytes).ok()?),
+            Self::Number(number) => Some(*number),
+            _ => None,
+        }
+    }
+}
+
+/// Integers compare exactly, because 64-bit ids do not fit a float.
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub(crate) struct Number {
+    integer: Option<i128>,
+    float: f64,
+}
+
+impl Number {
+    fn parse(text: &str) -> Option<Self> {
+        let float = text.parse().ok().filter(|float: &f64| float.is_finite())?;
+        Some(Self { integer: text.parse().ok(), float })
+    }
+
+    fn of(value: &Value) -> Option<Self> {
+        Self::parse(&value.as_number()?.to_string())
+    }
+
+    fn compare(self, other: Self) -> Ordering {
+        match self.integer.zip(other.integer) {
+            Some((one, other)) => one.cmp(&other),
+            None => self.float.partial_cmp(&other.float).unwrap_or(Ordering::Equal),
+        }
+    }
+}
+
+#[derive(Clone, Debug, PartialEq)]
+pub(crate) enum Rule {
+    String(String),
+    Bool(bool),
+    Null,
+    Prefix(String),
+    Suffix(String),
+    /// In lowercase.
+    IgnoringCase(String),
+    /// Bounds, each with the orderings that satisfy it.
+    Numeric(Vec<(&'static [Ordering], Number)>),
+    AnythingBut(Vec<Self>),
+    Exists(bool),
+}
+
+impl Rule {
+    pub(crate) fn parse(rule: &Value, path: &str) -> Result<Self, Invalid> {
+        let object = match rule {
+            Value::String(text) => return Ok(Self::String(text.clone())),
+            Value::Bool(value) => return Ok(Self::Bool(*value)),
+            Value::Null => return Ok(Self::Null),
+            Value::Number(_) => return Self::numeric(&["=".into(), rule.clone()], path),
+            Value::Array(_) => return invalid(path, "expected a value or an operator, not a list"),
+            Value::Object(object) => object,
+        };
+        let Some((operator, operand)) = object.iter().next().filter(|_| object.len() == 1) else {
+            return invalid(path, "expected exactly one operator");
+        };
+        let path = &format!("{path}.{operator}");
+        match (&**operator, operand) {
+            ("prefix", Value::String(text)) => Ok(Self::Prefix(text.clone())),
+            ("suffix", Value::String(text)) => Ok(Self::Suffix(text.clone())),
+            ("equals-ignore-case", Value::String(text)) => {
+                Ok(Self::IgnoringCase(text.to_lowercase()))
+            }
+            ("prefix" | "suffix" | "equals-ignore-case", _) => invalid(path, "expected a string"),
+            ("exists", Value::Bool(exists)) => Ok(Self::Exists(*exists)),
+            ("exists", _) => invalid(path, "expected true or false"),
+            ("numeric", _) => Self::numeric(operand.as_array().map_or(&[], Vec::as_slice), path),
+            ("anything-but", _) => Self::anything_but(operand, path),
+            _ => invalid(
+                path,
+                "unknown operator; expected prefix, suffix, equals-ignore-case, anything-but, \
+                 numeric or exists",
+            ),
+        }
+    }
+
+    fn numeric(operands: &[Value], path: &str) -> Result<Self, Invalid> {
+        use Ordering::{Equal, Greater, Less};
+        if ![2, 4].contains(&operands.len()) {
+            return invalid(path, r#"expected one or two comparisons, as in [">", 0, "<=", 5]"#);
+        }
+        let mut bounds = Vec::new();
+        for index in (0..operands.len()).step_by(2) {
+            let orderings: &'static [Ordering] = match operands[index].as_str() {
+                Some("=") => &[Equal],
+                Some("<") => &[Less],
+                Some("<=") => &[Less, Equal],
+                Some(">") => &[Greater],
+                Some(">=") => &[Greater, Equal],
+                _ => return invalid(&format!("{path}[{index}]"), "expected =, <, <=, > or >="),
+            };
+            let Some(bound) = Number::of(&operands[index + 1]) else {
+                return invalid(&format!("{path}[{}]", index + 1), "expected a number");
+            };
+            bounds.push((orderings, bound));
+        }
+        if let [(lower, from), (upper, to)] = bounds[..]
+            && (lower[0] != Greater || upper[0] != Less || from.compare(to) != Less)
+        {
+            return invalid(path, "a range needs a lower bound, and then a greater upper bound");
+        }
+        Ok(Self::Numeric(bounds))
+    }
+
+    fn anything_but(operand: &Value, path: &str) -> Result<Self, Invalid> {
+        let excluded = operand.as_array().map_or(std::slice::from_ref(operand), Vec::as_slice);
+        let is_supported = |value: &Value| match value.as_object() {
+            Some(_) => {
+                ["prefix", "suffix", "equals-ignore-case"].iter().any(|it| value.get(it).is_some())
+            }
+            None => !value.is_array(),
+        };
+        if excluded.is_empty() || !excluded.iter().all(is_supported) {
+            return invalid(path, "expected values, prefix, suffix or equals-ignore-case");
+        }
+        let rules = excluded.iter().map(|value| Self::parse(value, path));
+        rules.collect::<Result<_, _>>().map(Self::AnythingBut)
+    }
+
+    /// Matches a field that exists.
+    pub(crate) fn matches(&self, value: &Scalar<'_>) -> bool {
+        match self {
+            Self::String(text) => value.bytes() == Some(text.as_bytes()),
+            Self::Prefix(text) => value.bytes().is_some_and(|it| it.starts_with(text.as_bytes())),
+            Self::Suffix(text) => value.bytes().is_some_and(|it| it.ends_with(text.as_bytes())),
+            Self::IgnoringCase(text) => {
+                // Lowercasing shrinks UTF-8 to a third at most, so a long value need not be copied.
+                let bytes = value.bytes().filter(|bytes| bytes.len() <= 3 * text.len());
+                bytes
+                    .and_then(|it| str::from_utf8(it).ok())
+                    .is_some_and(|it| it.to_lowercase() == *text)
+            }
+            Self::Bool(expected) => match value {
+                Scalar::Untyped(bytes) => *bytes == if *expected { &b"true"[..] } else { b"false" },
+                Scalar::Bool(value) => value == expected,
+                _ => false,
+            },
+            Self::Null => matches!(value, Scalar::Null),
+            Self::Numeric(bounds) => value.number().is_some_and(|number| {
+                bounds.iter().all(|(orderings, bound)| orderings.contains(&number.compare(*bound)))
+            }),
+            Self::AnythingBut(excluded) => !excluded.iter().any(|rule| rule.matches(value)),
+            Self::Exists(exists) => *exists,
+        }
+    }
+}

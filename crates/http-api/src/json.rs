@@ -1,0 +1,59 @@
+//! Records as JSON, in the format of `ottla consume --format json`.
+
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use bytes::Bytes;
+use ottla_proto::v1;
+use serde::Deserialize;
+use serde::de::{Deserializer, Error as _};
+use serde_json::{Value, json};
+
+/// Null, a string if the bytes are UTF-8, and otherwise `{"base64": …}`.
+#[must_use]
+pub fn bytes(value: Option<&Bytes>) -> Value {
+    match value.map(|value| (value, str::from_utf8(value))) {
+        None => Value::Null,
+        Some((_, Ok(text))) => text.into(),
+        Some((value, Err(_))) => json!({ "base64": STANDARD.encode(value) }),
+    }
+}
+
+pub(crate) fn job(job: &v1::SharedJob) -> Value {
+    let absent = v1::ConsumedRecord::default();
+    let record = job.record.as_ref().unwrap_or(&absent);
+    let header = |header: &v1::Header| json!({ "name": bytes(Some(&header.name)), "value": bytes(header.value.as_ref()) });
+    json!({
+        "topic": job.topic,
+        "partition": job.partition,
+        "offset": record.offset,
+        "timestamp": record.timestamp_ms,
+        "key": bytes(record.key.as_ref()),
+        "value": bytes(record.value.as_ref()),
+        "headers": record.headers.iter().map(header).collect::<Value>(),
+        "deliveries": job.deliveries,
+    })
+}
+
+/// A string or `{"base64": …}`.
+pub(crate) struct Data(pub(crate) Bytes);
+
+impl<'de> Deserialize<'de> for Data {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        #[derive(Deserialize)]
+        #[serde(
+            untagged,
+            deny_unknown_fields,
+            expecting = r#"expected a string or {"base64": "…"}"#
+        )]
+        enum Encoded {
+            Text(String),
+            Binary { base64: String },
+        }
+        match Encoded::deserialize(deserializer)? {
+            Encoded::Text(text) => Ok(Self(text.into())),
+            Encoded::Binary { base64 } => {
+                STANDARD.decode(base64).map(|bytes| Self(bytes.into())).map_err(D::Error::custom)
+            }
+        }
+    }
+}

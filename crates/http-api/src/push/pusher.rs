@@ -1,0 +1,196 @@
+//! The worker that pushes one queue's jobs.
+
+use super::Egress;
+use super::message::Message;
+use super::pace::{Outcome, Pace};
+use super::sender::Sender;
+use ottla_broker::share::{PushTarget, QueueOptions, Worker};
+use ottla_proto::v1::{self, Verdict};
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::task::JoinSet;
+use tokio::time::{Instant, sleep, sleep_until};
+use tokio_util::sync::CancellationToken;
+
+const DEFAULT_CONCURRENCY: u32 = 16;
+
+/// No more jobs are taken while the bodies in flight have this size.
+const IN_FLIGHT_BYTES: usize = 16 * 1024 * 1024;
+
+/// For calls to the coordinator.
+const TIMEOUT: Duration = Duration::from_secs(10);
+
+/// Backoff after the worker failed, such as for lack of a permission.
+const RESTART_BACKOFF: Duration = Duration::from_secs(2);
+
+/// How long the queue's backoff options are cached.
+const OPTIONS_LIFETIME: Duration = Duration::from_secs(1);
+
+pub(super) async fn run(egress: Arc<Egress>, target: PushTarget, stop: CancellationToken) {
+    while !stop.is_cancelled() {
+        let Err(problem) = Box::pin(work(&egress, &target, &stop)).await else { return };
+        if !stop.is_cancelled() {
+            target.report(Some(format!("cannot push: {problem}")));
+        }
+        stop.run_until_cancelled(sleep(RESTART_BACKOFF)).await;
+    }
+}
+
+async fn work(
+    egress: &Arc<Egress>,
+    target: &PushTarget,
+    stop: &CancellationToken,
+) -> Result<(), String> {
+    let settings = target.settings();
+    let sender = Arc::new(Sender::new(Arc::clone(egress), &settings).await?);
+    let worker =
+        Arc::new(target.worker(Instant::now() + TIMEOUT).await.map_err(|error| error.message)?);
+    let concurrency = settings.max_concurrency.unwrap_or(DEFAULT_CONCURRENCY) as usize;
+    let mut pusher = Pusher {
+        target,
+        sender,
+        worker,
+        pace: Pace::new(concurrency, Instant::now()),
+        sending: JoinSet::new(),
+        bytes: 0,
+        settling: JoinSet::new(),
+        options: None,
+        problem: None,
+    };
+    let result = pusher.run(egress, stop).await;
+    while let Some(Ok(sent)) = pusher.sending.join_next().await {
+        pusher.complete(sent).await;
+    }
+    pusher.settling.join_all().await;
+    pusher.worker.leave(false).await;
+    result.map_err(|error| error.message)
+}
+
+/// A job's lease, the size of its request, and the result.
+type Sent = (v1::Settlement, usize, Outcome);
+
+struct Pusher<'a> {
+    target: &'a PushTarget,
+    sender: Arc<Sender>,
+    worker: Arc<Worker>,
+    pace: Pace,
+    sending: JoinSet<Sent>,
+    bytes: usize,
+    settling: JoinSet<()>,
+    options: Option<(Instant, QueueOptions)>,
+    /// As last reported.
+    problem: Option<String>,
+}
+
+impl Pusher<'_> {
+    async fn run(
+        &mut self,
+        egress: &Egress,
+        stop: &CancellationToken,
+    ) -> Result<(), ottla_proto::ApiError> {
+        let mut catalogs = egress.broker.watch_catalog();
+        self.worker.join().await?;
+        self.target.report(None);
+        let mut taking = JoinSet::new();
+        let result = loop {
+            let now = Instant::now();
+            let available = self.pace.available(self.sending.len(), now);
+            if taking.is_empty() && available > 0 && self.bytes < IN_FLIGHT_BYTES {
+                let worker = Arc::clone(&self.worker);
+                taking.spawn(Box::pin(async move { worker.take(available).await }));
+            }
+            let step = tokio::select! {
+                biased;
+                () = stop.cancelled() => break Ok(()),
+                Some(Ok(sent)) = self.sending.join_next() => {
+                    self.complete(sent).await;
+                    Ok(())
+                }
+                Some(Ok(taken)) = taking.join_next() => taken.and_then(|jobs| self.start(jobs)),
+                Some(_) = self.settling.join_next() => Ok(()),
+                Some(catalog) = catalogs.changed() => match self.worker.must_rejoin(&catalog) {
+                    true => self.worker.join().await,
+                    false => self.worker.reauthorize(),
+                },
+                () = sleep_until(self.pace.resume_at), if now < self.pace.resume_at => Ok(()),
+            };
+            if step.is_err() {
+                break step;
+            }
+        };
+        taking.shutdown().await;
+        result
+    }
+
+    /// Sends as many jobs as the pace allows by now, and returns the others.
+    fn start(&mut self, jobs: Vec<v1::SharedJob>) -> Result<(), ottla_proto::ApiError> {
+        self.worker.reauthorize()?;
+        self.worker.mark_delivered(&jobs);
+        // The rest of the lease is for the settlement.
+        let deadline =
+            Instant::now() + Duration::from_millis(self.worker.lease_ms().into()) * 2 / 3;
+        let mut jobs = jobs.into_iter();
+        for job in jobs.by_ref().take(self.pace.available(self.sending.len(), Instant::now())) {
+            let (message, lease) =
+                (Message::new(&self.target.group, &job), job.settlement(Verdict::Return));
+            let sender = Arc::clone(&self.sender);
+            self.bytes += message.body.len();
+            self.sending.spawn(Box::pin(async move {
+                (lease, message.body.len(), sender.send(&message, deadline).await)
+            }));
+        }
+        self.settle(jobs.map(|job| job.settlement(Verdict::Return)).collect());
+        Ok(())
+    }
+
+    async fn complete(&mut self, (mut settlement, bytes, outcome): Sent) {
+        self.bytes -= bytes;
+        let jitter = rand::random_range(0.8..1.2);
+        self.pace.record(&outcome, jitter, Instant::now());
+        let (problem, retry_after) = match outcome.clone() {
+            Outcome::Accepted => (None, None),
+            Outcome::Failed(cause) => (Some(cause), Some(Duration::ZERO)),
+            Outcome::Unavailable(cause, retry_after) => (Some(cause), Some(retry_after)),
+            Outcome::Unreachable(cause) => (Some(cause), None),
+            Outcome::Gone => {
+                (Some("paused, because the receiver responded with 410 Gone".to_owned()), None)
+            }
+        };
+        if outcome == Outcome::Accepted {
+            settlement.set_verdict(Verdict::Accept);
+        } else if let Some(retry_after) = retry_after {
+            let backoff =
+                self.backoff(settlement.deliveries).await.map(|backoff| backoff.mul_f64(jitter));
+            settlement.pause_ms =
+                backoff.map(|backoff| (backoff.max(retry_after).as_millis() as u64).max(1));
+            settlement.set_verdict(Verdict::Release);
+            settlement.cause = problem.clone().unwrap_or_default();
+        }
+        self.settle(vec![settlement]);
+        if problem != self.problem {
+            self.target.report(problem.as_ref().map(|problem| format!("push: {problem}")));
+            self.problem = problem;
+        }
+        // If this fails, the next job gets the same response.
+        if outcome == Outcome::Gone && self.target.pause(Instant::now() + TIMEOUT).await.is_ok() {
+            tracing::warn!(queue = %self.target.group, "paused a push after the response 410");
+        }
+    }
+
+    /// The queue's backoff after this many deliveries. `None` leaves it to the coordinator.
+    async fn backoff(&mut self, deliveries: u32) -> Option<Duration> {
+        if self.options.is_none_or(|(at, _)| at.elapsed() > OPTIONS_LIFETIME) {
+            let options = self.target.options(Instant::now() + OPTIONS_LIFETIME).await.ok()?;
+            self.options = Some((Instant::now(), options));
+        }
+        Some(Duration::from_millis(self.options?.1.pause_ms(deliveries.try_into().ok()?)))
+    }
+
+    /// If this fails, the leases expire and the jobs are sent again.
+    fn settle(&mut self, settlements: Vec<v1::Settlement>) {
+        if !settlements.is_empty() {
+            let worker = Arc::clone(&self.worker);
+            self.settling.spawn(Box::pin(async move { drop(worker.settle(settlements, 0).await) }));
+        }
+    }
+}

@@ -1,0 +1,213 @@
+//! `POST /v1/topics/{topic}/records`.
+
+use super::error::{Failure, to_json};
+use super::{Api, Call, Named, TIMEOUT};
+use crate::json::Data;
+use axum::extract::{Path, Request, State};
+use axum::response::Response;
+use futures::future::join_all;
+use http::StatusCode;
+use ottla_broker::RequestContext;
+use ottla_broker::log::ProduceAnywhere;
+use ottla_proto::headers::JOB_ID;
+use ottla_proto::v1::{self, ErrorReason, produce_request::Payload};
+use ottla_proto::{ApiError, partition_for_key};
+use prost::Message as _;
+use serde::Deserialize;
+use serde::de::{Deserializer, MapAccess, SeqAccess, Visitor};
+use serde_json::json;
+use serde_json::value::RawValue;
+use std::collections::BTreeMap;
+use std::fmt;
+use tokio::time::Instant;
+
+const MAX_RECORDS: usize = 10_000;
+const MAX_HEADERS: usize = 1_000;
+
+/// An upper bound of what a batch adds to a record.
+const RECORD_OVERHEAD: usize = 96;
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct Body {
+    #[serde(deserialize_with = "at_most")]
+    records: Vec<Record>,
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct Record {
+    key: Option<Data>,
+    value: Option<Data>,
+    /// Any JSON, which becomes the value as it is written.
+    json: Option<Box<RawValue>>,
+    #[serde(default, deserialize_with = "headers")]
+    headers: Vec<v1::Header>,
+    partition: Option<u32>,
+    timestamp: Option<i64>,
+}
+
+/// Stops at the limit, because empty records take far more memory than JSON.
+fn at_most<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Vec<Record>, D::Error> {
+    struct Records;
+    impl<'de> Visitor<'de> for Records {
+        type Value = Vec<Record>;
+
+        fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+            f.write_str("a list of records")
+        }
+
+        fn visit_seq<A: SeqAccess<'de>>(self, mut list: A) -> Result<Self::Value, A::Error> {
+            collect(MAX_RECORDS, "records", || list.next_element())
+        }
+    }
+    deserializer.deserialize_seq(Records)
+}
+
+/// Headers are an object, or a list that can repeat a name.
+fn headers<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Vec<v1::Header>, D::Error> {
+    #[derive(Deserialize)]
+    #[serde(deny_unknown_fields)]
+    struct Listed {
+        name: Data,
+        value: Option<Data>,
+    }
+    fn header((name, value): (Data, Option<Data>)) -> v1::Header {
+        v1::Header { name: name.0, value: value.map(|value| value.0) }
+    }
+    struct Headers;
+    impl<'de> Visitor<'de> for Headers {
+        type Value = Vec<v1::Header>;
+
+        fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+            f.write_str("an object of strings, or a list of names and values")
+        }
+
+        fn visit_map<A: MapAccess<'de>>(self, mut map: A) -> Result<Self::Value, A::Error> {
+            collect(MAX_HEADERS, "headers", || Ok(map.next_entry()?.map(header)))
+        }
+
+        fn visit_seq<A: SeqAccess<'de>>(self, mut list: A) -> Result<Self::Value, A::Error> {
+            let listed = |Listed { name, value }| header((name, value));
+            collect(MAX_HEADERS, "headers", || Ok(list.next_element()?.map(listed)))
+        }
+    }
+    deserializer.deserialize_any(Headers)
+}
+
+fn collect<T, E: serde::de::Error>(
+    limit: usize,
+    what: &str,
+    mut next: impl FnMut() -> Result<Option<T>, E>,
+) -> Result<Vec<T>, E> {
+    let all: Vec<T> =
+        std::iter::from_fn(|| next().transpose()).take(limit + 1).collect::<Result<_, _>>()?;
+    if all.len() > limit { Err(E::custom(format!("more than {limit} {what}"))) } else { Ok(all) }
+}
+
+pub(super) async fn produce(
+    (State(api), Path(topic)): Named,
+    request: Request,
+) -> Result<Response, Failure> {
+    let Call { context, headers, body: Body { records }, reservation: _reservation } =
+        api.receive(request).await?;
+    if records.is_empty() {
+        return Err(ApiError::invalid("`records` is empty").into());
+    }
+    let deadline = Instant::now() + TIMEOUT;
+    let known = api.broker.catalog().topic(&topic).map(|topic| topic.partitions);
+    let is_new =
+        |count| records.iter().any(|record| record.partition.is_some_and(|index| index >= count));
+    let partitions = match known.filter(|count| !is_new(*count)) {
+        Some(count) => count,
+        // This node's metadata may lag behind a change that the caller has just made.
+        None => {
+            let request = v1::DescribeTopicRequest { name: topic.clone(), local: false };
+            let described = api.broker.call(&context, request, deadline).await?;
+            described.topic.map_or(1, |topic| topic.partitions.len() as u32)
+        }
+    };
+    let idempotency_key = headers.get("idempotency-key");
+    let unkeyed = match idempotency_key {
+        Some(key) => partition_for_key(key.as_bytes(), partitions),
+        None => rand::random_range(0..partitions),
+    };
+    let mut by_partition: BTreeMap<u32, Vec<(usize, v1::Record)>> = BTreeMap::new();
+    for (index, Record { key, value, json, mut headers, partition, timestamp }) in
+        records.into_iter().enumerate()
+    {
+        if value.is_some() && json.is_some() {
+            return Err(
+                ApiError::invalid(format!("record {index} has both `value` and `json`")).into()
+            );
+        }
+        if let Some(key) = idempotency_key {
+            let suffix = if index == 0 { String::new() } else { format!("#{index}") };
+            // First, so that the record's own id takes precedence.
+            let id = [key.as_bytes(), suffix.as_bytes()].concat();
+            headers.insert(0, v1::Header { name: JOB_ID.into(), value: Some(id.into()) });
+        }
+        let value = value.map(|value| value.0).or(json.map(|json| json.get().to_owned().into()));
+        let key = key.map(|key| key.0);
+        let partition = partition.or(key.as_ref().map(|key| partition_for_key(key, partitions)));
+        let record = v1::Record { key, value, headers, timestamp_ms: timestamp };
+        by_partition.entry(partition.unwrap_or(unkeyed)).or_default().push((index, record));
+    }
+    let writes = by_partition
+        .into_iter()
+        .map(|(partition, records)| write(&api, &context, (&topic, partition), records, deadline));
+    let mut results: Vec<_> = join_all(writes).await.into_iter().flatten().collect();
+    results.sort_by_key(|(index, _)| *index);
+    let listed = results.iter().map(|(_, result)| match result {
+        Ok((partition, offset)) => json!({ "partition": partition, "offset": offset }),
+        Err(error) => json!({ "error": to_json(error) }),
+    });
+    let body = json!({ "records": Vec::from_iter(listed) });
+    match results.into_iter().find_map(|(_, result)| result.err()) {
+        None => Ok(api.respond(StatusCode::OK, body).await),
+        Some(error) => Err(Failure::with_details(error, body)),
+    }
+}
+
+/// The index of a record in the request, and its partition and offset.
+type Written = (usize, Result<(u32, u64), ApiError>);
+
+/// Writes records in order, in batches that fit the topic's limit. An oversized one fails alone.
+async fn write(
+    api: &Api,
+    context: &RequestContext,
+    (topic, partition): (&str, u32),
+    records: Vec<(usize, v1::Record)>,
+    deadline: Instant,
+) -> Vec<Written> {
+    let limit = api.broker.catalog().max_message_bytes(topic).unwrap_or(usize::MAX);
+    let (mut records, mut results) = (records.into_iter().peekable(), Vec::new());
+    while records.peek().is_some() {
+        let mut bytes = 0;
+        let mut fits = |(_, record): &(usize, v1::Record)| {
+            let is_first = bytes == 0;
+            bytes += record.encoded_len() + RECORD_OVERHEAD;
+            is_first || bytes <= limit
+        };
+        let (indexes, batch): (Vec<_>, _) =
+            std::iter::from_fn(|| records.next_if(&mut fits)).unzip();
+        let payload = Some(Payload::Records(v1::RecordSet { records: batch }));
+        let request = v1::ProduceRequest {
+            topic: topic.to_owned(),
+            partition,
+            payload,
+            ..Default::default()
+        };
+        let written = api.broker.call(context, ProduceAnywhere(request), deadline).await;
+        let result =
+            |position: u64| written.clone().map(|it| (partition, it.base_offset() + position));
+        results.extend(indexes.into_iter().zip((0..).map(result)));
+        if let Err(error) = written
+            && error.reason != ErrorReason::RecordTooLarge
+        {
+            // Writing the others would reorder them with a retry.
+            results.extend(records.by_ref().map(|(index, _)| (index, Err(error.clone()))));
+        }
+    }
+    results
+}
