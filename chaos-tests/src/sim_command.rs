@@ -63,6 +63,10 @@ pub(crate) struct SimArgs {
     #[arg(long, conflicts_with_all = ["scenario", "report"])]
     mirror: bool,
 
+    /// Run work queues with filters, redrives, compaction, retention and tiny size limits.
+    #[arg(long, conflicts_with_all = ["scenario", "report", "mirror"])]
+    queues: bool,
+
     /// Write what happens, line by line. For one seed.
     #[arg(long, value_name = "FILE", conflicts_with_all = ["seeds", "fresh"])]
     trace: Option<PathBuf>,
@@ -132,6 +136,9 @@ impl SimArgs {
         if self.mirror {
             command += " --mirror";
         }
+        if self.queues {
+            command += " --queues";
+        }
         command
     }
 }
@@ -149,7 +156,7 @@ fn progress(seeds: &Range<u64>) -> anyhow::Result<ProgressBar> {
 pub(crate) fn sim(args: SimArgs) -> anyhow::Result<ExitCode> {
     let seeds = args.seeds()?;
     let (nodes, windows, scenario) = (args.nodes, args.windows, args.scenario);
-    let options = Options { nodes, windows, scenario, mirror: args.mirror };
+    let options = Options { nodes, windows, scenario, mirror: args.mirror, queues: args.queues };
     let started = Instant::now();
     if let Some(fresh) = args.fresh {
         println!("{fresh} fresh seeds: {}..{}", seeds.start, seeds.end);
@@ -224,7 +231,7 @@ impl Report {
             command.args(["--nodes", &nodes.to_string()]);
         }
         command.args(["--windows", &args.windows.to_string()]);
-        command.args(args.mirror.then_some("--mirror"));
+        command.args(args.mirror.then_some("--mirror")).args(args.queues.then_some("--queues"));
         let output = command.stderr(Stdio::null()).output()?;
         Ok(serde_json::from_slice(&output.stdout).unwrap_or_else(|_| Self {
             seed,

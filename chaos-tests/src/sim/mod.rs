@@ -63,7 +63,9 @@ mod cluster;
 mod faults;
 mod interruption;
 mod load;
+mod application;
 mod mirror;
+mod queues;
 mod network;
 mod operator;
 mod os;
@@ -129,11 +131,13 @@ pub struct Options {
     pub scenario: Option<&'static Scenario>,
     /// Two clusters with that many nodes each, of which the second mirrors the first.
     pub mirror: bool,
+    /// Work queues in combination with other features, on five nodes by default.
+    pub queues: bool,
 }
 
 impl Default for Options {
     fn default() -> Self {
-        Self { nodes: None, windows: 6, scenario: None, mirror: false }
+        Self { nodes: None, windows: 6, scenario: None, mirror: false, queues: false }
     }
 }
 
@@ -232,9 +236,10 @@ pub fn run(seed: u64, options: Options, lines: Option<Lines>) -> anyhow::Result<
         os::simulate(seed);
         trace::begin(lines);
         let _logs = trace::logs();
-        let run = match options.mirror {
-            true => mirror::simulate(seed, options, dir),
-            false => simulate(seed, options, dir),
+        let run = match options {
+            Options { mirror: true, .. } => mirror::simulate(seed, options, dir),
+            Options { queues: true, .. } => queues::simulate(seed, options, dir),
+            _ => simulate(seed, options, dir),
         };
         // The receiver may have given up.
         let _ = done.send(run.map(|run| Run { fingerprint: trace::end(), ..run }));

@@ -7,6 +7,7 @@ pub(crate) type Table = &'static [(&'static str, &'static [&'static str])];
 pub(crate) const PURE: &[&str] = &[
     "crates/access/src",
     "crates/coordinator/src/group/classic",
+    "crates/filter/src",
     "crates/kafka/src",
     "crates/mirror/src/core",
     "metadata/src/records",
@@ -78,12 +79,13 @@ pub(crate) const DEPENDENCIES: Table = &[
     ("crates/profiles", &["input"]),
     ("crates/schemas", &["input", "tls"]),
     ("crates/commitlog", &["proto"]),
+    ("crates/filter", &["commitlog", "proto"]),
     ("metadata", &["access", "commitlog", "host", "input", "proto"]),
     ("replication", &["commitlog", "grpc", "host", "metadata", "proto", "trace"]),
     // It uses `kafka` for the subscriptions and assignments of classic members in mixed groups.
     (
         "crates/coordinator",
-        &["access", "commitlog", "host", "kafka", "metadata", "proto", "replication"],
+        &["access", "commitlog", "filter", "host", "kafka", "metadata", "proto", "replication"],
     ),
     (
         "crates/mirror",
@@ -105,6 +107,7 @@ pub(crate) const DEPENDENCIES: Table = &[
             "access",
             "commitlog",
             "coordinator",
+            "filter",
             "host",
             "metadata",
             "mirror",
@@ -118,6 +121,7 @@ pub(crate) const DEPENDENCIES: Table = &[
     // for data types and formats.
     ("crates/grpc-api", &["broker", "grpc", "host", "kafka", "proto"]),
     ("crates/kafka-api", &["access", "broker", "commitlog", "kafka", "proto"]),
+    ("crates/http-api", &["broker", "host", "proto", "tls"]),
     ("crates/console", &["access", "broker", "grpc-api", "proto", "schemas"]),
     (
         "node",
@@ -129,6 +133,7 @@ pub(crate) const DEPENDENCIES: Table = &[
             "coordinator",
             "grpc-api",
             "host",
+            "http-api",
             "input",
             "kafka-api",
             "metadata",
@@ -145,7 +150,7 @@ pub(crate) const DEPENDENCIES: Table = &[
     ),
     (
         "crates/cli",
-        &["access", "client", "host", "input", "node", "profiles", "proto", "schemas", "tls"],
+        &["access", "client", "filter", "host", "http-api", "input", "node", "profiles", "proto", "schemas", "tls"],
     ),
     (
         "chaos-tests",

@@ -219,7 +219,11 @@ async fn a_worker_keeps_its_job_when_its_node_is_restarted() -> anyhow::Result<(
     let other = client.admin().describe_share_group(JOBS).await?.coordinator_id % 3 + 1;
     let mut service = ShareGroupServiceClient::new(cluster.node(other).channel()?);
     let (requests, outgoing) = mpsc::unbounded_channel();
-    let start = Some(v1::WorkStart { group: JOBS.to_owned(), topics: vec![JOBS.to_owned()] });
+    let start = Some(v1::WorkStart {
+        group: JOBS.to_owned(),
+        topics: vec![JOBS.to_owned()],
+        ..Default::default()
+    });
     requests.send(v1::WorkRequest { start, add_credit: 1, ..Default::default() })?;
     let mut answers = service.work(UnboundedReceiverStream::new(outgoing)).await?.into_inner();
     while answers.message().await?.context("the stream goes on")?.jobs.is_empty() {}

@@ -1,7 +1,11 @@
 //! Work queues of real processes: each job is done once it was accepted, and not before, whichever
 //! nodes and workers are killed.
 
+mod commands;
 mod delayed;
+mod failures;
+mod http;
+mod routing;
 mod limits;
 mod quotas;
 pub(crate) mod redrive;
@@ -194,7 +198,8 @@ async fn the_next_job_comes_with_what_became_of_the_last() -> anyhow::Result<()>
     for group in (0..100).map(|number| format!("group-{number}")) {
         let mut service = ShareGroupServiceClient::connect(format!("http://{node}")).await?;
         let (requests, outgoing) = mpsc::unbounded_channel();
-        let start = Some(v1::WorkStart { group, topics: vec!["jobs".to_owned()] });
+        let start =
+            Some(v1::WorkStart { group, topics: vec!["jobs".to_owned()], ..Default::default() });
         requests.send(v1::WorkRequest { start, add_credit: 1, ..Default::default() })?;
         let answers = service.work(UnboundedReceiverStream::new(outgoing)).await?;
         let mut answers = answers.into_inner();

@@ -37,6 +37,13 @@ fn a_mirror_copies_everything_through_faults_on_both_sides() {
 }
 
 #[test]
+fn queues_lose_and_repeat_nothing_on_five_nodes() {
+    let (good, said) = sim(&["--queues", "--seeds", "1..3", "--windows", "2", "--jobs", "2"]);
+    println!("{said}");
+    assert!(good && said.contains("2 good, 0 bad"), "there are bad seeds");
+}
+
+#[test]
 fn a_run_leaves_a_page_and_the_same_as_json() {
     let dir = tempfile::tempdir().expect("a temporary directory");
     let report = |name: &str| {

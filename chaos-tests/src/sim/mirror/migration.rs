@@ -3,33 +3,24 @@
 use super::checks::{self, Comparison, Ends};
 use super::plan::{Ending, Plan};
 use super::workload::{self, COMPACTED, PARTITIONS, PLAIN, Workload};
-use crate::sim::cluster::{GRPC_PORT, name};
-use crate::sim::load::created;
+use crate::sim::application::{POLL_INTERVAL, client_of, prepare, retry};
+use crate::sim::cluster::name;
 use crate::sim::network::KAFKA_PORT;
-use crate::sim::shared::{HEALED_WITHIN, Shared, connect};
+use crate::sim::shared::Shared;
 use crate::sim::trace;
 use anyhow::{Context as _, ensure};
 use futures::FutureExt as _;
 use ottla_client::IsolationLevel::{ReadCommitted, ReadUncommitted};
-use ottla_client::{Client, ClientError, ConfigChange, HostPort, v1};
-use ottla_proto::{GROUPS_TOPIC, TRANSACTIONS_TOPIC};
+use ottla_client::{Client, ClientError, v1};
 use std::ops::RangeInclusive;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
 
 const MIRROR: &str = "east";
-const POLL_INTERVAL: Duration = Duration::from_millis(300);
 
 /// How long the applications write after a reversal.
 const REVERSED_FOR: Duration = Duration::from_millis(1_500);
-
-const CLEANER_OPTIONS: [(&str, &str); 3] = [
-    ("log_cleaner_backoff_ms", "300"),
-    ("log_cleaner_key_map_bytes", "1048576"),
-    // The throttle blocks its thread, on which simulated time would never advance.
-    ("log_cleaner_bytes_per_second", "1000000000000000"),
-];
 
 struct Migration<'a> {
     shared: &'a Shared,
@@ -197,37 +188,8 @@ impl Migration<'_> {
     }
 }
 
-async fn client_of(nodes: RangeInclusive<u64>) -> Result<Client, ClientError> {
-    let bootstrap: Vec<_> = nodes.map(|node| HostPort::new(name(node), GRPC_PORT)).collect();
-    connect(&bootstrap).await
-}
-
 fn kafka_ports(nodes: RangeInclusive<u64>) -> v1::MirrorSource {
     let bootstrap_servers = nodes.map(|node| format!("{}:{KAFKA_PORT}", name(node))).collect();
     v1::MirrorSource { bootstrap_servers, ..Default::default() }
 }
 
-/// Gives a cluster small internal topics and frequent compaction.
-async fn prepare(nodes: RangeInclusive<u64>) -> anyhow::Result<Client> {
-    let client = client_of(nodes).await?;
-    for topic in [GROUPS_TOPIC, TRANSACTIONS_TOPIC] {
-        created(&client, topic, 1).await?;
-    }
-    let set = CLEANER_OPTIONS.map(|(option, value)| (option.to_owned(), value.to_owned())).into();
-    client.admin().alter_config(ConfigChange { set, ..ConfigChange::default() }).await?;
-    Ok(client)
-}
-
-async fn retry<T>(
-    what: &'static str,
-    mut attempt: impl AsyncFnMut() -> anyhow::Result<T>,
-) -> anyhow::Result<T> {
-    let deadline = Instant::now() + HEALED_WITHIN;
-    loop {
-        match Box::pin(attempt()).await {
-            Err(error) if Instant::now() < deadline => trace::told(&format!("{what}: {error:#}")),
-            result => return result.context(what),
-        }
-        sleep(POLL_INTERVAL).await;
-    }
-}

@@ -7,18 +7,9 @@ mod plan;
 mod workload;
 
 use super::cluster::Cluster;
-use super::faults::Stage;
-use super::load::Handle;
-use super::network::{Links, Resolver};
-use super::shared::Shared;
-use super::view::View;
-use super::{Options, Run, complete, operator};
-use crate::history;
-use parking_lot::Mutex;
+use super::network::Links;
+use super::{Options, Run, application};
 use plan::Plan;
-use std::cell::Cell;
-use std::rc::Rc;
-use std::sync::Arc;
 use tempfile::TempDir;
 
 pub(super) fn simulate(seed: u64, options: Options, dir: TempDir) -> anyhow::Result<Run> {
@@ -28,20 +19,7 @@ pub(super) fn simulate(seed: u64, options: Options, dir: TempDir) -> anyhow::Res
     for node in plan.target() {
         cluster.add(node)?;
     }
-    let name = format!("mirror simulation of seed {seed}");
-    let shared = Arc::new(Shared::new(history::Run { name, ..history::Run::default() }));
-    let (handle, windows, ending) =
-        (Handle(Arc::clone(&shared)), plan.windows.clone(), plan.ending);
-    let compared = Rc::new(Cell::new(0));
-    let count = Rc::clone(&compared);
-    cluster.client(async move {
-        let result = Box::pin(migration::run(&shared, &plan)).await;
-        count.set(result.map_err(|error| format!("{error:#}"))?);
-        Ok(())
-    });
-    // The faults name their nodes, so they need neither roles nor an operator.
-    let (view, (desk, _)) = (Mutex::new(View::default()), operator::desk());
-    let stage = Stage { view: &view, handle: &handle, desk: &desk };
-    let run = complete(seed, cluster, &stage, windows, Resolver::Quick)?;
-    Ok(Run { summary: format!("{ending:?}, {} records compared", compared.get()), ..run })
+    application::simulate(seed, cluster, plan.windows.clone(), async move |shared| {
+        Ok(format!("{:?}, {} records compared", plan.ending, migration::run(shared, &plan).await?))
+    })
 }

@@ -1,7 +1,8 @@
 //! Draws the faults and the ending of a run with two clusters. Pure.
 
 use crate::sim::cluster::SECOND_CLUSTER;
-use crate::sim::plan::{Fault, Target, WINDOW_MS, Window};
+use crate::sim::application::window;
+use crate::sim::plan::{Fault, Window};
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 use std::ops::RangeInclusive;
@@ -39,11 +40,7 @@ impl Plan {
             1 => Ending::ForcedPromotion,
             _ => Ending::Reversal,
         };
-        let window = |_| {
-            let lasts = Duration::from_millis(rng.random_range(WINDOW_MS.0..=WINDOW_MS.1));
-            Window { fault: fault(&mut rng, nodes), lasts }
-        };
-        let mut windows: Vec<_> = (0..windows).map(window).collect();
+        let mut windows: Vec<_> = (0..windows).map(|_| window(&mut rng, nodes, 2)).collect();
         if ending == Ending::ForcedPromotion {
             windows.push(Window { fault: between_clusters(nodes), lasts: 2 * DISASTER });
         }
@@ -63,25 +60,4 @@ impl Plan {
 
 fn between_clusters(nodes: u64) -> Fault {
     Fault::Split { side: (1 << nodes) - 1 }
-}
-
-fn fault(rng: &mut StdRng, nodes: u64) -> Fault {
-    // Nodes of both clusters, by their position.
-    let id = |index: u64| index / nodes * SECOND_CLUSTER + index % nodes + 1;
-    let index = rng.random_range(0..2 * nodes);
-    let (one, other) = (id(index), id((index + rng.random_range(1..2 * nodes)) % (2 * nodes)));
-    let (who, seed) = (Target::Node(one), rng.random());
-    match rng.random_range(0..16) {
-        0..3 => Fault::Kill { who },
-        3..6 => Fault::PowerLoss { who, seed },
-        6 => Fault::PowerLossOfAll { seed, apart_ms: 0 },
-        7..9 => Fault::Pause { who },
-        9 => Fault::Stop { who },
-        10 => Fault::Isolate { who },
-        11 => Fault::Cut { one, other },
-        // Clients still reach the node, which may believe that it leads.
-        12 => Fault::Split { side: 1 << (one - 1) },
-        13 => Fault::Resets { who, every_ms: rng.random_range(50..=1_000) },
-        _ => between_clusters(nodes),
-    }
 }

@@ -22,7 +22,11 @@ pub(crate) struct WorkStream {
 impl WorkStream {
     pub(crate) async fn open(channel: Channel, name: &str) -> anyhow::Result<Self> {
         let (requests, outgoing) = mpsc::unbounded_channel();
-        let start = Some(v1::WorkStart { group: name.to_owned(), topics: vec![name.to_owned()] });
+        let start = Some(v1::WorkStart {
+            group: name.to_owned(),
+            topics: vec![name.to_owned()],
+            ..Default::default()
+        });
         requests.send(v1::WorkRequest { start, ..Default::default() })?;
         let mut service = ShareGroupServiceClient::new(channel);
         let responses = service.work(UnboundedReceiverStream::new(outgoing)).await?.into_inner();
@@ -41,21 +45,19 @@ impl WorkStream {
         Ok(self.next().await?.jobs)
     }
 
+    /// Does not wait for the result.
+    pub(crate) fn accept(&self, job: &v1::SharedJob) -> anyhow::Result<()> {
+        let settlements = vec![job.settlement(v1::Verdict::Accept)];
+        Ok(self.requests.send(v1::WorkRequest { settlements, ..Default::default() })?)
+    }
+
     /// Returns why the settlement failed, if it did.
     pub(crate) async fn settle(
         &mut self,
         job: &v1::SharedJob,
         verdict: v1::Verdict,
     ) -> anyhow::Result<Option<v1::ErrorReason>> {
-        let settlement = v1::Settlement {
-            topic: job.topic.clone(),
-            partition: job.partition,
-            offset: job.record.as_ref().context("a record")?.offset,
-            deliveries: job.deliveries,
-            lease_id: job.lease_id,
-            verdict: verdict.into(),
-            ..Default::default()
-        };
+        let settlement = job.settlement(verdict);
         self.requests
             .send(v1::WorkRequest { settlements: vec![settlement], ..Default::default() })?;
         let response = self.next().await?;

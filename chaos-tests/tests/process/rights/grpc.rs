@@ -237,6 +237,26 @@ fn table() -> Vec<(&'static str, Bytes, Needs)> {
             group(O::Alter),
         ),
         (
+            "ottla.v1.ShareGroupService/BindShareGroup",
+            body(v1::BindShareGroupRequest { group: name(), topic: name(), ..Default::default() }),
+            Needs::GroupAnd(O::Alter, (O::Read, K::Topic)),
+        ),
+        (
+            "ottla.v1.ShareGroupService/AlterPush",
+            body(v1::AlterPushRequest { group: name(), ..Default::default() }),
+            Needs::GroupAnd(O::Alter, (O::Read, K::Group)),
+        ),
+        (
+            "ottla.v1.ShareGroupService/ListJobs",
+            body(v1::ListJobsRequest { group: name(), topic: name(), ..Default::default() }),
+            Needs::GroupAnd(O::Describe, (O::Read, K::Topic)),
+        ),
+        (
+            "ottla.v1.ShareGroupService/RestoreShareGroup",
+            body(v1::RestoreShareGroupRequest { group: name(), ..Default::default() }),
+            group(O::Alter),
+        ),
+        (
             "ottla.v1.ShareGroupService/CancelJobs",
             body(v1::CancelJobsRequest { group: name(), ..Default::default() }),
             group(O::Read),

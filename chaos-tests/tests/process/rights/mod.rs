@@ -38,6 +38,8 @@ enum Needs {
     ToBeNode,
     /// An ACL for this on the resource [`NAME`], or on the cluster.
     Right(Operation, ResourceKind),
+    /// An ACL on the group [`NAME`], and a second one.
+    GroupAnd(Operation, (Operation, ResourceKind)),
 }
 
 /// Who calls.
@@ -61,7 +63,7 @@ impl Caller {
         match needs {
             Needs::Nothing => true,
             Needs::ToBeNode => self == Self::Node,
-            Needs::Right(..) => matches!(self, Self::Alice | Self::Node),
+            Needs::Right(..) | Needs::GroupAnd(..) => matches!(self, Self::Alice | Self::Node),
         }
     }
 }
@@ -173,7 +175,14 @@ impl Guarded {
 
     /// Prepares what a caller needs for a call, or takes it away.
     async fn prepare(&self, caller: Caller, needs: Needs) -> anyhow::Result<()> {
-        let Needs::Right(operation, kind) = needs else { return Ok(()) };
+        let (operation, kind) = match needs {
+            Needs::Nothing | Needs::ToBeNode => return Ok(()),
+            Needs::Right(operation, kind) => (operation, kind),
+            Needs::GroupAnd(on_group, other) => {
+                Box::pin(self.prepare(caller, Needs::Right(on_group, ResourceKind::Group))).await?;
+                other
+            }
+        };
         let name = if kind == ResourceKind::Cluster { CLUSTER_NAME } else { NAME };
         let acl = acl("alice", operation, kind, name);
         let changed = match caller {

@@ -1,0 +1,48 @@
+//! Work queues through faults, in random combinations with filters, transactions, compaction,
+//! retention, added partitions, topic re-creation, redrives and a tiny size limit.
+
+mod ledger;
+mod workload;
+
+use super::application;
+use super::cluster::Cluster;
+use super::network::Links;
+use super::{Options, Run};
+use rand::rngs::StdRng;
+use rand::{RngExt as _, SeedableRng as _};
+use tempfile::TempDir;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Cleanup {
+    Never,
+    Compaction,
+    Retention,
+}
+
+#[derive(Clone, Copy, Debug)]
+struct Plan {
+    nodes: u64,
+    cleanup: Cleanup,
+    is_ordered: bool,
+    is_compressed: bool,
+    /// Workers start only after the last fault, so the jobs must survive as a backlog.
+    has_backlog: bool,
+    max_message_bytes: usize,
+}
+
+pub(super) fn simulate(seed: u64, options: Options, dir: TempDir) -> anyhow::Result<Run> {
+    let mut rng = StdRng::seed_from_u64(seed);
+    let plan = Plan {
+        nodes: options.nodes.unwrap_or(5),
+        cleanup: [Cleanup::Never, Cleanup::Compaction, Cleanup::Retention][(seed % 3) as usize],
+        is_ordered: rng.random(),
+        is_compressed: rng.random(),
+        has_backlog: rng.random_ratio(1, 4),
+        max_message_bytes: rng.random_range(600..4_000),
+    };
+    let windows = (0..options.windows).map(|_| application::window(&mut rng, plan.nodes, 1)).collect();
+    let cluster = Cluster::new(seed, plan.nodes, super::plan::lag_ms(seed), Links::PLAIN, dir)?;
+    application::simulate(seed, cluster, windows, async move |shared| {
+        Ok(format!("{plan:?}, {}", workload::run(shared, plan, rng).await?))
+    })
+}
