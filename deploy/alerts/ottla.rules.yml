@@ -117,6 +117,14 @@ groups:
           summary: "queue {{ $labels.group }}: jobs became dead letters in the last 15 minutes"
           runbook: docs/runbooks.md#ottlajobsfail
 
+      - alert: OttlaQueueBlocked
+        expr: max by (group) (ottla_share_group_failing) + max by (group) (ottla_share_group_full) > 0
+        for: 10m
+        labels: {severity: warn}
+        annotations:
+          summary: "queue {{ $labels.group }} is full, or cannot push jobs or write dead letters"
+          runbook: docs/runbooks.md#ottlaqueueblocked
+
       - alert: OttlaTransactionHangs
         expr: max by (instance) (ottla_transaction_oldest_open_seconds) > 300
         for: 1m

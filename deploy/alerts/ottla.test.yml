@@ -188,6 +188,22 @@ tests:
               runbook: docs/runbooks.md#ottlajobsfail
       - {eval_time: 40m, alertname: OttlaJobsFail, exp_alerts: []}
 
+  - name: a queue that stays full or failing warns
+    interval: 1m
+    input_series:
+      - {series: 'ottla_share_group_failing{instance="a",group="hooks"}', values: '1x15 0x15'}
+      - {series: 'ottla_share_group_full{instance="a",group="hooks"}', values: '0x31'}
+    alert_rule_test:
+      - {eval_time: 5m, alertname: OttlaQueueBlocked, exp_alerts: []}
+      - eval_time: 12m
+        alertname: OttlaQueueBlocked
+        exp_alerts:
+          - exp_labels: {severity: warn, group: hooks}
+            exp_annotations:
+              summary: "queue hooks is full, or cannot push jobs or write dead letters"
+              runbook: docs/runbooks.md#ottlaqueueblocked
+      - {eval_time: 20m, alertname: OttlaQueueBlocked, exp_alerts: []}
+
   - name: a transaction that stays open warns
     interval: 1m
     input_series:
