@@ -94,8 +94,8 @@ class Fixture:
         )
 
 
-def take(worker: Worker) -> shares.SharedJob:
-    job = worker.take(PATIENCE)
+def take(worker: Worker, timeout: float = PATIENCE) -> shares.SharedJob:
+    job = worker.take(timeout)
     assert job is not None, "no job arrived"
     return job
 
@@ -205,9 +205,10 @@ def a_worker_leaves_a_frozen_node(test: Fixture) -> None:
         test.cleanup.callback(os.kill, pid, signal.SIGCONT)
         assert worker.accept(accepted), "the settlement was not resent"
         assert worker.address != address
-    # Closing releases the other job only if the new stream has taken over its lease.
+    # Closing releases the other job only if the new stream has taken over its lease. Otherwise
+    # the job stays leased until the coordinator drops the old member, after 60 s.
     successor = test.worker("frozen")
-    job = take(successor)
+    job = take(successor, timeout=40)
     assert (job.record.value, job.deliveries) == (held.record.value, 2), job
     assert successor.accept(job)
 
