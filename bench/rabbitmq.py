@@ -90,6 +90,8 @@ def environment(index, ports, folder):
     return place | {
         # Where Erlang keeps what lets nodes talk to each other.
         "HOME": str(home),
+        # By default, Erlang distribution listens on all interfaces.
+        "ERL_AFLAGS": "-kernel inet_dist_use_interface {127,0,0,1}",
         "ERL_EPMD_PORT": str(ports[6]),
         "RABBITMQ_NODENAME": f"bench{index}@localhost",
         "RABBITMQ_NODE_IP_ADDRESS": "127.0.0.1",
