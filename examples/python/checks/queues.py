@@ -100,6 +100,15 @@ def take(worker: Worker, timeout: float = PATIENCE) -> shares.SharedJob:
     return job
 
 
+def is_frozen(pid: int) -> bool:
+    try:
+        threads = [path.read_text() for path in Path(f"/proc/{pid}/task").glob("*/status")]
+    except (FileNotFoundError, ProcessLookupError):
+        # A thread has just exited.
+        return False
+    return bool(threads) and all("State:\tT" in status for status in threads)
+
+
 def each_job_goes_to_one_worker(test: Fixture) -> None:
     test.topic("mails")
     test.produce("mails", *(b"%d" % number for number in range(20)))
@@ -203,6 +212,8 @@ def a_worker_leaves_a_frozen_node(test: Fixture) -> None:
         pid = test.dev.pids[test.dev.node_at[address]]
         os.kill(pid, signal.SIGSTOP)
         test.cleanup.callback(os.kill, pid, signal.SIGCONT)
+        # Threads run on briefly after the signal, and could apply a settlement without responding.
+        until("the node is frozen", lambda: is_frozen(pid))
         assert worker.accept(accepted), "the settlement was not resent"
         assert worker.address != address
     # Closing releases the other job only if the new stream has taken over its lease. Otherwise
