@@ -130,8 +130,8 @@ class Node:
             # Pings detect a frozen or unreachable node. By default gRPC waits a minute for the
             # reply to a ping, and stops pinging on a stream that sends no data.
             ("grpc.keepalive_time_ms", keepalive_ms),
-            ("grpc.keepalive_timeout_ms", 2_000),
-            ("grpc.http2.ping_timeout_ms", 2_000),
+            ("grpc.keepalive_timeout_ms", min(2_000, 2 * keepalive_ms)),
+            ("grpc.http2.ping_timeout_ms", min(2_000, 2 * keepalive_ms)),
             ("grpc.http2.max_pings_without_data", 0),
             # A node that comes back is connected to soon, not after gRPC's usual minutes.
             ("grpc.max_reconnect_backoff_ms", 1_000),

@@ -47,8 +47,8 @@ log = logging.getLogger("ottla.worker")
 # How long the first connection and each settlement are retried. It outlasts a failover.
 RETRY_SECONDS = 60.0
 
-# The ping interval. The worker leaves a frozen node after this plus the ping timeout.
-KEEPALIVE_MS = 1_000
+# The ping interval. The worker leaves a frozen node within three intervals.
+KEEPALIVE_MS = 500
 
 RENEWALS_PER_LEASE = 3
 

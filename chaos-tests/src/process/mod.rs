@@ -227,6 +227,11 @@ impl Cluster {
         ottla(&self.bootstrap(), &[&["cluster"], args].concat())
     }
 
+    /// Runs an `ottla` command against every node, and returns its JSON.
+    pub fn ottla(&self, args: &[&str]) -> anyhow::Result<serde_json::Value> {
+        ottla(&self.bootstrap(), args)
+    }
+
     /// The node with this id.
     pub fn node(&mut self, id: u64) -> &mut Node {
         &mut self.nodes[id as usize - 1]

@@ -1,12 +1,12 @@
 //! What the simulations of single features share: faults that need no roles, and cluster setup.
 
 use super::cluster::{GRPC_PORT, SECOND_CLUSTER, name};
-use super::load::created;
-use super::plan::{Fault, Target, WINDOW_MS, Window};
-use super::shared::{HEALED_WITHIN, Shared, connect};
 use super::faults::Stage;
 use super::load::Handle;
+use super::load::created;
 use super::network::Resolver;
+use super::plan::{Fault, Target, WINDOW_MS, Window};
+use super::shared::{HEALED_WITHIN, Shared, connect};
 use super::view::View;
 use super::{Run, complete, operator, trace};
 use crate::history;

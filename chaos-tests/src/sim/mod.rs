@@ -58,18 +58,18 @@
 //! just before another one learns of a decision. So a fault may also be a story of several
 //! steps (`story`), or be timed by a transaction (`interruption`).
 
+mod application;
 mod churn;
 mod cluster;
 mod faults;
 mod interruption;
 mod load;
-mod application;
 mod mirror;
-mod queues;
 mod network;
 mod operator;
 mod os;
 mod plan;
+mod queues;
 mod reader;
 mod scenarios;
 mod scene;

@@ -150,7 +150,10 @@ pub(crate) const DEPENDENCIES: Table = &[
     ),
     (
         "crates/cli",
-        &["access", "client", "filter", "host", "http-api", "input", "node", "profiles", "proto", "schemas", "tls"],
+        &[
+            "access", "client", "filter", "host", "http-api", "input", "node", "profiles", "proto",
+            "schemas", "tls",
+        ],
     ),
     (
         "chaos-tests",

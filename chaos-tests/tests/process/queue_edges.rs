@@ -24,6 +24,11 @@ pub(crate) async fn one_node() -> anyhow::Result<(Cluster, Client)> {
     Ok((cluster, client))
 }
 
+/// A node compresses a dead letter or a redriven job that would not fit otherwise.
+pub(crate) fn incompressible(bytes: usize) -> Vec<u8> {
+    rand::random_iter().take(bytes).collect()
+}
+
 pub(crate) async fn send(client: &Client, job: ProducerRecord) -> anyhow::Result<()> {
     client.producer().send_and_wait(JOBS, job).await?;
     Ok(())
@@ -118,7 +123,7 @@ async fn redrive_writes_only_to_the_topics_of_its_queue() -> anyhow::Result<()> 
 #[tokio::test]
 async fn the_largest_job_has_a_dead_letter() -> anyhow::Result<()> {
     let (cluster, client) = one_node().await?;
-    let largest = || ProducerRecord::value(vec![b'x'; 1024 * 1024 - 200]);
+    let largest = || ProducerRecord::value(incompressible(1024 * 1024 - 200));
     let mut jobs = client.work_queue(JOBS).open();
     send(&client, largest()).await?;
     next(&mut jobs).await?.reject("it is large").await?;

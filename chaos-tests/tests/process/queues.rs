@@ -5,10 +5,10 @@ mod commands;
 mod delayed;
 mod failures;
 mod http;
-mod routing;
 mod limits;
 mod quotas;
 pub(crate) mod redrive;
+mod routing;
 mod topics;
 pub(crate) mod workers;
 

@@ -192,4 +192,3 @@ fn kafka_ports(nodes: RangeInclusive<u64>) -> v1::MirrorSource {
     let bootstrap_servers = nodes.map(|node| format!("{}:{KAFKA_PORT}", name(node))).collect();
     v1::MirrorSource { bootstrap_servers, ..Default::default() }
 }
-

@@ -1,7 +1,7 @@
 //! Draws the faults and the ending of a run with two clusters. Pure.
 
-use crate::sim::cluster::SECOND_CLUSTER;
 use crate::sim::application::window;
+use crate::sim::cluster::SECOND_CLUSTER;
 use crate::sim::plan::{Fault, Window};
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};

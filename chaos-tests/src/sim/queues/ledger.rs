@@ -34,7 +34,8 @@ pub(super) enum Kind {
 impl Kind {
     pub(super) fn of(number: u64) -> Self {
         use Kind::{Aborted, Committed, Delayed, Malformed, Plain, Postponed, Rejected};
-        [Plain, Rejected, Delayed, Committed, Rejected, Postponed, Aborted, Malformed, Rejected][(number % 9) as usize]
+        [Plain, Rejected, Delayed, Committed, Rejected, Postponed, Aborted, Malformed, Rejected]
+            [(number % 9) as usize]
     }
 }
 
@@ -66,15 +67,32 @@ impl Ledger {
     }
 
     /// Returns whether this is the first delivery.
-    pub(super) fn deliver(&mut self, job: JobId, is_copy: bool, position: Position, deliveries: u32) -> anyhow::Result<bool> {
+    pub(super) fn deliver(
+        &mut self,
+        job: JobId,
+        is_copy: bool,
+        position: Position,
+        deliveries: u32,
+    ) -> anyhow::Result<bool> {
         let kind = Kind::of(job.1);
         ensure!(is_routed(job), "{job:?} matches no binding");
-        ensure!(!matches!(kind, Kind::Malformed | Kind::Aborted), "{job:?} is {kind:?}, but was delivered");
+        ensure!(
+            !matches!(kind, Kind::Malformed | Kind::Aborted),
+            "{job:?} is {kind:?}, but was delivered"
+        );
         ensure!(!is_copy || kind == Kind::Rejected, "{job:?} was redriven, but never rejected");
         let is_first = !self.delivered.contains_key(&(job, is_copy));
-        let known = self.delivered.entry((job, is_copy)).or_insert(Delivered { position, settled: None });
-        ensure!(known.position == position, "{job:?} is at {:?} and at {position:?}; redriven: {is_copy}", known.position);
-        ensure!(known.settled.is_none_or(|last| deliveries <= last), "{job:?} came back after it was settled");
+        let known =
+            self.delivered.entry((job, is_copy)).or_insert(Delivered { position, settled: None });
+        ensure!(
+            known.position == position,
+            "{job:?} is at {:?} and at {position:?}; redriven: {is_copy}",
+            known.position
+        );
+        ensure!(
+            known.settled.is_none_or(|last| deliveries <= last),
+            "{job:?} came back after it was settled"
+        );
         Ok(is_first)
     }
 
@@ -97,7 +115,10 @@ impl Ledger {
                 Kind::Malformed => found.starts_with("invalid header"),
                 _ => false,
             };
-            ensure!(is_right && is_routed(*job), "{job:?} is a dead letter with the cause {found:?}");
+            ensure!(
+                is_right && is_routed(*job),
+                "{job:?} is a dead letter with the cause {found:?}"
+            );
         }
         for job in self.expected() {
             let has_ended = match Kind::of(job.1) {

@@ -40,7 +40,8 @@ pub(super) fn simulate(seed: u64, options: Options, dir: TempDir) -> anyhow::Res
         has_backlog: rng.random_ratio(1, 4),
         max_message_bytes: rng.random_range(600..4_000),
     };
-    let windows = (0..options.windows).map(|_| application::window(&mut rng, plan.nodes, 1)).collect();
+    let windows =
+        (0..options.windows).map(|_| application::window(&mut rng, plan.nodes, 1)).collect();
     let cluster = Cluster::new(seed, plan.nodes, super::plan::lag_ms(seed), Links::PLAIN, dir)?;
     application::simulate(seed, cluster, windows, async move |shared| {
         Ok(format!("{plan:?}, {}", workload::run(shared, plan, rng).await?))

@@ -12,7 +12,10 @@ use futures::FutureExt as _;
 use futures::future::try_join_all;
 use ottla_client::processing::{Failure, redrive, replayed_for};
 use ottla_client::v1::{self, ErrorReason};
-use ottla_client::{Client, Compression, Job, Producer, ProducerOptions, ProducerRecord, Record, StartPosition, TopicChange, TransactionError};
+use ottla_client::{
+    Client, Compression, Job, Producer, ProducerOptions, ProducerRecord, Record, StartPosition,
+    TopicChange, TransactionError,
+};
 use ottla_proto::SHARES_TOPIC;
 use ottla_proto::headers::DELIVER_AT;
 use rand::RngExt as _;
@@ -58,7 +61,10 @@ pub(super) async fn run(shared: &Shared, plan: Plan, rng: StdRng) -> anyhow::Res
     let operator = async {
         tokio::try_join!(run.produce().boxed_local(), run.change_topics().boxed_local())?;
         // Letters that no longer fit were skipped, and return now.
-        retry("raising the limit", async || run.configure(&[("max.message.bytes", "100000")]).await).await?;
+        retry("raising the limit", async || {
+            run.configure(&[("max.message.bytes", "100000")]).await
+        })
+        .await?;
         retry("finishing the jobs", async || run.check().boxed_local().await).await
     };
     tokio::select! {
@@ -88,8 +94,12 @@ impl Workload<'_> {
     }
 
     async fn configure(&self, options: &[(&str, &str)]) -> anyhow::Result<()> {
-        let set = options.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned())).collect();
-        self.client.admin().alter_topic(JOBS, TopicChange { set, ..TopicChange::default() }).await?;
+        let set =
+            options.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned())).collect();
+        self.client
+            .admin()
+            .alter_topic(JOBS, TopicChange { set, ..TopicChange::default() })
+            .await?;
         Ok(())
     }
 
@@ -112,14 +122,30 @@ impl Workload<'_> {
         }
         admin.subscribe_share_group(ALL, [JOBS, RECREATED]).await?;
         for topic in [JOBS, RECREATED] {
-            let add = vec![v1::RecordFilter { headers: r#"{"parity": ["0"]}"#.to_owned(), ..Default::default() }];
+            let add = vec![v1::RecordFilter {
+                headers: r#"{"parity": ["0"]}"#.to_owned(),
+                ..Default::default()
+            }];
             let (group, topic) = (EVEN.to_owned(), topic.to_owned());
-            admin.bind_share_group(v1::BindShareGroupRequest { group, topic, add, ..Default::default() }).await?;
+            admin
+                .bind_share_group(v1::BindShareGroupRequest {
+                    group,
+                    topic,
+                    add,
+                    ..Default::default()
+                })
+                .await?;
         }
-        self.configure(&[("max.message.bytes", &self.plan.max_message_bytes.to_string()), ("segment.ms", "500")]).await?;
+        self.configure(&[
+            ("max.message.bytes", &self.plan.max_message_bytes.to_string()),
+            ("segment.ms", "500"),
+        ])
+        .await?;
         let cleanup: &[_] = match self.plan.cleanup {
             Cleanup::Never => return Ok(()),
-            Cleanup::Compaction => &[("cleanup.policy", "compact"), ("min.cleanable.dirty.ratio", "0.1")],
+            Cleanup::Compaction => {
+                &[("cleanup.policy", "compact"), ("min.cleanable.dirty.ratio", "0.1")]
+            }
             Cleanup::Retention => &[("retention.ms", "1")],
         };
         sleep(HOLD_DELAY).await;
@@ -132,7 +158,9 @@ impl Workload<'_> {
         let record = ProducerRecord::keyed((number % KEYS).to_string(), format!("{number:width$}"))
             .with_header("parity", (number % 2).to_string());
         match Kind::of(number) {
-            Kind::Delayed => record.deliver_after(Duration::from_millis(rng.random_range(0..3_000))),
+            Kind::Delayed => {
+                record.deliver_after(Duration::from_millis(rng.random_range(0..3_000)))
+            }
             Kind::Malformed => record.with_header(DELIVER_AT, "soon"),
             _ => record,
         }
@@ -144,11 +172,13 @@ impl Workload<'_> {
     }
 
     async fn produce(&self) -> anyhow::Result<()> {
-        let compression = if self.plan.is_compressed { Compression::Zstd } else { Compression::None };
+        let compression =
+            if self.plan.is_compressed { Compression::Zstd } else { Compression::None };
         let options = ProducerOptions { compression, ..Default::default() };
         let plain = Producer::new(&self.client, options.clone());
         let transactional_id = Some("writer".to_owned());
-        let transactional = Producer::new(&self.client, ProducerOptions { transactional_id, ..options });
+        let transactional =
+            Producer::new(&self.client, ProducerOptions { transactional_id, ..options });
         for number in (0..).take_while(|number| *number < 20 || !self.is_over()) {
             self.pause(PAUSE).await;
             let kind = Kind::of(number);
@@ -227,7 +257,10 @@ impl Workload<'_> {
     async fn process(&self, queue: &'static str, job: Job) -> anyhow::Result<()> {
         let (id, position) = ((queue, number(&job)?), (job.partition.partition, job.offset));
         let copy_for = replayed_for(&job);
-        ensure!(copy_for.as_ref().is_none_or(|name| name == queue), "{id:?} was redriven for {copy_for:?}");
+        ensure!(
+            copy_for.as_ref().is_none_or(|name| name == queue),
+            "{id:?} was redriven for {copy_for:?}"
+        );
         let is_copy = copy_for.is_some();
         let is_first = self.ledger.borrow_mut().deliver(id, is_copy, position, job.deliveries)?;
         let settled = match Kind::of(id.1) {
@@ -257,15 +290,18 @@ impl Workload<'_> {
     async fn check(&self) -> anyhow::Result<String> {
         let mut letters: Vec<(JobId, String)> = Vec::new();
         for queue in QUEUES {
-            let state = self.client.admin().describe_share_group(queue).await?.group.unwrap_or_default();
+            let state =
+                self.client.admin().describe_share_group(queue).await?.group.unwrap_or_default();
             let unfinished = state.ready + state.unread + state.leased + state.later + state.dead;
             ensure!(unfinished + state.lost == 0, "{state:?}");
             let topic = dead_letters(queue);
-            let (mut offset, end) = (0, self.client.offset_of(&topic, 0, StartPosition::End).await?);
+            let (mut offset, end) =
+                (0, self.client.offset_of(&topic, 0, StartPosition::End).await?);
             while offset < end {
                 let batch = self.client.fetch(&topic, 0, offset, 1 << 20, PAUSE).await?;
                 for record in &batch.records {
-                    let cause = Failure::of(record).context("a letter has no failure headers")?.cause;
+                    let cause =
+                        Failure::of(record).context("a letter has no failure headers")?.cause;
                     letters.push(((queue, number(record)?), cause));
                 }
                 offset = batch.next_offset;

@@ -11,7 +11,7 @@ use std::time::Duration;
 #[tokio::test]
 async fn the_exit_status_of_a_command_settles_its_job() -> anyhow::Result<()> {
     let (cluster, client) = one_node().await?;
-    cluster.operate(&["queue", "set", JOBS, "--first-pause", "1h"])?;
+    cluster.ottla(&["queue", "set", JOBS, "--first-pause", "1h"])?;
     for status in ["0", "65", "75", "1", "not started"] {
         send(&client, ProducerRecord::keyed("$(exit 9)", status)).await?;
     }
@@ -31,19 +31,20 @@ async fn the_exit_status_of_a_command_settles_its_job() -> anyhow::Result<()> {
 #[tokio::test]
 async fn cancelled_and_aborted_records_are_not_shown() -> anyhow::Result<()> {
     let (cluster, client) = one_node().await?;
-    cluster.operate(&["queue", "set", JOBS])?;
-    let cancel = |offset| cluster.operate(&["queue", "cancel", JOBS, "--partition", "0", "--offset", offset]);
+    cluster.ottla(&["queue", "set", JOBS, "--topic", JOBS])?;
+    let cancel =
+        |offset| cluster.ottla(&["queue", "cancel", JOBS, "--partition", "0", "--offset", offset]);
     cancel("2").expect_err("no such job");
     super::send(&client, JOBS, 0..3).await?;
     cancel("1")?;
-    assert_eq!(cluster.operate(&["queue", "describe", JOBS])?["waiting"], 2);
+    assert_eq!(cluster.ottla(&["queue", "describe", JOBS])?["waiting"], 2);
     let options = ProducerOptions { transactional_id: Some("id".to_owned()), ..Default::default() };
     let producer = Producer::new(&client, options);
     let mut transaction = producer.begin().await?;
     producer.send_and_wait(JOBS, ProducerRecord::value("aborted")).await?;
     transaction.abort().await?;
     assert_eq!(succeeded(ottla(&cluster, &["queue", "peek", JOBS], b"")?)?, b"0\n2\n");
-    let error = cluster.operate(&["queue", "set", JOBS, "--lease", "100d"]).expect_err("too long");
+    let error = cluster.ottla(&["queue", "set", JOBS, "--lease", "100d"]).expect_err("too long");
     assert!(error.to_string().contains("--lease must be between 1s and 1d"), "{error}");
     next(&mut client.work_queue("logs.*").open()).await.map(drop).expect_err("an impossible topic");
     Ok(())
@@ -56,8 +57,8 @@ async fn a_restored_queue_has_exactly_its_unfinished_jobs() -> anyhow::Result<()
     // Deleted records make the restored offsets differ.
     super::send(&client, JOBS, 0..5).await?;
     client.admin().delete_records(JOBS, 0, Some(5)).await?;
-    cluster.operate(&["queue", "bind", JOBS, JOBS, "--routing-key", "job"])?;
-    cluster.operate(&["queue", "set", JOBS, "--repeat-window", "1h", "--lease", "7m"])?;
+    cluster.ottla(&["queue", "bind", JOBS, JOBS, "--routing-key", "job"])?;
+    cluster.ottla(&["queue", "set", JOBS, "--repeat-window", "1h", "--lease", "7m"])?;
     send(&client, job("delayed").deliver_after(Duration::from_secs(3_600))).await?;
     for name in ["done", "redriven", "dead", "done", "leased"] {
         send(&client, job(name)).await?;
@@ -69,16 +70,16 @@ async fn a_restored_queue_has_exactly_its_unfinished_jobs() -> anyhow::Result<()
     let _leased = next(&mut jobs).await?;
     until_dead_letters(&client, 2).await?;
     send(&client, job("cancelled")).await?;
-    cluster.operate(&["queue", "cancel", JOBS, "--partition", "0", "--offset", "11"])?;
+    cluster.ottla(&["queue", "cancel", JOBS, "--partition", "0", "--offset", "11"])?;
     send(&client, job("unbound").routing_key("other")).await?;
-    cluster.operate(&["queue", "redrive", JOBS, "--cause", "early"])?;
+    cluster.ottla(&["queue", "redrive", JOBS, "--cause", "early"])?;
     let dir = cluster.dir().join("backup").display().to_string();
-    assert_eq!(cluster.operate(&["backup", "create", &dir])?["queues"][0], JOBS);
+    assert_eq!(cluster.ottla(&["backup", "create", &dir])?["queues"][0], JOBS);
 
     let restored = Cluster::start_patient(1).await?;
-    restored.operate(&["backup", "restore", &dir])?;
-    assert_eq!(restored.operate(&["queue", "describe", JOBS])?["options"]["lease"], "7m");
-    assert_eq!(restored.operate(&["queue", "redrive", JOBS])?["sent"], 1);
+    restored.ottla(&["backup", "restore", &dir])?;
+    assert_eq!(restored.ottla(&["queue", "describe", JOBS])?["options"]["lease"], "7m");
+    assert_eq!(restored.ottla(&["queue", "redrive", JOBS])?["sent"], 1);
     let client = self::client(&restored).await?;
     for name in ["done", "new"] {
         send(&client, job(name)).await?;

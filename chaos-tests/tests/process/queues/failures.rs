@@ -3,7 +3,7 @@
 use super::client;
 use super::workers::WorkStream;
 use crate::plain::ottla;
-use crate::queue_edges::{JOBS, next, one_node, send, until_dead_letters};
+use crate::queue_edges::{JOBS, incompressible, next, one_node, send, until_dead_letters};
 use anyhow::Context as _;
 use ottla_chaos::process::{Cluster, wait_until};
 use ottla_client::processing::Failure;
@@ -16,10 +16,15 @@ pub(super) async fn letters(client: &Client, count: u64) -> anyhow::Result<Vec<(
     until_dead_letters(client, count).await?;
     let mut letters = Vec::new();
     while (letters.len() as u64) < count {
-        let batch = client.fetch("jobs-dead", 0, letters.len() as u64, 1 << 20, Duration::from_secs(1)).await?;
+        let batch = client
+            .fetch("jobs-dead", 0, letters.len() as u64, 1 << 20, Duration::from_secs(1))
+            .await?;
         for record in batch.records {
             let cause = Failure::of(&record).context("no failure headers")?.cause;
-            letters.push((String::from_utf8(record.value.unwrap_or_default().into())?, cause));
+            letters.push((
+                String::from_utf8_lossy(&record.value.unwrap_or_default()).into_owned(),
+                cause,
+            ));
         }
     }
     Ok(letters)
@@ -32,10 +37,10 @@ pub(super) async fn state(client: &Client) -> anyhow::Result<v1::ListedShareGrou
 #[tokio::test]
 async fn a_malformed_header_makes_a_dead_letter() -> anyhow::Result<()> {
     let (cluster, client) = one_node().await?;
-    cluster.operate(&["queue", "set", JOBS, "--priorities", "true"])?;
+    cluster.ottla(&["queue", "set", JOBS, "--priorities", "true"])?;
     let now = ottla_host::wall_clock_ms();
     let headers = [
-        (DELIVER_AT, format!("{now}.5")),
+        (DELIVER_AT, format!("{now}ms")),
         (DELIVER_AT, (now / 1_000 + 3_600).to_string()),
         (DELIVER_AT, (now * 1_000).to_string()),
         (DELIVER_AT, (now + 2 * 366 * 86_400_000).to_string()),
@@ -58,7 +63,7 @@ async fn a_malformed_header_makes_a_dead_letter() -> anyhow::Result<()> {
 #[tokio::test]
 async fn a_poison_job_dies_alone() -> anyhow::Result<()> {
     let (mut cluster, client) = one_node().await?;
-    cluster.operate(&["queue", "set", JOBS, "--first-pause", "0s"])?;
+    cluster.ottla(&["queue", "set", JOBS, "--first-pause", "0s"])?;
     super::send(&client, JOBS, 0..10).await?;
     let channel = cluster.node(1).channel()?;
     // The worker crashes, and settles nothing, whenever it has the first job.
@@ -87,7 +92,7 @@ async fn a_poison_job_dies_alone() -> anyhow::Result<()> {
 #[tokio::test]
 async fn postponing_uses_up_no_delivery() -> anyhow::Result<()> {
     let (cluster, client) = one_node().await?;
-    cluster.operate(&["queue", "set", JOBS, "--max-deliveries", "1"])?;
+    cluster.ottla(&["queue", "set", JOBS, "--max-deliveries", "1"])?;
     send(&client, ProducerRecord::value("job")).await?;
     let mut jobs = client.work_queue(JOBS).open();
     for delay in [1, 1, 1, 3_600_000] {
@@ -103,8 +108,8 @@ async fn postponing_uses_up_no_delivery() -> anyhow::Result<()> {
 async fn an_unwritable_letter_blocks_no_key_and_keeps_its_cause() -> anyhow::Result<()> {
     let (mut cluster, client) = one_node().await?;
     cluster.create_topic("jobs-dead", 1, &[("max.message.bytes", "2000")]).await?;
-    cluster.operate(&["queue", "set", JOBS, "--ordered", "true"])?;
-    send(&client, ProducerRecord::keyed("key", "x".repeat(3_000))).await?;
+    cluster.ottla(&["queue", "set", JOBS, "--ordered", "true"])?;
+    send(&client, ProducerRecord::keyed("key", incompressible(3_000))).await?;
     send(&client, ProducerRecord::keyed("key", "small")).await?;
     let mut jobs = client.work_queue(JOBS).open();
     for cause in ["first", "second"] {
@@ -112,7 +117,7 @@ async fn an_unwritable_letter_blocks_no_key_and_keeps_its_cause() -> anyhow::Res
     }
     assert_eq!(letters(&client, 1).await?[0].1, "second");
     assert!(!state(&client).await?.problems.is_empty());
-    cluster.operate(&["topic", "alter", "jobs-dead", "--config", "max.message.bytes=10000"])?;
+    cluster.ottla(&["topic", "alter", "jobs-dead", "--config", "max.message.bytes=10000"])?;
     cluster.node(1).kill()?;
     cluster.node(1).start()?;
     assert_eq!(letters(&client, 2).await?[1].1, "first");
@@ -123,23 +128,23 @@ async fn an_unwritable_letter_blocks_no_key_and_keeps_its_cause() -> anyhow::Res
 async fn a_redrive_skips_a_letter_that_does_not_fit_and_retries_it_later() -> anyhow::Result<()> {
     let (cluster, client) = one_node().await?;
     let mut jobs = client.work_queue(JOBS).open();
-    for (value, count) in [("x".repeat(3_000), 1), ("small".to_owned(), 2)] {
+    for (value, count) in [(incompressible(3_000), 1), ("small".into(), 2)] {
         send(&client, ProducerRecord::value(value)).await?;
         next(&mut jobs).await?.reject("no").await?;
         until_dead_letters(&client, count).await?;
     }
-    cluster.operate(&["topic", "alter", JOBS, "--config", "max.message.bytes=2000"])?;
+    cluster.ottla(&["topic", "alter", JOBS, "--config", "max.message.bytes=2000"])?;
     let output = ottla(&cluster, &["queue", "redrive", JOBS], b"")?;
     let error = String::from_utf8(output.stderr)?;
     assert!(!output.status.success() && error.contains("1 dead letter skipped"), "{error}");
     let small = next(&mut jobs).await?;
     assert_eq!(small.value_str(), "small");
     small.accept().await?;
-    cluster.operate(&["topic", "alter", JOBS, "--config", "max.message.bytes=10000"])?;
+    cluster.ottla(&["topic", "alter", JOBS, "--config", "max.message.bytes=10000"])?;
     for sent in [1, 0] {
-        assert_eq!(cluster.operate(&["queue", "redrive", JOBS])?["sent"], sent);
+        assert_eq!(cluster.ottla(&["queue", "redrive", JOBS])?["sent"], sent);
     }
-    assert_eq!(next(&mut jobs).await?.value_str().len(), 3_000);
+    assert_eq!(next(&mut jobs).await?.value.as_ref().map(bytes::Bytes::len), Some(3_000));
     Ok(())
 }
 
@@ -147,9 +152,10 @@ async fn a_redrive_skips_a_letter_that_does_not_fit_and_retries_it_later() -> an
 async fn large_jobs_arrive_from_a_node_that_is_not_the_coordinator() -> anyhow::Result<()> {
     const SMALL: usize = 6_000;
     let cluster = Cluster::start_patient(3).await?;
-    let flags = ["--partitions", "3", "--replication-factor", "1", "--config", "max.message.bytes=8000000"];
-    cluster.operate(&[&["topic", "create", JOBS][..], &flags].concat())?;
-    cluster.operate(&["queue", "set", JOBS])?;
+    let flags =
+        ["--partitions", "3", "--replication-factor", "1", "--config", "max.message.bytes=8000000"];
+    cluster.ottla(&[&["topic", "create", JOBS][..], &flags].concat())?;
+    cluster.ottla(&["queue", "set", JOBS, "--topic", JOBS])?;
     let client = client(&cluster).await?;
     let coordinator = client.admin().describe_share_group(JOBS).await?.coordinator_id;
     let partitions = cluster.describe(JOBS).await?.partitions;
@@ -162,7 +168,8 @@ async fn large_jobs_arrive_from_a_node_that_is_not_the_coordinator() -> anyhow::
         drop(producer.send(JOBS, record).await?);
     }
     producer.flush().await;
-    send(&client, ProducerRecord { partition, ..ProducerRecord::value("x".repeat(5_000_000)) }).await?;
+    send(&client, ProducerRecord { partition, ..ProducerRecord::value("x".repeat(5_000_000)) })
+        .await?;
     let (mut jobs, mut held) = (client.work_queue(JOBS).at_once(500).open(), Vec::new());
     let mut bytes = 0;
     for _ in 0..=SMALL {
@@ -179,15 +186,17 @@ async fn large_jobs_arrive_from_a_node_that_is_not_the_coordinator() -> anyhow::
 async fn workers_do_not_wait_for_a_frozen_coordinator() -> anyhow::Result<()> {
     let mut cluster = Cluster::start(3).await?;
     cluster.create_topic(JOBS, 3, &[]).await?;
-    cluster.operate(&["queue", "set", JOBS])?;
+    cluster.ottla(&["queue", "set", JOBS, "--topic", JOBS])?;
     let client = client(&cluster).await?;
     for is_forwarded in [true, false] {
         let coordinator = client.admin().describe_share_group(JOBS).await?.coordinator_id;
         let partitions = cluster.describe(JOBS).await?.partitions;
         let healthy = partitions.iter().find(|one| one.leader_id != Some(coordinator));
         let healthy = healthy.context("the coordinator leads all partitions")?;
-        let job = ProducerRecord { partition: Some(healthy.partition), ..ProducerRecord::value("job") };
-        let mut stream = WorkStream::open(cluster.node(coordinator % 3 + 1).channel()?, JOBS).await?;
+        let job =
+            ProducerRecord { partition: Some(healthy.partition), ..ProducerRecord::value("job") };
+        let mut stream =
+            WorkStream::open(cluster.node(coordinator % 3 + 1).channel()?, JOBS).await?;
         let mut jobs = (!is_forwarded).then(|| client.work_queue(JOBS).open());
         if let Some(jobs) = &mut jobs {
             jobs.connected().await?;

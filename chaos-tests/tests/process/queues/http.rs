@@ -25,12 +25,18 @@ fn post(address: &str, path: &str, body: &Value) -> anyhow::Result<(u16, Value)>
 #[tokio::test]
 async fn any_node_serves_any_step_of_a_job() -> anyhow::Result<()> {
     // The REST API gets the port that is reserved for Kafka clients.
-    let mut cluster = Cluster::start_patient_with(3, &KAFKA_LISTEN.replace("kafka", "rest")).await?;
+    let mut cluster =
+        Cluster::start_patient_with(3, &KAFKA_LISTEN.replace("kafka", "rest")).await?;
     cluster.create_topic(JOBS, 1, &[("max.message.bytes", "1000")]).await?;
     let [first, second, third] = [1, 2, 3].map(|node| cluster.node(node).kafka_address());
-    let records = json!([{ "value": "x".repeat(2_000) }, { "key": "k", "value": { "base64": "/wA=" } }]);
+    let records =
+        json!([{ "value": "x".repeat(2_000) }, { "key": "k", "value": { "base64": "/wA=" } }]);
     let (status, produced) = post(&first, "topics/jobs/records", &json!({ "records": records }))?;
-    assert_eq!((status, &produced["records"][1]), (413, &json!({ "partition": 0, "offset": 0 })), "{produced}");
+    assert_eq!(
+        (status, &produced["records"][1]),
+        (413, &json!({ "partition": 0, "offset": 0 })),
+        "{produced}"
+    );
     let take = || {
         let (status, taken) = post(&second, "queues/jobs/take", &json!({ "wait_ms": 30_000 }))?;
         anyhow::ensure!(status == 200, "{taken}");
@@ -53,7 +59,11 @@ async fn any_node_serves_any_step_of_a_job() -> anyhow::Result<()> {
 }
 
 /// Responds to one request, and returns its id and job after verifying its signature.
-async fn receive(listener: &TcpListener, secret: &str, status: u16) -> anyhow::Result<(String, Value)> {
+async fn receive(
+    listener: &TcpListener,
+    secret: &str,
+    status: u16,
+) -> anyhow::Result<(String, Value)> {
     let mut stream = BufReader::new(timeout(PATIENCE, listener.accept()).await??.0);
     let (mut headers, mut line) = (BTreeMap::new(), String::new());
     while stream.read_line(&mut line).await? > "\r\n".len() {
@@ -63,11 +73,20 @@ async fn receive(listener: &TcpListener, secret: &str, status: u16) -> anyhow::R
     }
     let mut body = vec![0; headers["content-length"].parse()?];
     stream.read_exact(&mut body).await?;
-    let response = format!("HTTP/1.1 {status} Status\r\nconnection: close\r\ncontent-length: 0\r\n\r\n");
+    let response =
+        format!("HTTP/1.1 {status} Status\r\nconnection: close\r\ncontent-length: 0\r\n\r\n");
     stream.write_all(response.as_bytes()).await?;
     let key = hmac::Key::new(hmac::HMAC_SHA256, &STANDARD.decode(&secret["whsec_".len()..])?);
-    let signed = format!("{}.{}.{}", headers["webhook-id"], headers["webhook-timestamp"], str::from_utf8(&body)?);
-    assert_eq!(headers["webhook-signature"], format!("v1,{}", STANDARD.encode(hmac::sign(&key, signed.as_bytes()))));
+    let signed = format!(
+        "{}.{}.{}",
+        headers["webhook-id"],
+        headers["webhook-timestamp"],
+        str::from_utf8(&body)?
+    );
+    assert_eq!(
+        headers["webhook-signature"],
+        format!("v1,{}", STANDARD.encode(hmac::sign(&key, signed.as_bytes())))
+    );
     Ok((headers["webhook-id"].clone(), serde_json::from_slice::<Value>(&body)?["data"].take()))
 }
 
@@ -77,8 +96,8 @@ async fn push_retries_through_a_failover_and_makes_dead_letters() -> anyhow::Res
     let url = format!("http://{}/hook", listener.local_addr()?);
     let mut cluster = Cluster::start_with(3, "push_allow = [\"http://127.0.0.1:*\"]\n").await?;
     cluster.create_topic(JOBS, 1, &[]).await?;
-    cluster.operate(&["queue", "set", JOBS, "--max-deliveries", "3", "--first-pause", "10ms"])?;
-    let pushed = cluster.operate(&["queue", "push", JOBS, "--url", &url])?;
+    cluster.ottla(&["queue", "set", JOBS, "--max-deliveries", "3", "--first-pause", "10ms"])?;
+    let pushed = cluster.ottla(&["queue", "push", JOBS, "--url", &url])?;
     let secret = pushed["secret"].as_str().context("no secret")?;
     let client = client(&cluster).await?;
     send(&client, ProducerRecord::value("fails")).await?;
@@ -96,11 +115,13 @@ async fn push_retries_through_a_failover_and_makes_dead_letters() -> anyhow::Res
     let (id, job) = receive(&listener, secret, 410).await?;
     assert_eq!(job["value"], "gone");
     wait_until("the push is paused", async || {
-        anyhow::ensure!(client.admin().describe_share_group(JOBS).await?.push.is_some_and(|push| push.paused()));
+        anyhow::ensure!(
+            client.admin().describe_share_group(JOBS).await?.push.is_some_and(|push| push.paused())
+        );
         Ok(())
     })
     .await?;
-    cluster.operate(&["queue", "push", JOBS, "--paused", "false"])?;
+    cluster.ottla(&["queue", "push", JOBS, "--paused", "false"])?;
     assert_eq!(receive(&listener, secret, 204).await?.0, id);
     for node in cluster.nodes() {
         assert!(!node.log()?.contains(&secret["whsec_".len()..]), "the secret is in a log");
@@ -113,7 +134,7 @@ async fn push_is_off_by_default() -> anyhow::Result<()> {
     let (cluster, client) = one_node().await?;
     let listener = TcpListener::bind("127.0.0.1:0").await?;
     let url = format!("http://{}", listener.local_addr()?);
-    let error = cluster.operate(&["queue", "push", JOBS, "--url", &url]).expect_err("off");
+    let error = cluster.ottla(&["queue", "push", JOBS, "--url", &url]).expect_err("off");
     assert!(error.to_string().contains("push is off"), "{error}");
     assert_eq!(client.admin().list_share_groups().await?, []);
     Ok(())

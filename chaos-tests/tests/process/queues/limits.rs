@@ -2,10 +2,10 @@
 
 use super::failures::{letters, state};
 use crate::plain::record;
-use ottla_proto::{ApiError, v1};
 use crate::queue_edges::{JOBS, next, one_node, send};
 use ottla_chaos::process::{ottla as operate, wait_until};
 use ottla_client::ProducerRecord;
+use ottla_proto::{ApiError, v1};
 use std::time::{Duration, SystemTime};
 
 /// The purge rewrites every block, and the ids in them take 10 MB.
@@ -44,11 +44,15 @@ async fn a_change_larger_than_a_batch_is_written() -> anyhow::Result<()> {
 #[ignore = "minutes: .ci/long faults"]
 async fn a_burst_of_due_jobs_stalls_no_queue() -> anyhow::Result<()> {
     let (cluster, client) = one_node().await?;
-    cluster.operate(&["queue", "set", JOBS, "--repeat-window", "1h"])?;
+    cluster.ottla(&["queue", "set", JOBS, "--repeat-window", "1h"])?;
     let mut jobs = client.work_queue(JOBS).open();
     let (producer, due) = (client.producer(), SystemTime::now() + Duration::from_secs(25));
     for id in 0..250_000 {
-        drop(producer.send(JOBS, ProducerRecord::value("").job_id(id.to_string()).deliver_at(due)).await?);
+        drop(
+            producer
+                .send(JOBS, ProducerRecord::value("").job_id(id.to_string()).deliver_at(due))
+                .await?,
+        );
     }
     producer.flush().await;
     next(&mut jobs).await?.accept().await?;
@@ -59,7 +63,7 @@ async fn a_burst_of_due_jobs_stalls_no_queue() -> anyhow::Result<()> {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_ordered_queue_looks_past_a_busy_key() -> anyhow::Result<()> {
     let (cluster, client) = one_node().await?;
-    cluster.operate(&["queue", "set", JOBS, "--ordered", "true"])?;
+    cluster.ottla(&["queue", "set", JOBS, "--ordered", "true"])?;
     let producer = client.producer();
     for key in std::iter::repeat_n("busy", 120_001).chain(["other"]) {
         drop(producer.send(JOBS, ProducerRecord::keyed(key, "")).await?);
@@ -75,7 +79,7 @@ async fn an_ordered_queue_looks_past_a_busy_key() -> anyhow::Result<()> {
 #[ignore = "minutes: .ci/long faults"]
 async fn the_jobs_of_a_busy_key_are_not_held_in_memory() -> anyhow::Result<()> {
     let (mut cluster, client) = one_node().await?;
-    cluster.operate(&["queue", "set", JOBS, "--ordered", "true"])?;
+    cluster.ottla(&["queue", "set", JOBS, "--ordered", "true"])?;
     let (producer, value) = (client.producer(), bytes::Bytes::from(vec![0; 500_000]));
     for key in std::iter::repeat_n("busy", 1_500).chain(["other"]) {
         producer.send_and_wait(JOBS, ProducerRecord::keyed(key, value.clone())).await?;
@@ -92,7 +96,7 @@ async fn the_jobs_of_a_busy_key_are_not_held_in_memory() -> anyhow::Result<()> {
 #[tokio::test]
 async fn jobs_expire_without_workers() -> anyhow::Result<()> {
     let (cluster, client) = one_node().await?;
-    cluster.operate(&["queue", "set", JOBS, "--ttl", "1h"])?;
+    cluster.ottla(&["queue", "set", JOBS, "--ttl", "1h"])?;
     send(&client, ProducerRecord::value("kept")).await?;
     send(&client, ProducerRecord::value("short").expires_after(Duration::from_millis(100))).await?;
     let old = Some(ottla_host::wall_clock_ms() - 7_200_000);
@@ -107,17 +111,29 @@ async fn jobs_expire_without_workers() -> anyhow::Result<()> {
 #[tokio::test]
 async fn a_length_limit_sheds_the_oldest_jobs_or_rejects_writes() -> anyhow::Result<()> {
     let (cluster, client) = one_node().await?;
-    cluster.operate(&["queue", "set", JOBS, "--max-length", "3", "--overflow", "dead-letter"])?;
+    cluster.ottla(&["queue", "set", JOBS, "--max-length", "3", "--overflow", "dead-letter"])?;
     super::send(&client, JOBS, 0..5).await?;
-    assert_eq!(Vec::from_iter(letters(&client, 2).await?.into_iter().map(|(value, _)| value)), ["0", "1"]);
-    cluster.operate(&["queue", "set", JOBS, "--overflow", "reject"])?;
+    assert_eq!(
+        Vec::from_iter(letters(&client, 2).await?.into_iter().map(|(value, _)| value)),
+        ["0", "1"]
+    );
+    cluster.ottla(&["queue", "set", JOBS, "--overflow", "reject"])?;
     let write = async || {
         let payload = Some(record(v1::Record::default()));
         let request = v1::ProduceRequest { topic: JOBS.to_owned(), payload, ..Default::default() };
-        anyhow::Ok(cluster.log_client(1)?.produce(request).await.map_err(|status| ApiError::from_status(&status)).err())
+        anyhow::Ok(
+            cluster
+                .log_client(1)?
+                .produce(request)
+                .await
+                .map_err(|status| ApiError::from_status(&status))
+                .err(),
+        )
     };
     wait_until("writes are rejected", async || {
-        anyhow::ensure!(write().await?.is_some_and(|error| error.metadata.contains_key("queue_full")));
+        anyhow::ensure!(
+            write().await?.is_some_and(|error| error.metadata.contains_key("queue_full"))
+        );
         Ok(())
     })
     .await?;

@@ -28,11 +28,13 @@ async fn expect(jobs: &mut Jobs, values: &[&str]) -> anyhow::Result<()> {
 async fn a_record_is_routed_by_the_bindings_at_the_time_of_its_write() -> anyhow::Result<()> {
     const KEYS: [&str; 3] = ["db.error", "db.info", "web.info"];
     let (mut cluster, client) = one_node().await?;
-    for (command, pattern) in [("bind", "*.error"), ("bind", "db.#"), ("unbind", "*.error"), ("unbind", "db.#")] {
-        cluster.operate(&["queue", command, JOBS, JOBS, "--routing-pattern", pattern])?;
+    for (command, pattern) in
+        [("bind", "*.error"), ("bind", "db.#"), ("unbind", "*.error"), ("unbind", "db.#")]
+    {
+        cluster.ottla(&["queue", command, JOBS, JOBS, "--routing-pattern", pattern])?;
         send_all(&client, &KEYS).await?;
     }
-    cluster.operate(&["queue", "bind", JOBS, JOBS, "--routing-key", "last"])?;
+    cluster.ottla(&["queue", "bind", JOBS, JOBS, "--routing-key", "last"])?;
     send_all(&client, &["last"]).await?;
     cluster.node(1).kill()?;
     cluster.node(1).start()?;
@@ -47,13 +49,13 @@ async fn a_record_is_routed_by_the_bindings_at_the_time_of_its_write() -> anyhow
 #[tokio::test]
 async fn a_dry_run_and_an_invalid_filter_change_nothing() -> anyhow::Result<()> {
     let (cluster, client) = one_node().await?;
-    cluster.operate(&["queue", "bind", JOBS, JOBS, "--header", "a=b"])?;
+    cluster.ottla(&["queue", "bind", JOBS, JOBS, "--header", "a=b"])?;
     for value in [r#"{"total": 50}"#, r#"{"total": 150}"#, "not JSON"] {
         send(&client, ProducerRecord::value(value)).await?;
     }
     let policy = r#"{"total": [{"numeric": [">", 100]}]}"#;
     assert_eq!(
-        cluster.operate(&["queue", "bind", JOBS, JOBS, "--value-policy", policy, "--dry-run"])?,
+        cluster.ottla(&["queue", "bind", JOBS, JOBS, "--value-policy", policy, "--dry-run"])?,
         json!({ "read": 3, "matched": 1, "unparsable": 1, "examples": [{ "partition": 0, "offset": 1 }] })
     );
     for (value, position) in [
@@ -61,14 +63,19 @@ async fn a_dry_run_and_an_invalid_filter_change_nothing() -> anyhow::Result<()> 
         ("{\n  total".to_owned(), "line 2"),
         (format!(r#"{{"a": ["{}"]}}"#, "x".repeat(20_000)), "byte 16384"),
     ] {
-        let add = vec![v1::RecordFilter::default(), v1::RecordFilter { value, ..Default::default() }];
+        let add =
+            vec![v1::RecordFilter::default(), v1::RecordFilter { value, ..Default::default() }];
         let (group, topic) = (JOBS.to_owned(), JOBS.to_owned());
-        let change = v1::BindShareGroupRequest { group, topic, add, replace: true, ..Default::default() };
+        let change =
+            v1::BindShareGroupRequest { group, topic, add, replace: true, ..Default::default() };
         let error = client.admin().bind_share_group(change).await.expect_err("invalid");
-        assert!(error.is(v1::ErrorReason::InvalidRequest) && error.to_string().contains(position), "{error}");
+        assert!(
+            error.is(v1::ErrorReason::InvalidRequest) && error.to_string().contains(position),
+            "{error}"
+        );
     }
     assert_eq!(
-        cluster.operate(&["queue", "describe", JOBS])?["bindings"],
+        cluster.ottla(&["queue", "describe", JOBS])?["bindings"],
         json!([{ "topic": JOBS, "filters": [{ "header_policy": r#"{"a":["b"]}"# }] }])
     );
     Ok(())
@@ -96,7 +103,7 @@ async fn a_temporary_queue_starts_at_the_end_and_is_deleted_when_idle() -> anyho
     send_all(&client, &["other", "new"]).await?;
     expect(&mut jobs, &["new"]).await?;
     let name = client.admin().list_share_groups().await?.remove(0).group;
-    cluster.operate(&["queue", "set", &name, "--idle-timeout", "100ms"])?;
+    cluster.ottla(&["queue", "set", &name, "--idle-timeout", "100ms"])?;
     jobs.close().await;
     wait_until("the queue is deleted", async || {
         anyhow::ensure!(client.admin().list_share_groups().await?.is_empty());

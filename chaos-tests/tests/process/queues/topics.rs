@@ -90,14 +90,18 @@ async fn a_recreated_queue_ignores_the_reads_of_its_predecessor() -> anyhow::Res
 
 /// The size of the partition's segment files.
 fn segment_bytes(cluster: &Cluster, topic: &str) -> anyhow::Result<u64> {
-    let partitions = cluster.operate(&["topic", "describe", topic])?["partitions"].take();
+    let partitions = cluster.ottla(&["topic", "describe", topic])?["partitions"].take();
     partitions[0]["log_bytes"].as_u64().ok_or_else(|| anyhow::anyhow!("no size in {partitions}"))
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "minutes: .ci/long faults"]
 async fn a_scheduled_job_does_not_retain_finished_ones() -> anyhow::Result<()> {
-    let mut cluster = Cluster::start_patient_with(1, "log_retention_check_ms = 10\nlog_cleaner_backoff_ms = 10\n").await?;
+    let mut cluster = Cluster::start_patient_with(
+        1,
+        "log_retention_check_ms = 10\nlog_cleaner_backoff_ms = 10\n",
+    )
+    .await?;
     cluster.create_topic(JOBS, 1, &[("segment.bytes", "100000")]).await?;
     let client = client(&cluster).await?;
     let mut jobs = client.work_queue(JOBS).open();
@@ -110,7 +114,7 @@ async fn a_scheduled_job_does_not_retain_finished_ones() -> anyhow::Result<()> {
     // A node suspends retention until it has heard from the coordinators.
     cluster.node(1).kill()?;
     cluster.node(1).start()?;
-    cluster.operate(&["topic", "alter", JOBS, "--config", "retention.ms=1"])?;
+    cluster.ottla(&["topic", "alter", JOBS, "--config", "retention.ms=1"])?;
     wait_until("the finished jobs are removed", async || {
         let bytes = segment_bytes(&cluster, JOBS)?;
         anyhow::ensure!(bytes < 500_000, "{bytes} bytes");

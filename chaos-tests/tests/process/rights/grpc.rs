@@ -224,7 +224,11 @@ fn table() -> Vec<(&'static str, Bytes, Needs)> {
         ),
         ("ottla.v1.TransactionService/AbortTransaction", nothing(), cluster(O::Alter)),
         ("ottla.v1.TransactionService/PauseCommits", nothing(), cluster(O::Alter)),
-        ("ottla.v1.ShareGroupService/Work", body(work), group(O::Read)),
+        (
+            "ottla.v1.ShareGroupService/Work",
+            body(work),
+            Needs::GroupAnd(O::Read, (O::Read, K::Topic)),
+        ),
         ("ottla.v1.ShareGroupService/ListShareGroups", nothing(), Nothing),
         (
             "ottla.v1.ShareGroupService/DescribeShareGroup",

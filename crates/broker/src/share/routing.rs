@@ -1,12 +1,12 @@
 //! Changes the bindings and push settings of queues, and lists and restores their jobs.
 
 use super::admin::{authorize_topics, check_change, offset_ranges, send};
+use super::subscription::check_filters;
 use super::{Worker, partition_of};
 use crate::auth::Principal;
 use crate::operation::{Call, Operation};
 use crate::{Broker, Routing};
 use ottla_coordinator::share::{self, Describe, Notices, Restore};
-use ottla_filter::Filter;
 use ottla_proto::internal::v1 as wire;
 use ottla_proto::v1::ErrorReason as R;
 use ottla_proto::{ApiError, v1};
@@ -14,9 +14,6 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use tokio::sync::watch;
 use tokio::time::Instant;
-
-/// The filters in one request.
-const MAX_FILTERS: usize = 1_000;
 
 /// Validates the fields of push settings that are set, and this node's permission to push there.
 pub type PushCheck = Box<dyn Fn(&v1::Push) -> Result<(), String> + Send + Sync>;
@@ -39,19 +36,6 @@ impl Operation for v1::BindShareGroupRequest {
             send(call, &change.group, wire::ShareBind { change: Some(self), partitions }).await?;
         Ok(v1::BindShareGroupResponse { header: call.broker.header(), ..bound })
     }
-}
-
-/// Rejects invalid filters before they cost the coordinator anything.
-pub(super) fn check_filters<'a>(
-    filters: impl Iterator<Item = &'a v1::RecordFilter>,
-) -> Result<(), ApiError> {
-    for (index, filter) in filters.enumerate() {
-        if index == MAX_FILTERS {
-            return Err(ApiError::invalid(format!("a request has at most {MAX_FILTERS} filters")));
-        }
-        Filter::parse(filter)?;
-    }
-    Ok(())
 }
 
 impl Operation for v1::AlterPushRequest {

@@ -1,11 +1,27 @@
 //! The topics of a worker that names none: those of its queue, which may be temporary.
 
 use super::admin::{describe_or_default, send, topics_of};
-use super::routing::check_filters;
 use crate::operation::{Call, Operation as _};
 use ottla_coordinator::share::Alter;
+use ottla_filter::Filter;
 use ottla_metadata::controller::check_topic_name;
 use ottla_proto::{ApiError, v1};
+
+/// The filters in one request.
+const MAX_FILTERS: usize = 1_000;
+
+/// Rejects invalid filters before they cost the coordinator anything.
+pub(super) fn check_filters<'a>(
+    filters: impl Iterator<Item = &'a v1::RecordFilter>,
+) -> Result<(), ApiError> {
+    for (index, filter) in filters.enumerate() {
+        if index == MAX_FILTERS {
+            return Err(ApiError::invalid(format!("a request has at most {MAX_FILTERS} filters")));
+        }
+        Filter::parse(filter)?;
+    }
+    Ok(())
+}
 
 const MAX_TOPICS: usize = 1_000;
 

@@ -2,7 +2,7 @@
 
 use crate::connection::Connection;
 use clap::ValueEnum;
-use ottla_cli::flags::duration;
+use ottla_cli::flags::{duration, span};
 use ottla_cli::output::printable;
 use ottla_client::v1;
 use serde_json::json;
@@ -40,11 +40,11 @@ pub(crate) struct Set {
     max_deliveries: Option<u32>,
 
     /// Initial backoff before a failed job is retried; doubles after each failure. Default: 1s.
-    #[arg(long, value_name = "DURATION", value_parser = duration)]
+    #[arg(long, value_name = "DURATION", value_parser = span)]
     first_pause: Option<Duration>,
 
     /// Maximum backoff between attempts. Default: 1h.
-    #[arg(long, value_name = "DURATION", value_parser = duration)]
+    #[arg(long, value_name = "DURATION", value_parser = span)]
     longest_pause: Option<Duration>,
 
     /// Process jobs with the same key one at a time, in order. Default: false.
@@ -60,7 +60,7 @@ pub(crate) struct Set {
     priority_step: Option<Duration>,
 
     /// Make a job a dead letter if no worker has it this long after it is due. Default: 0s (never).
-    #[arg(long, value_name = "DURATION", value_parser = duration)]
+    #[arg(long, value_name = "DURATION", value_parser = span)]
     ttl: Option<Duration>,
 
     /// Maximum number of waiting jobs. Default: 0 (no limit).
@@ -72,12 +72,12 @@ pub(crate) struct Set {
     overflow: Option<Overflow>,
 
     /// Delete the queue after this long without workers. Default: 0s (never).
-    #[arg(long, value_name = "DURATION", value_parser = duration)]
+    #[arg(long, value_name = "DURATION", value_parser = span)]
     idle_timeout: Option<Duration>,
 
     /// Deduplication window: skip a job if one with the same `ottla-job-id` was sent within this
     /// time. Default: 0s (disabled).
-    #[arg(long, value_name = "DURATION", value_parser = duration)]
+    #[arg(long, value_name = "DURATION", value_parser = span)]
     repeat_window: Option<Duration>,
 
     /// Dead-letter topic, or `none` to discard dead letters. Default: TOPIC-dead.
@@ -85,7 +85,7 @@ pub(crate) struct Set {
     dead_letters: Option<String>,
 
     /// Keep unfinished jobs this long, regardless of the topic's retention. Default: 366d.
-    #[arg(long, value_name = "DURATION", value_parser = duration)]
+    #[arg(long, value_name = "DURATION", value_parser = span)]
     keep: Option<Duration>,
 
     /// Start position in a topic that the queue has not read yet. Default: start.

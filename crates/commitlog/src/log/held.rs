@@ -1,8 +1,5 @@
 //! The records that work queues protect from retention and compaction.
 
-use super::Log;
-use super::retention::expired;
-use crate::LogError;
 use ottla_proto::Offset;
 use std::ops::Range;
 
@@ -47,26 +44,6 @@ impl Held {
         let overlap =
             |range: &Range<Offset>| range.end.min(end).saturating_sub(range.start.max(start));
         end.saturating_sub(start).saturating_sub(overlapping.map(overlap).sum())
-    }
-}
-
-impl Log {
-    /// The first offset that compaction must not reach.
-    ///
-    /// # Errors
-    /// `Io`, `Corrupt`.
-    pub fn first_held(&self, now_ms: i64, held: &Held) -> Result<Offset, LogError> {
-        let (slots, interval) =
-            (self.state.read().slots.clone(), self.config().index_interval_bytes);
-        let mut first = held.from;
-        for pair in slots.windows(2).filter(|pair| pair[1].segment.base > held.from) {
-            let newest = pair[0].segment.largest_timestamp(self.vfs(), pair[0].size, interval)?;
-            if !expired(newest, now_ms, held.longest_ms) {
-                break;
-            }
-            first = pair[1].segment.base;
-        }
-        Ok(first)
     }
 }
 

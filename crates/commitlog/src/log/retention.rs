@@ -44,6 +44,24 @@ struct Plan {
 }
 
 impl Log {
+    /// The first offset that compaction must not reach.
+    ///
+    /// # Errors
+    /// `Io`, `Corrupt`.
+    pub fn first_held(&self, now_ms: i64, held: &Held) -> Result<Offset, LogError> {
+        let (slots, interval) =
+            (self.state.read().slots.clone(), self.config().index_interval_bytes);
+        let mut first = held.from;
+        for pair in slots.windows(2).filter(|pair| pair[1].segment.base > held.from) {
+            let newest = pair[0].segment.largest_timestamp(self.vfs(), pair[0].size, interval)?;
+            if !expired(newest, now_ms, held.longest_ms) {
+                break;
+            }
+            first = pair[1].segment.base;
+        }
+        Ok(first)
+    }
+
     /// Deletes the oldest segments by `retention.ms` and `retention.bytes`, if
     /// `cleanup.policy` has `delete`. Only whole segments that are synced and below `up_to`
     /// (the high watermark), at most 32 per call. If the active segment is to be deleted too,

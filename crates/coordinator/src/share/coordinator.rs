@@ -2,20 +2,16 @@
 
 use super::jobs::JobLog;
 use super::notices::{Board, Notices};
+use super::requests::Needed;
 use super::shard::ShareShard as Shard;
 use crate::group::consumer::GroupId;
 use crate::runtime::{Reply, Runtime, WriteBatch};
-use ottla_commitlog::Held;
+use ottla_proto::ApiError;
 use ottla_proto::v1::{DescribeShareGroupResponse, ErrorReason as R};
-use ottla_proto::{ApiError, PartitionId};
 use ottla_replication::Replicas;
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use tokio::sync::watch;
 use tokio::time::{Instant, timeout_at};
-
-/// The records that groups still need.
-pub type Needed = BTreeMap<PartitionId, Held>;
 
 /// The coordinator of the share groups whose partitions this node leads.
 #[derive(Clone)]

@@ -16,8 +16,8 @@ mod wire;
 
 pub use self::core::records::partition;
 pub use self::core::*;
-pub use coordinator::{Needed, ShareCoordinator};
+pub use coordinator::ShareCoordinator;
 pub use jobs::{DeadLetterOutcome, DeadLetterWrite, JobLog, Read, ReadFrom, WorkerUsers};
 pub use notices::{Notice, Notices};
 pub use requests::*;
-pub use wire::{read_partition, read_verdict};
+pub use wire::read_verdict;

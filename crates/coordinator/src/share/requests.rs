@@ -3,11 +3,13 @@
 //! An administrative change with a `fencing_token` is checked by the group's
 //! [`Fence`](super::Fence).
 
-use super::core::{AcquiredRecord, Member, Verdict};
+use super::core::{AcquiredRecord, Member, Verdict, records};
 use crate::group::consumer::MemberId;
-use ottla_proto::internal::v1::ShareUser;
-use ottla_proto::{Offset, PartitionId, RequestId, v1};
-use std::collections::BTreeSet;
+use crate::request::malformed;
+use ottla_commitlog::Held;
+use ottla_proto::internal::v1::{SharePartitionKey, ShareUser};
+use ottla_proto::{ApiError, Offset, PartitionId, RequestId, v1};
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
 /// Adds a worker, or changes its partitions. Returns the duration of a lease in milliseconds.
@@ -139,4 +141,15 @@ pub struct Acquired {
 #[must_use]
 pub fn member_id() -> MemberId {
     RequestId::random().0.to_string().into()
+}
+
+/// The records that groups still need.
+pub type Needed = BTreeMap<PartitionId, Held>;
+
+/// Decodes a partition from another node.
+///
+/// # Errors
+/// INVALID_REQUEST.
+pub fn read_partition(key: Option<SharePartitionKey>) -> Result<PartitionId, ApiError> {
+    records::read_partition(key).map_err(malformed)
 }

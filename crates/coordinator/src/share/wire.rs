@@ -1,11 +1,11 @@
 //! Executes requests about share groups, and encodes them and their responses for other nodes.
 
 use super::coordinator::{ShareCoordinator, within};
-use super::core::records::{self, partition};
+use super::core::records::partition;
 use super::core::{AcquiredRecord, Leased, Member, Verdict};
 use super::requests::{
     Acknowledge, Acknowledgement, Acquired, Alter, Cancel, Delete, Delivery, Describe, Join, Leave,
-    Restore, SetStart, Subscribe, Take, Unsubscribe,
+    Restore, SetStart, Subscribe, Take, Unsubscribe, read_partition,
 };
 use super::shard::ShareShard as Shard;
 use crate::group::consumer::GroupId;
@@ -345,6 +345,8 @@ fn verdict(of: Verdict) -> (v1::Verdict, Option<u64>) {
 /// # Errors
 /// INVALID_REQUEST: there is no such verdict.
 pub fn read_verdict(verdict: i32, pause_ms: Option<u64>) -> Result<Verdict> {
+    // Beyond a year, retention could delete the job before it is due.
+    let pause_ms = pause_ms.map(|ms| ms.min(365 * 86_400_000));
     match v1::Verdict::try_from(verdict) {
         Ok(v1::Verdict::Unspecified | v1::Verdict::Accept) => Ok(Verdict::Accept),
         Ok(v1::Verdict::Release) => Ok(Verdict::Release(pause_ms)),
@@ -413,12 +415,4 @@ fn read_leases(all: Vec<wire::ShareLease>) -> Result<Vec<Delivery>> {
         Ok((read_record(one.partition, one.offset, one.deliveries, one.lease_id)?, None))
     };
     all.into_iter().map(read).collect()
-}
-
-/// Decodes a partition from another node.
-///
-/// # Errors
-/// INVALID_REQUEST.
-pub fn read_partition(key: Option<wire::SharePartitionKey>) -> Result<PartitionId> {
-    records::read_partition(key).map_err(malformed)
 }

@@ -22,6 +22,7 @@ mod load;
 mod page;
 mod produce;
 mod readers;
+mod routing;
 mod setting;
 mod target;
 mod transactions;
@@ -52,6 +53,7 @@ enum Command {
     Failover(failover::Args),
     Groups(groups::Args),
     Jobs(jobs::Args),
+    Routing(routing::Args),
     Transactions(transactions::Args),
 }
 
@@ -70,6 +72,7 @@ fn main() -> ExitCode {
             Command::Failover(args) => failover::run(args).await,
             Command::Groups(args) => groups::run(args).await,
             Command::Jobs(args) => jobs::run(args).await,
+            Command::Routing(args) => routing::run(args).await,
             Command::Transactions(args) => transactions::run(args).await,
         }
     })

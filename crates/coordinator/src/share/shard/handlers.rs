@@ -3,8 +3,8 @@
 use super::ShareShard;
 use crate::group::consumer::GroupId;
 use crate::runtime::WriteBatch;
-use crate::share::coordinator::Needed;
 use crate::share::core::ShareRecord;
+use crate::share::requests::Needed;
 use crate::share::requests::{Alter, Cancel, Delete, Describe, Join, Leave, Subscribe};
 use crate::share::state::Entry;
 use ottla_commitlog::Held;
