@@ -48,7 +48,9 @@ impl RequestContext {
 
     /// The caller, to be stored with a setting that nodes act on later.
     pub(crate) fn share_user(&self) -> ShareUser {
-        ShareUser { name: self.principal.name().to_owned(), host: self.host() }
+        let (name, has_password) =
+            (self.principal.name().to_owned(), self.principal.has_password());
+        ShareUser { name, host: self.host(), has_password }
     }
 
     /// A node's addresses on the listener that the client came through.

@@ -93,7 +93,9 @@ fn advice(error: &ClientError) -> Option<&'static str> {
         Some(R::UnknownGroup) => {
             "`ottla group list` and `ottla queue list` show the existing groups and queues"
         }
-        Some(R::GroupNotEmpty) => "stop its members first: `ottla group describe` shows them",
+        Some(R::GroupNotEmpty) => {
+            "stop its members first: `ottla group describe` or `ottla queue describe` shows them"
+        }
         Some(R::NotEnoughReplicas) => {
             "`ottla cluster health` shows which replicas are out of sync; \
              --acks 1 writes without waiting for them"

@@ -3285,7 +3285,7 @@ pub mod share_record_key {
         /// SharePushValue. From feature level 5.
         #[prost(message, tag = "7")]
         PushOf(super::ShareOptionsKey),
-        /// The ShareUser who set the length limit. From feature level 5.
+        /// The ShareUser who set the length limit or the TTL. From feature level 5.
         #[prost(message, tag = "8")]
         LimitOf(super::ShareOptionsKey),
     }
@@ -3364,6 +3364,9 @@ pub struct ShareUser {
     pub name: ::prost::alloc::string::String,
     #[prost(string, tag = "2")]
     pub host: ::prost::alloc::string::String,
+    /// The user logged in with a password, so deleting the user ends a push.
+    #[prost(bool, tag = "3")]
+    pub has_password: bool,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ShareBlockValue {

@@ -8,6 +8,7 @@ mod kafka;
 mod listeners;
 mod logins;
 mod mirrors;
+mod queues;
 mod revocation;
 mod secrets;
 mod tenants;

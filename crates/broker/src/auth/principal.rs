@@ -77,6 +77,15 @@ impl Principal {
         Self::new(name, host, Proof::Connection)
     }
 
+    /// Like [`Self::delegated`], for a user with a password. Returns `None` if it was deleted.
+    pub(crate) fn delegated_login(name: &str, host: &str, access: &Access) -> Option<Self> {
+        Some(Self::new(name, host, Proof::Password(Arc::clone(access.user(name)?))))
+    }
+
+    pub(crate) fn has_password(&self) -> bool {
+        matches!(self.proof, Proof::Password(_))
+    }
+
     pub(super) fn forwarded(&self) -> Forwarded {
         let proof = match self.proof {
             Proof::Node => ForwardedProof::Node,

@@ -132,7 +132,7 @@ impl Operation for v1::AlterShareGroupRequest {
 }
 
 /// Validates new options and topics against the group's current ones. Returns the caller if it
-/// becomes responsible for the length limit.
+/// becomes responsible for the length limit, and for dead letters that need no worker.
 pub(super) async fn check_change(
     call: Call<'_>,
     change: &v1::AlterShareGroupRequest,
@@ -155,7 +155,11 @@ pub(super) async fn check_change(
     let new = limit(options.max_length.or(kept.max_length), options.overflow.or(kept.overflow));
     let is_changed = new != limit(old.max_length, old.overflow);
     let topics = match (new, is_changed) {
-        (None, _) => return Ok(None),
+        (None, _) => {
+            let makes_letters =
+                options.ttl_ms() > 0 || options.max_length() > 0 || options.overflow.is_some();
+            return Ok(makes_letters.then(|| call.context.share_user()));
+        }
         (Some(_), true) => topics_of(&before).into_iter().chain(&change.topics).collect(),
         (Some(_), false) => Vec::from_iter(&change.topics),
     };

@@ -136,9 +136,15 @@ impl PushTarget {
     /// Creates a worker with the permissions and quota of the user who set the destination. It gets
     /// jobs only while this node coordinates the queue, so stale settings never receive any.
     pub async fn worker(&self, deadline: Instant) -> Result<Worker, ApiError> {
-        let wire::ShareUser { name, host } = self.stored.user.clone().unwrap_or_default();
+        let wire::ShareUser { name, host, has_password } =
+            self.stored.user.clone().unwrap_or_default();
+        let principal = match has_password {
+            true => Principal::delegated_login(&name, &host, &self.broker.metadata.image().access),
+            false => Some(Principal::delegated(&name, &host)),
+        };
+        let deleted = || ApiError::new(R::AccessDenied, format!("user `{name}` was deleted"));
         let context =
-            self.broker.context(Arc::new(Principal::delegated(&name, &host)), "push", None, None);
+            self.broker.context(Arc::new(principal.ok_or_else(deleted)?), "push", None, None);
         let start = v1::WorkStart { group: self.group.to_string(), ..Default::default() };
         let mut worker = self.broker.call(&context, start, deadline).await?;
         worker.routing = Routing::Local;

@@ -102,6 +102,11 @@ impl Worker {
         })
     }
 
+    /// Fails if the user's login has ended.
+    pub fn check_login(&self) -> Result<(), ApiError> {
+        self.context.check_login()
+    }
+
     pub fn topics(&self) -> Vec<String> {
         self.start.topics.iter().chain(self.followed.lock().iter()).cloned().collect()
     }
@@ -333,7 +338,7 @@ impl Worker {
         let lost = || match in_doubt {
             false => ApiError::new(
                 R::JobNotLeased,
-                "the lease has ended: it expired, or another worker acquired the job",
+                "the lease has ended: it expired, or the job was settled or acquired again",
             ),
             true => ApiError::new(
                 R::LeadershipLost,

@@ -123,8 +123,7 @@ async fn dry_run(
         }
     }
     let text = || {
-        let mut lines =
-            vec![format!("{matched} of the latest {} would be jobs", count(read, "record"))];
+        let mut lines = vec![format!("{matched} of the latest {} match", count(read, "record"))];
         lines.extend(
             (unparsable > 0).then(|| format!("values that are not JSON objects: {unparsable}")),
         );

@@ -91,7 +91,13 @@ pub(super) async fn run(args: Push) -> anyhow::Result<()> {
         max_concurrency: settings.concurrency,
         ca: settings.receiver_ca.as_deref().map(read).transpose()?,
     };
-    admin.alter_push(&queue, Some(push)).await?;
+    match admin.alter_push(&queue, Some(push.clone())).await {
+        Err(error) if error.is(ErrorReason::UnknownGroup) => {
+            admin.subscribe_share_group(&queue, [&queue]).await?;
+            admin.alter_push(&queue, Some(push)).await?;
+        }
+        altered => altered?,
+    }
     let push = super::subscribe_by_default(&admin, &queue).await?.push.unwrap_or_default();
     let text = || {
         let secret = generated.iter().map(|secret| format!("\nsigning secret: {secret}"));

@@ -161,9 +161,6 @@ pub(super) async fn run(args: Set) -> anyhow::Result<()> {
         idle_timeout_ms: long_millis(args.idle_timeout),
         priority_step_ms: millis(args.priority_step),
     };
-    if options == v1::ShareGroupOptions::default() && !args.defaults && args.topics.is_empty() {
-        anyhow::bail!("nothing to set: see `ottla queue set --help`");
-    }
     let admin = args.connection.client().await?.admin();
     // A mistyped topic must not leave a queue behind.
     for topic in &args.topics {

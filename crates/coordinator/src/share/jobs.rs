@@ -50,7 +50,7 @@ pub struct DeadLetterWrite {
     pub batch: LetterBatch,
     /// The destination.
     pub to: DeadLetters,
-    /// The users that have worked for the group.
+    /// The users that have worked for the group, or set its length limit or TTL.
     pub workers: WorkerUsers,
 }
 

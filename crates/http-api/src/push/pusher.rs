@@ -110,7 +110,7 @@ impl Pusher<'_> {
                 Some(_) = self.settling.join_next() => Ok(()),
                 Some(catalog) = catalogs.changed() => match self.worker.must_rejoin(&catalog) {
                     true => self.worker.join().await,
-                    false => self.worker.reauthorize(),
+                    false => self.reauthorize(),
                 },
                 () = sleep_until(self.pace.resume_at), if now < self.pace.resume_at => Ok(()),
             };
@@ -122,9 +122,13 @@ impl Pusher<'_> {
         result
     }
 
+    fn reauthorize(&self) -> Result<(), ottla_proto::ApiError> {
+        self.worker.check_login().and_then(|()| self.worker.reauthorize())
+    }
+
     /// Sends as many jobs as the pace allows by now, and returns the others.
     fn start(&mut self, jobs: Vec<v1::SharedJob>) -> Result<(), ottla_proto::ApiError> {
-        self.worker.reauthorize()?;
+        self.reauthorize()?;
         self.worker.mark_delivered(&jobs);
         // The rest of the lease is for the settlement.
         let deadline =

@@ -138,21 +138,21 @@ impl Group {
         self.queues.values().map(Queue::waiting).sum()
     }
 
-    /// Turns the jobs beyond the length limit into dead letters, in the longest partitions first.
-    /// Returns whether there were any.
+    /// Turns the jobs beyond the length limit into dead letters. Returns whether there were any.
     pub fn shed(&mut self) -> bool {
         let Some(limit) = self.options.limit.filter(|limit| !limit.rejects) else { return false };
         let excess = self.waiting().saturating_sub(limit.jobs);
-        let mut left = excess;
-        while left > 0
-            && let share = left.div_ceil(self.queues.len())
-            && let Some((id, queue)) =
-                self.queues.iter_mut().max_by_key(|(_, queue)| queue.waiting())
-        {
-            let count = share.min(queue.waiting());
-            queue.shed(count, self.options.has_priorities);
-            self.touched.insert(*id);
-            left -= count;
+        let by_rank = self.options.has_priorities;
+        let surplus = self.queues.iter().flat_map(|(id, queue)| {
+            queue
+                .surplus(excess, by_rank)
+                .enumerate()
+                .map(|(index, (key, offset))| (key, index, *id, offset))
+        });
+        let mut surplus = Vec::from_iter(surplus);
+        surplus.sort_unstable();
+        for (.., id, offset) in surplus.into_iter().take(excess) {
+            self.queue(id).into_iter().for_each(|queue| queue.shed(offset));
         }
         excess > 0
     }

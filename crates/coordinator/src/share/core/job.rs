@@ -63,6 +63,7 @@ pub fn read_job(
         key: record.key.as_deref().map(hash_of_key),
         due: due.flatten().filter(|_| !is_too_late),
         rank: if options.has_priorities { rank } else { 0 },
+        since: waits_since,
         ..Job::default()
     };
     // A redriven job would die again, or be a repeat of itself.

@@ -61,6 +61,8 @@ struct Open {
     lease_id: LeaseId,
     key: Option<KeyHash>,
     rank: Millis,
+    /// Not stored: 0 after a reload, which makes the job older than those that are read later.
+    since: Millis,
     /// 0: never.
     expires: Millis,
     state: State,
@@ -338,16 +340,22 @@ impl Queue {
         self.times.first().into_iter().chain(self.expiries.first()).map(|(at, _)| *at).min()
     }
 
-    /// Turns waiting jobs into dead letters: the oldest or, `by_rank`, the least urgent.
-    pub fn shed(&mut self, count: usize, by_rank: bool) {
-        let offset = |(_, offset): &(Millis, Offset)| *offset;
-        let mut shed: Vec<Offset> = match by_rank {
-            true => self.ready.iter().rev().take(count).map(offset).collect(),
-            false => self.ready.iter().take(count).map(offset).collect(),
-        };
-        let others = self.suspects.iter().copied().chain(self.behind_jobs());
-        shed.extend(others.take(count - shed.len()));
-        shed.into_iter().for_each(|offset| self.kill(offset, Death::Overflow));
+    /// The waiting jobs that a length limit removes first: the oldest or, `by_rank`, the least
+    /// urgent. Each comes with a key that orders them across partitions.
+    pub fn surplus(&self, count: usize, by_rank: bool) -> impl Iterator<Item = (Millis, Offset)> {
+        let mut ready = self.ready.iter().map(|(_, offset)| *offset);
+        let ready =
+            std::iter::from_fn(move || if by_rank { ready.next_back() } else { ready.next() });
+        let waiting = ready.chain(self.suspects.iter().copied()).chain(self.behind_jobs());
+        waiting.take(count).filter_map(move |offset| {
+            let job = self.open.get(&offset)?;
+            Some((if by_rank { Millis::MAX - job.rank } else { job.since }, offset))
+        })
+    }
+
+    /// Turns a job of [`Self::surplus`] into a dead letter.
+    pub fn shed(&mut self, offset: Offset) {
+        self.kill(offset, Death::Overflow);
     }
 
     /// Nobody is to work on a job any more, and its id is free. False: it is done or leased.

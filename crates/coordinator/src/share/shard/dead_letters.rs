@@ -31,7 +31,9 @@ impl ShareShard {
         };
         // Jobs that expired or were shed have cached records.
         self.held_bytes -= entry.evict(partition);
-        let workers = entry.users.clone();
+        let owner =
+            entry.limit_set_by.iter().map(|user| (Some(user.name.clone()), user.host.clone()));
+        let workers = owner.chain(entry.users.clone()).collect();
         let written = letters.map(|batch| {
             self.jobs.dead_letters(DeadLetterWrite {
                 group: id.clone(),

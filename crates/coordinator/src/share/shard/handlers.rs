@@ -153,7 +153,8 @@ impl ShareShard {
         if let Some(entry) =
             self.groups.get(id).filter(|entry| entry.group.members().next().is_some())
         {
-            let which = if entry.push.is_some() { "push" } else { "workers" };
+            let which =
+                if entry.push.is_some() { "a push, which must be removed" } else { "workers" };
             return Err(ApiError::new(R::GroupNotEmpty, format!("share group `{id}` has {which}")));
         }
         Ok(())

@@ -16,6 +16,8 @@ pub struct Job {
     pub expires: Option<Millis>,
     /// Jobs with a lower one go first; among equals the earlier one.
     pub rank: Millis,
+    /// When it was sent or, if later, is due.
+    pub since: Millis,
     /// Hash of the id that its sender gave it, and when it was sent.
     pub id: Option<(u128, Millis)>,
     /// Set if a header is malformed.
@@ -41,7 +43,7 @@ impl Queue {
     /// aborted transactions, are done.
     pub fn read(&mut self, jobs: impl IntoIterator<Item = Job>, end: Offset, now: Millis) {
         let mut log_time = 0;
-        for Job { offset, key, due, expires, rank, id, invalid } in jobs {
+        for Job { offset, key, due, expires, rank, since, id, invalid } in jobs {
             log_time = id.map_or(log_time, |(_, sent)| sent.min(now));
             // A partly stored write can leave open jobs beyond the stored end.
             let is_known = offset < self.end || self.open.contains_key(&offset);
@@ -55,8 +57,16 @@ impl Queue {
                 (None, _) => State::Ready,
             };
             let expires = expires.unwrap_or(0);
-            let job =
-                Open { deliveries: 0, is_suspect: false, lease_id: 0, key, rank, expires, state };
+            let job = Open {
+                deliveries: 0,
+                is_suspect: false,
+                lease_id: 0,
+                key,
+                rank,
+                since,
+                expires,
+                state,
+            };
             self.insert(offset, job);
         }
         self.advance(end);

@@ -53,7 +53,7 @@ impl Queue {
                 state == State::Ready && deliveries >= self.options.max_deliveries.div_ceil(2);
             self.insert(
                 offset,
-                Open { deliveries, is_suspect, lease_id, key, rank, expires, state },
+                Open { deliveries, is_suspect, lease_id, key, rank, since: 0, expires, state },
             );
             self.set_error(offset, &error);
         }

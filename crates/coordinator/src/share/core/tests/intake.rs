@@ -122,8 +122,12 @@ fn a_job_expires_anywhere_in_the_queue_but_not_during_its_lease() {
 #[test]
 fn a_length_limit_rejects_or_sheds_the_oldest() {
     let mut group = Group::default();
-    group.add(partition(0), queue(6));
-    group.add(partition(1), queue(1));
+    for (index, times) in [(0, &[10, 30, 40, 50, 60, 70][..]), (1, &[20])] {
+        let mut queue = empty();
+        let jobs = (0..).zip(times).map(|(offset, &since)| Job { offset, since, ..Job::default() });
+        queue.read(jobs, times.len() as u64, 0);
+        group.add(partition(index), queue);
+    }
     let limited = |rejects| GroupOptions {
         limit: Some(LengthLimit { jobs: 4, rejects }),
         ..GroupOptions::default()
@@ -133,7 +137,7 @@ fn a_length_limit_rejects_or_sheds_the_oldest() {
     group.set_options(limited(false));
     assert!(!group.is_full() && group.shed() && !group.shed());
     let first = |index| group.look(partition(index)).and_then(Queue::first_waiting);
-    assert_eq!((first(0), first(1)), (Some(3), Some(0)));
+    assert_eq!((first(0), first(1)), (Some(2), None));
 }
 
 #[test]
