@@ -13,7 +13,7 @@ use crate::records::{UnreadableRecord, lists, partitions};
 use crate::request::{Coordinator, Request, answered_by, executed_by, malformed};
 use ottla_proto::internal::v1 as wire;
 use ottla_proto::v1;
-use ottla_proto::{ApiError, PartitionId, SHARES_TOPIC};
+use ottla_proto::{ApiError, SHARES_TOPIC};
 use std::ops::Range;
 use std::time::Duration;
 use tokio::time::{Instant, timeout_at};
