@@ -6,7 +6,6 @@ use ottla_filter::Filter;
 use serde_json::{Map, Value, json};
 
 #[derive(clap::Args)]
-#[command(next_help_heading = "Filter (a record must match all parts)")]
 pub(crate) struct FilterArgs {
     /// Match this routing key: the `ottla-routing-key` header or, without it, the record's key.
     #[arg(long, value_name = "KEY")]

@@ -119,10 +119,10 @@ pub(crate) struct Args {
     schemas: schemas::SchemaArgs,
 
     #[command(flatten)]
-    connection: Connection,
+    filter: FilterArgs,
 
     #[command(flatten)]
-    filter: FilterArgs,
+    connection: Connection,
 }
 
 #[derive(Clone, Copy, clap::ValueEnum)]

@@ -34,10 +34,10 @@ pub(crate) struct Binding {
     dry_run: bool,
 
     #[command(flatten)]
-    connection: Connection,
+    filter: FilterArgs,
 
     #[command(flatten)]
-    filter: FilterArgs,
+    connection: Connection,
 }
 
 pub(super) async fn run(args: &Binding, adds: bool) -> anyhow::Result<()> {

@@ -35,7 +35,7 @@ const MAX_VARIABLE_BYTES: usize = 64 * 1024;
 #[command(after_help = "\
 Examples:
   ottla queue work mails -- ./send-mail.sh
-  ottla queue work images --concurrency 4 -- sh -c 'convert - out/$OTTLA_JOB_OFFSET.png'
+  ottla queue work images --concurrency 4 -- ./resize.sh
 
 Environment of the command:
   OTTLA_JOB_TOPIC, OTTLA_JOB_PARTITION, OTTLA_JOB_OFFSET, OTTLA_JOB_DELIVERIES
@@ -58,12 +58,12 @@ pub(crate) struct Work {
     #[arg(long, value_name = "DURATION", default_value = "10s", value_parser = duration)]
     postpone: Duration,
 
-    #[command(flatten)]
-    connection: Connection,
-
     /// The program and its arguments. No shell is involved.
     #[arg(value_name = "COMMAND", last = true, required = true)]
     command: Vec<OsString>,
+
+    #[command(flatten)]
+    connection: Connection,
 }
 
 pub(super) async fn run(args: &Work) -> anyhow::Result<ExitCode> {

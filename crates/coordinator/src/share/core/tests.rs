@@ -325,6 +325,9 @@ fn a_group_shares_its_partitions_among_its_workers() {
     group.join(&few, member(&[two]), 0);
     group.add(one, queue(3));
     group.add(two, queue(3));
+    // A job that has used half of its deliveries would be delivered alone.
+    let queue = QueueOptions { max_deliveries: 100, ..QueueOptions::default() };
+    group.set_options(GroupOptions { queue, ..GroupOptions::default() });
     group.note_ready(0);
     assert_eq!(group.ready(), 6);
     assert_eq!(places(group.hand_out(&all, 1, None, 0, 0)), [(1, 0)]);

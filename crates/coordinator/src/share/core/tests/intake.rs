@@ -29,7 +29,10 @@ fn headers_describe_a_job() {
     assert_eq!((delayed.due, delayed.expires), (Some(SENT + 500), Some(SENT + 9_500)));
     assert_eq!(delayed.rank - plain.rank, 500, "it waits from when it is due");
     assert_eq!(job(&options, &[(REPLAYED_FOR, "bills")]), None);
-    assert_eq!(job(&GroupOptions::default(), &[(PRIORITY, "many")]), Some(Job::default()));
+    assert_eq!(
+        job(&GroupOptions::default(), &[(PRIORITY, "many")]),
+        Some(Job { since: SENT, ..Job::default() })
+    );
 }
 
 #[test]
