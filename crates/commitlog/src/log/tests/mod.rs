@@ -68,7 +68,8 @@ pub(super) fn values(log: &Log) -> Vec<(u64, String)> {
         let bytes = log.read(next, u64::MAX, 1).expect("reads");
         let records: Vec<Record> =
             decode_records(&bytes).collect::<Result<_, _>>().expect("good batches");
-        let last = records.last().expect("at least one batch").offset;
+        // A placeholder has no records.
+        let last = crate::format::BatchHeader::parse(&bytes).expect("a batch").next_offset() - 1;
         assert!(last >= next);
         all.extend(records.into_iter().filter(|record| record.offset >= next).map(|record| {
             let value = record.value.expect("has a value");
