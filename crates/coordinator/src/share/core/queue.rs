@@ -151,7 +151,7 @@ impl Queue {
         self.retry_unwritable();
     }
 
-    /// Decides anew which jobs wait for their key.
+    /// Recomputes which jobs wait for their key.
     fn reorder(&mut self) {
         self.order = Order::default();
         let alive = self.open.iter().filter(|(_, job)| !job.state.is_dead());
