@@ -47,6 +47,9 @@ fn generate(out: &Path) -> Result<(), Error> {
         .bytes(".")
         // Released with these traits, which prost omits once a message has a list of messages.
         .type_attribute(".ottla.v1.ClusterNode", "#[derive(Eq, Hash)]")
+        .type_attribute(".ottla.v1.WorkStart", "#[derive(Eq, Hash)]")
+        .type_attribute(".ottla.v1.TopicBindings", "#[derive(Eq, Hash)]")
+        .type_attribute(".ottla.v1.EarlierBindings", "#[derive(Eq, Hash)]")
         // They carry credentials. `lib.rs` implements `Debug` for the first without them.
         .skip_debug([
             ".ottla.v1.MirrorSource",

@@ -6068,6 +6068,7 @@ pub struct WorkRequest {
     #[prost(message, repeated, tag = "3")]
     pub settlements: ::prost::alloc::vec::Vec<Settlement>,
 }
+#[derive(Eq, Hash)]
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct WorkStart {
     #[prost(string, tag = "1")]
@@ -6081,6 +6082,7 @@ pub struct WorkStart {
     pub temporary: ::prost::alloc::vec::Vec<TopicBindings>,
 }
 /// The records of a topic that are jobs.
+#[derive(Eq, Hash)]
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct TopicBindings {
     #[prost(string, tag = "1")]
@@ -6092,6 +6094,7 @@ pub struct TopicBindings {
     #[prost(message, repeated, tag = "3")]
     pub earlier: ::prost::alloc::vec::Vec<EarlierBindings>,
 }
+#[derive(Eq, Hash)]
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct EarlierBindings {
     #[prost(message, repeated, tag = "1")]
