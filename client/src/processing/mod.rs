@@ -41,6 +41,7 @@ mod open;
 mod parallel;
 mod processor;
 mod progress;
+mod replay;
 mod request;
 mod retry;
 pub(super) fn now_ms() -> u64 {
@@ -51,13 +52,13 @@ pub(super) fn now_ms() -> u64 {
 #[cfg(test)]
 mod tests;
 
-pub use dead_letters::{
-    Failure, FailureTopics, RedriveReport, redrive, redrive_with_report, replay_dead_letters,
-    replay_dead_letters_to, replayed_for,
-};
+pub use dead_letters::{Failure, FailureTopics, replayed_for};
 pub use exactly_once::exactly_once;
 pub use parallel::Parallel;
 pub use processor::Processor;
+pub use replay::{
+    RedriveReport, redrive, redrive_with_report, replay_dead_letters, replay_dead_letters_to,
+};
 pub use request::{CORRELATION_ID, REPLY_TO, Requester, respond};
 pub use retry::RetryPolicy;
 

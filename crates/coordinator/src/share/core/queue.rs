@@ -2,16 +2,18 @@
 
 mod intake;
 mod letters;
+mod open;
 mod storage;
 
 pub use intake::Job;
 pub use letters::{Letter, LetterBatch};
 
-use super::kept::{Head, KeptState, Letters, Totals, block_of};
+use super::kept::{Head, Letters, Totals, block_of};
 use super::order::Order;
 use super::repeats::Repeats;
 use super::{Death, KeyHash, LeaseId, Millis, QueueOptions, Worker};
 use letters::Errors;
+use open::{Open, State};
 use ottla_proto::Offset;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -51,66 +53,6 @@ pub enum Verdict {
 #[error("delivery {} of the job at offset {} has ended: its lease expired, or another worker \
          acquired the job", .0.deliveries, .0.offset)]
 pub struct NotLeased(pub Leased);
-
-#[derive(Clone, Copy, Debug)]
-struct Open {
-    deliveries: u16,
-    /// It may be what crashes its workers, and half of its deliveries are used.
-    is_suspect: bool,
-    /// Of its latest lease.
-    lease_id: LeaseId,
-    key: Option<KeyHash>,
-    rank: Millis,
-    /// Not stored: 0 after a reload, which makes the job older than those that are read later.
-    since: Millis,
-    /// 0: never.
-    expires: Millis,
-    state: State,
-}
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum State {
-    Ready,
-    /// An earlier one with its key is open.
-    Behind,
-    Leased(Worker, Millis),
-    Later(Millis),
-    Dead(Death),
-    /// Its dead letter was rejected, and is retried at this time.
-    Unwritable(Death, Millis),
-}
-
-impl Open {
-    /// The worker that has this lease, if it is the current one.
-    fn owner_of(&self, lease: Leased) -> Option<Worker> {
-        let State::Leased(owner, _) = self.state else { return None };
-        let is_same = self.deliveries == lease.deliveries && [0, self.lease_id].contains(&lease.id);
-        is_same.then_some(owner)
-    }
-}
-
-impl State {
-    fn kept(self, lease_id: LeaseId) -> KeptState {
-        match self {
-            Self::Ready | Self::Behind => KeptState::Waiting,
-            Self::Leased(..) => KeptState::Leased(lease_id),
-            Self::Later(due) => KeptState::Later(due),
-            Self::Dead(death) | Self::Unwritable(death, _) => KeptState::Dead(death),
-        }
-    }
-
-    fn is_waiting(self) -> bool {
-        matches!(self, Self::Ready | Self::Behind)
-    }
-
-    fn is_dead(self) -> bool {
-        matches!(self, Self::Dead(_) | Self::Unwritable(..))
-    }
-
-    fn can_expire(self) -> bool {
-        matches!(self, Self::Ready | Self::Behind | Self::Later(_))
-    }
-}
 
 /// The jobs of one partition for one group.
 #[derive(Clone, Debug, Default)]
