@@ -14,5 +14,6 @@ pub mod nemesis;
 pub mod process;
 pub mod report;
 pub mod sim;
+mod tiering;
 pub mod transfers;
 pub mod writer;

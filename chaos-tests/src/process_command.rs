@@ -30,6 +30,10 @@ pub(crate) struct ProcessArgs {
     #[arg(long)]
     loopback: bool,
 
+    /// Tier all topics. `chaos-tests/s3` starts a server, and passes it in `OTTLA_REMOTE_*`.
+    #[arg(long, requires = "loopback")]
+    tiered: bool,
+
     /// Where histories and their reports go; otherwise they are kept only if something is
     /// wrong.
     #[arg(long, value_name = "DIR")]
@@ -52,7 +56,8 @@ pub(crate) fn run(args: &ProcessArgs) -> anyhow::Result<ExitCode> {
     let means = if loopback { Means::Processes } else { Means::World };
     let lasts = Duration::from_secs_f64(args.minutes * 60.0);
     println!("seed {seed}");
-    let report = nemesis::run(Options { nodes: args.nodes, lasts, seed, means })?;
+    let report =
+        nemesis::run(Options { nodes: args.nodes, lasts, seed, means, is_tiered: args.tiered })?;
     tell(&report);
     for dir in args.histories.iter().chain(&report.kept) {
         save(&report, dir)?;

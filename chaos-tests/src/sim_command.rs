@@ -67,6 +67,10 @@ pub(crate) struct SimArgs {
     #[arg(long, conflicts_with_all = ["scenario", "report", "mirror"])]
     queues: bool,
 
+    /// Use tiered topics with every seed, not only with a quarter of them.
+    #[arg(long, conflicts_with_all = ["mirror", "queues"])]
+    tiered: bool,
+
     /// Write what happens, line by line. For one seed.
     #[arg(long, value_name = "FILE", conflicts_with_all = ["seeds", "fresh"])]
     trace: Option<PathBuf>,
@@ -139,6 +143,9 @@ impl SimArgs {
         if self.queues {
             command += " --queues";
         }
+        if self.tiered {
+            command += " --tiered";
+        }
         command
     }
 }
@@ -156,7 +163,14 @@ fn progress(seeds: &Range<u64>) -> anyhow::Result<ProgressBar> {
 pub(crate) fn sim(args: SimArgs) -> anyhow::Result<ExitCode> {
     let seeds = args.seeds()?;
     let (nodes, windows, scenario) = (args.nodes, args.windows, args.scenario);
-    let options = Options { nodes, windows, scenario, mirror: args.mirror, queues: args.queues };
+    let options = Options {
+        nodes,
+        windows,
+        scenario,
+        mirror: args.mirror,
+        queues: args.queues,
+        tiered: args.tiered,
+    };
     let started = Instant::now();
     if let Some(fresh) = args.fresh {
         println!("{fresh} fresh seeds: {}..{}", seeds.start, seeds.end);
@@ -232,6 +246,7 @@ impl Report {
         }
         command.args(["--windows", &args.windows.to_string()]);
         command.args(args.mirror.then_some("--mirror")).args(args.queues.then_some("--queues"));
+        command.args(args.tiered.then_some("--tiered"));
         let output = command.stderr(Stdio::null()).output()?;
         Ok(serde_json::from_slice(&output.stdout).unwrap_or_else(|_| Self {
             seed,

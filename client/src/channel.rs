@@ -7,6 +7,7 @@ use crate::{ClientError, HostPort};
 use ottla_host::{ChannelOptions, Network};
 use ottla_proto::service_client;
 use ottla_proto::v1::access_service_client::AccessServiceClient;
+use ottla_proto::v1::bucket_service_client::BucketServiceClient;
 use ottla_proto::v1::cluster_service_client::ClusterServiceClient;
 use ottla_proto::v1::group_service_client::GroupServiceClient;
 use ottla_proto::v1::log_service_client::LogServiceClient;
@@ -73,6 +74,10 @@ impl Connection {
 
     pub(crate) fn transactions(&self) -> TransactionServiceClient<Authenticated> {
         service_client!(TransactionServiceClient, self.authenticated())
+    }
+
+    pub(crate) fn bucket(&self) -> BucketServiceClient<Authenticated> {
+        service_client!(BucketServiceClient, self.authenticated())
     }
 
     pub(crate) fn mirrors(&self) -> MirrorServiceClient<Authenticated> {

@@ -69,6 +69,7 @@
 mod access;
 mod admin;
 mod backoff;
+mod bucket;
 mod channel;
 mod client;
 mod connect;

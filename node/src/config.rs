@@ -169,6 +169,24 @@ pub struct NodeConfig {
     pub schema_registry_url: Option<String>,
     /// A file with its user and password.
     pub schema_registry_credentials: Option<PathBuf>,
+    /// The bucket of tiered storage, if there is one.
+    pub remote_storage_url: Option<String>,
+    /// Its server, unless that is AWS.
+    pub remote_storage_endpoint: Option<String>,
+    /// Its region.
+    pub remote_storage_region: String,
+    /// A file with its access key, or `instance`.
+    pub remote_storage_credentials: Option<String>,
+    /// A file with the master keys of its objects.
+    pub remote_encryption_keys: Option<PathBuf>,
+    /// Memory for downloads.
+    pub remote_cache_bytes: u32,
+    /// The size at which records are uploaded.
+    pub remote_object_bytes: u64,
+    /// The longest time between two uploads of a partition.
+    pub remote_upload_interval_ms: u64,
+    /// How long unused objects stay.
+    pub remote_delete_delay_ms: u64,
     /// Failure domain of this node. Replicas are spread over racks.
     pub rack: Option<String>,
     /// The initial voters of a new cluster, the same on each of them: id to address. A node
@@ -282,7 +300,7 @@ pub enum ConfigError {
 }
 
 impl ConfigError {
-    fn invalid(option: &'static str, message: String) -> Self {
+    pub(crate) fn invalid(option: &'static str, message: String) -> Self {
         Self::Invalid { place: String::new(), option, message }
     }
 

@@ -21,6 +21,7 @@ mod signals;
 mod spans;
 mod storage;
 mod telemetry;
+mod tiering;
 
 pub use first_user::leave_first_user;
 pub use node::Host;

@@ -4,7 +4,7 @@ use crate::config::NodeConfig;
 use crate::live::InForce;
 use crate::ports::{Certificates, Ports};
 use crate::telemetry::LogLevels;
-use crate::{broker, spans, storage};
+use crate::{broker, spans, storage, tiering};
 use ottla_broker::quotas::Quotas;
 use ottla_broker::{BrokerOptions, BrokerRuntime};
 use ottla_commitlog::Shared;
@@ -17,7 +17,8 @@ use ottla_http_api::push::{Egress, Guard};
 use ottla_metadata::records::FeatureLevels;
 use ottla_metadata::{Databases, LogLimits, Metadata, MetadataOptions, SledDatabases, Timings};
 use ottla_proto::{IncarnationId, NodeId};
-use ottla_replication::{Replicas, ReplicasOptions};
+use ottla_replication::{RemoteStorage, Replicas, ReplicasOptions};
+use ottla_tier::{Reader, Store, Tier};
 use ottla_trace::Exporter;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -34,6 +35,8 @@ pub struct Host {
     /// The applied metadata image, which can be rebuilt.
     pub databases: Arc<dyn Databases>,
     pub metadata_log: LogLimits,
+    /// Replaces the store of `remote_storage_url`.
+    pub object_store: Option<Arc<dyn Store>>,
 }
 
 impl Default for Host {
@@ -44,6 +47,7 @@ impl Default for Host {
             disk: Arc::new(RealVfs),
             databases: Arc::new(SledDatabases),
             metadata_log: LogLimits::DEFAULT,
+            object_store: None,
         }
     }
 }
@@ -55,6 +59,7 @@ pub(crate) struct Node {
     pub(crate) shared: Arc<Shared>,
     pub(crate) metadata: Metadata,
     pub(crate) replicas: Replicas,
+    pub(crate) tier: Option<Arc<Tier>>,
     pub(crate) runtime: Arc<BrokerRuntime>,
     pub(crate) peers: Arc<GrpcPeers>,
     pub(crate) quotas: Arc<Quotas>,
@@ -74,11 +79,12 @@ impl Node {
         config: NodeConfig,
         levels: LogLevels,
     ) -> anyhow::Result<Self> {
-        let Host { network, disk, databases, metadata_log } = host;
+        let Host { network, disk, databases, metadata_log, object_store } = host;
         let certificates = Certificates::open(config.listeners()).await?;
         // Ports first: a second process on the same ports must not touch data.
         let ports = Ports::bind(&config, &*network, &certificates).await?;
         let (external_network, network) = (Arc::clone(&network), certificates.to_nodes(network));
+        let bucket = tiering::open(&config, object_store)?;
         let tracing = spans::exporter(&config)?;
         storage::allow_many_files();
         let data_dirs = Arc::new(storage::open(&config)?);
@@ -135,9 +141,14 @@ impl Node {
             network: Arc::clone(&network),
             tracer: tracer.clone(),
             cluster: Arc::new(metadata.clone()),
+            remote: bucket.clone().map(|bucket| {
+                Arc::new(Reader { bucket, metadata: metadata.clone() }) as Arc<dyn RemoteStorage>
+            }),
             clean_start: previous_broker_epoch.is_some(),
             limits: in_force.limits,
         });
+        let identity = (config.cluster_id.clone(), NodeId(config.node_id));
+        let tier = bucket.map(|it| Tier::new(it, identity, metadata.clone(), replicas.clone()));
         let peers = Arc::new(GrpcPeers::new(network));
         let guard = Arc::new(Guard::new(&config.push_allow).map_err(anyhow::Error::msg)?);
         let max_timeout_ms = config.transaction_max_timeout_ms;
@@ -148,6 +159,7 @@ impl Node {
             replicas: replicas.clone(),
             peers: peers.clone(),
             external_network: Arc::clone(&external_network),
+            tier: tier.clone(),
             quotas: Arc::clone(&quotas),
             tracer,
             auth: broker::auth(&config)?,
@@ -170,6 +182,7 @@ impl Node {
             shared,
             metadata,
             replicas,
+            tier,
             runtime,
             peers,
             quotas,

@@ -143,6 +143,7 @@ impl ApiError {
                 | R::NotCoordinator
                 | R::CoordinatorNotAvailable
                 | R::BrokerNotRegistered
+                | R::RemoteStorageUnavailable
         ) || self.is_token_expired()
     }
 
@@ -245,7 +246,9 @@ impl ApiError {
             | R::NotCoordinator
             | R::CoordinatorNotAvailable
             | R::BrokerNotRegistered
+            | R::RemoteStorageUnavailable
             | R::ShuttingDown => Code::Unavailable,
+            R::RemoteObjectCorrupt => Code::DataLoss,
             R::Internal | R::Unspecified => Code::Internal,
         }
     }

@@ -14,6 +14,8 @@ mod topics;
 #[cfg(feature = "grpc")]
 mod error;
 #[cfg(feature = "grpc")]
+pub mod queue_export;
+#[cfg(feature = "grpc")]
 pub mod redrive;
 #[cfg(feature = "grpc")]
 pub mod restart;

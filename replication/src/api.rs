@@ -128,6 +128,10 @@ pub struct ListedOffset {
     pub leader_epoch: LeaderEpoch,
     /// Size of the leader's log.
     pub log_bytes: u64,
+    /// The first offset on the leader's disk.
+    pub local_start: Offset,
+    /// The offset after the last record in the bucket, if there is any.
+    pub remote_end: Option<Offset>,
 }
 
 /// A partition that this node leads.

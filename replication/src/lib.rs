@@ -68,6 +68,7 @@ mod flow;
 mod local;
 mod log_config;
 mod options;
+mod remote;
 mod replicas;
 mod room;
 
@@ -92,5 +93,6 @@ pub use local::opening::OpeningProgress;
 pub use local::partition::LocalPartition;
 pub use local::serve::ReplicationRpc;
 pub use options::{Limits, ReplicasError, ReplicasOptions};
+pub use remote::{RemoteBatches, RemoteStorage, continues};
 pub use replicas::{Follower, ProduceTicket, Replicas};
 pub use room::{Levels, Room};

@@ -32,7 +32,6 @@ pub(crate) mod small_appends;
 pub(crate) mod watermarks;
 pub(crate) mod wire;
 
-use crate::Cluster;
 use crate::core::Millis;
 use crate::flow::Micros;
 use crate::local::disks::Disks;
@@ -47,6 +46,7 @@ use crate::local::partition::Partition;
 use crate::local::serve::{Sessions, Traffics};
 use crate::local::small_appends::SmallAppends;
 use crate::options::Limits;
+use crate::{Cluster, RemoteStorage};
 use ottla_commitlog::Shared;
 use ottla_commitlog::data_dir::DataDirs;
 use ottla_host::{BlockingLimit, InlineIo, Network};
@@ -86,6 +86,7 @@ pub(crate) struct Context {
     pub(crate) network: Arc<dyn Network>,
     pub(crate) tracer: Tracer,
     pub(crate) cluster: Arc<dyn Cluster>,
+    pub(crate) remote: Option<Arc<dyn RemoteStorage>>,
     pub(crate) clean_start: bool,
     /// Can change at run time.
     pub(crate) limits: watch::Sender<Limits>,

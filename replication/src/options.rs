@@ -1,6 +1,6 @@
 //! Options and limits of a node's replication, and why it may fail.
 
-use crate::Cluster;
+use crate::{Cluster, RemoteStorage};
 use ottla_commitlog::data_dir::DataDirs;
 use ottla_commitlog::{DEFAULT_JOURNAL_BYTES, DEFAULT_KEY_MAP_BYTES, Shared};
 use ottla_host::Network;
@@ -25,6 +25,8 @@ pub struct ReplicasOptions {
     pub tracer: Tracer,
     /// The cluster's metadata: delivers images, takes proposed ISRs.
     pub cluster: Arc<dyn Cluster>,
+    /// Serves the records that tiered topics no longer have on disk.
+    pub remote: Option<Arc<dyn RemoteStorage>>,
     /// The last run left a clean-shutdown marker, so its logs need no recovery.
     pub clean_start: bool,
     /// Initial limits; [`crate::Replicas::set_limits`] changes them.

@@ -2,6 +2,7 @@
 
 mod confirm;
 mod dates;
+mod delete;
 mod find;
 mod hand_over;
 mod isolation;
@@ -10,6 +11,7 @@ mod nearby;
 mod premise;
 mod producers;
 mod ticket;
+mod tiered;
 mod traffic;
 
 use crate::api::{FetchOptions, Fetched, INVALID_RECORDS, ProduceOptions, ReplicaCounts};
@@ -23,9 +25,7 @@ use crate::local::journals::Journals;
 use crate::local::leaving::Leaving;
 use crate::local::offline_replicas;
 use crate::local::opening::{self, Opening, OpeningProgress};
-use crate::local::partition::{
-    Admission, DeleteRequest, LocalPartition, Message, Partition, ProduceRequest,
-};
+use crate::local::partition::{Admission, LocalPartition, Message, Partition, ProduceRequest};
 use crate::local::serve::{ReplicationRpc, Sessions, Traffics};
 use crate::local::{Clock, Context, THREADS_PER_DIRECTORY, maintenance, manager, watermarks};
 use crate::options::{Limits, ReplicasError, ReplicasOptions};
@@ -107,6 +107,7 @@ impl Replicas {
             network: options.network,
             tracer: options.tracer,
             cluster: options.cluster,
+            remote: options.remote,
             clean_start: options.clean_start,
             limits: watch::Sender::new(limits),
             clock,
@@ -252,9 +253,13 @@ impl Replicas {
                     return Ok(fetched(found, end, &status));
                 }
                 let read = move |log: &Log| isolation.read(log, offset, end, max_bytes);
-                return match self.read(&target, read).await? {
-                    Some(found) => Ok(fetched(found, end, &status)),
-                    None => Err(self.context.not_leader(target.id)),
+                return match self.read(&target, read).await {
+                    Ok(Some(found)) => Ok(fetched(found, end, &status)),
+                    Ok(None) => Err(self.context.not_leader(target.id)),
+                    Err(error) if error.reason == R::OffsetOutOfRange => {
+                        Box::pin(self.fetch_remote(&target, options, end, &status)).await
+                    }
+                    Err(error) => Err(error),
                 };
             }
             if due {
@@ -271,34 +276,6 @@ impl Replicas {
                 status = leading.ok_or_else(|| self.context.not_leader(target.id))?;
             }
         }
-    }
-
-    /// Deletes the records of a partition below an offset; `None`: all committed ones. Returns
-    /// once they are durably gone from the leader and every in-sync replica, with the lowest
-    /// log start offset among these.
-    ///
-    /// # Errors
-    /// As [`produce`](Self::produce) for finding the partition; `OFFSET_NOT_AVAILABLE` if a
-    /// new leader does not know the high watermark by the deadline; `OFFSET_OUT_OF_RANGE`
-    /// above the high watermark; `REQUEST_TIMED_OUT` and `LEADERSHIP_LOST`: the outcome is
-    /// unknown.
-    pub async fn delete_records(
-        &self,
-        topic: &str,
-        partition: u32,
-        before: Option<Offset>,
-        deadline: Instant,
-    ) -> Result<Offset, ApiError> {
-        let (target, status) = self.leading(topic, partition, deadline).await?;
-        if !status.watermark_is_current {
-            self.current_watermark(&target, &status, deadline).await?;
-        }
-        let (reply, answer) = oneshot::channel();
-        target.send(Message::DeleteRecords(DeleteRequest { before, deadline, reply })).await;
-        answer.await.unwrap_or_else(|_| {
-            let message = "the partition was stopped on this node before it responded";
-            Err(ApiError::new(R::LeadershipLost, message))
-        })
     }
 
     /// The state of a local partition; `None` if this node has no replica of it.

@@ -87,6 +87,8 @@ pub struct Options {
     pub seed: u64,
     /// With hosts and disks of their own, or on loopback.
     pub means: Means,
+    /// Whether all topics are tiered. The nodes find their bucket in `OTTLA_REMOTE_*`.
+    pub is_tiered: bool,
 }
 
 /// What came of it.
@@ -144,6 +146,9 @@ async fn in_place(options: Options, world: Option<Arc<World>>) -> anyhow::Result
     cluster.wait_healthy().await?;
     let histories = Histories::new(options.seed);
     let client = Client::connect(&bootstrap, ClientOptions::default()).await?;
+    if options.is_tiered {
+        crate::tiering::enable(&client).await?;
+    }
     let load = Load::start(connector.clone(), options.nodes, histories.clone(), say).await?;
     let members = members(&connector, &histories, say).await?;
     let bank = bank(&connector).await?;
@@ -151,6 +156,7 @@ async fn in_place(options: Options, world: Option<Arc<World>>) -> anyhow::Result
     let kafka = kafka_clients(&cluster, &client, tls_dir, say).await?;
     let mut rng = StdRng::seed_from_u64(options.seed);
     let operators = Operators::new(options.nodes + 1, StdRng::from_rng(&mut rng));
+    let observer = client.clone();
     let hand = Hand::new(cluster, world, client, kafka.progress(), rng);
     let mut nemesis = Nemesis { say, hand, operators, histories, failures: Vec::new() };
     tokio::select! {
@@ -161,7 +167,15 @@ async fn in_place(options: Options, world: Option<Arc<World>>) -> anyhow::Result
             anyhow::bail!("interrupted");
         }
     }
-    nemesis.heal(load, members, (bank, crew, kafka)).await
+    // Then the final reads need the bucket.
+    let evicted = crate::tiering::until_evicted(&observer, KEPT[0], PARTITIONS);
+    let unevicted =
+        options.is_tiered && tokio::time::timeout(HEALED_WITHIN, evicted).await.is_err();
+    let mut report = nemesis.heal(load, members, (bank, crew, kafka)).await?;
+    report
+        .failures
+        .extend(unevicted.then(|| "no records were evicted during the faults".to_owned()));
+    Ok(report)
 }
 
 /// Additional lines of every node's configuration. Creates the certificates that they name.

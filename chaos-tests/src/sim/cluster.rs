@@ -5,6 +5,7 @@
 mod mortal;
 pub(super) mod pause;
 
+use super::bucket::{self, Bucket};
 use super::churn::Members;
 use super::network::{self, KAFKA_PORT, Links, Resolver, SimNetwork};
 use super::{os, trace};
@@ -92,7 +93,8 @@ pub(super) struct Cluster {
     pub(super) voters: u64,
     lag_ms: u64,
     /// Empty in a run without TLS.
-    tls_options: Vec<(&'static str, String)>,
+    pub(super) bucket: Option<Bucket>,
+    options: Vec<(&'static str, String)>,
     ticks: u64,
     /// The directory of their files, which is removed with this.
     _dir: TempDir,
@@ -183,7 +185,7 @@ fn config(
     node: u64,
     nodes: u64,
     lag_ms: u64,
-    tls_options: &[(&'static str, String)],
+    extra: &[(&'static str, String)],
 ) -> anyhow::Result<NodeConfig> {
     let (base, cluster_id) = match node > SECOND_CLUSTER {
         true => (SECOND_CLUSTER, "second-simulation"),
@@ -208,7 +210,7 @@ fn config(
         // The shortest, so that a member's death is noticed within a run.
         ("group_session_timeout_ms", "4000".to_owned()),
     ];
-    let options = options.into_iter().chain(tls_options.iter().cloned());
+    let options = options.into_iter().chain(extra.iter().cloned());
     let options: Vec<_> = options.map(|(k, v)| (k.to_owned(), v)).collect();
     Ok(NodeConfig::load(None, &options)?)
 }
@@ -226,13 +228,17 @@ impl Cluster {
         nodes: u64,
         lag_ms: u64,
         links: Links,
+        bucket: Option<Bucket>,
         dir: TempDir,
     ) -> anyhow::Result<Self> {
         network::set_links(links);
-        let mut tls_options = Vec::new();
+        let mut options = Vec::new();
         if links.tls {
             let hosts = (1..=nodes.max(MOST_NODES)).map(name).collect();
-            tls_options.extend(certificates::create(Path::new(TLS_DIR), hosts)?);
+            options.extend(certificates::create(Path::new(TLS_DIR), hosts)?);
+        }
+        if bucket.is_some() {
+            options.extend(bucket::NODE_OPTIONS.map(|(name, value)| (name, value.to_owned())));
         }
         let mut rng = StdRng::seed_from_u64(seed);
         let busy_us = Arc::new(AtomicU64::new(BUSY_DISK_US.1));
@@ -255,7 +261,8 @@ impl Cluster {
             mortal: None,
             voters: nodes,
             lag_ms,
-            tls_options,
+            options,
+            bucket,
             ticks: 0,
             _dir: dir,
         };
@@ -269,7 +276,7 @@ impl Cluster {
     pub(super) fn add(&mut self, node: u64) -> anyhow::Result<()> {
         // Each host is added at another time, by which `os` tells them apart.
         self.step()?;
-        let config = config(node, self.voters, self.lag_ms, &self.tls_options)?;
+        let config = config(node, self.voters, self.lag_ms, &self.options)?;
         ottla_node::format(&config)?;
         let disk = Disk { files: SimVfs::new(), databases: MemoryDatabases::default() };
         create_dir_durably(&disk.files, &config.data_dir.join("partitions"))?;
@@ -287,12 +294,14 @@ impl Cluster {
         };
         self.nodes.insert(node, state);
         self.members.lock().there.insert(node);
+        let store = self.bucket.as_ref().map(|bucket| Arc::clone(&bucket.store));
         self.sim.host(name(node), move || {
             let host = Host {
                 network: Arc::new(SimNetwork::default()),
                 disk: Arc::new(disk.files.clone()),
                 databases: Arc::new(disk.databases.clone()),
                 metadata_log: METADATA_LOG,
+                object_store: store.clone().map(|store| store as _),
             };
             let (config, ended) = (config.clone(), Arc::clone(&ended));
             let (runtime, stop) = (Arc::clone(&runtime), Arc::clone(&stop));

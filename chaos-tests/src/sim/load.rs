@@ -19,6 +19,7 @@ use crate::members::{Habits, Members, Witness};
 use crate::sim::os::now;
 use crate::sim::plan::{Extras, Fault, Window};
 use crate::sim::shared::{HEALED_WITHIN, Mortal, PARTITIONS, Shared, TOPIC, connect};
+use crate::tiering;
 use crate::transfers::{self, Bank};
 use crate::writer::key;
 use crate::writer::writer_of;
@@ -158,6 +159,9 @@ impl Load {
                 created(client, SHARES_TOPIC, partitions).await?;
             }
         }
+        if self.extras.is_tiered {
+            tiering::enable(client).await?;
+        }
         if self.extras.moves_money {
             created(client, transfers::TOPIC, transfers::ACCOUNTS).await?;
         }
@@ -237,6 +241,13 @@ impl Load {
         };
         let (figures, ()) = tokio::try_join!(group, kafka)?;
         trace::told(&figures.to_string());
+        if self.extras.is_tiered {
+            let evicted = tokio::time::timeout(
+                HEALED_WITHIN,
+                tiering::until_evicted(client, TOPIC, PARTITIONS),
+            );
+            evicted.await.context("no records are evicted")?;
+        }
         if let Some(bank) = bank {
             let deadline = tokio::time::Instant::now() + HEALED_WITHIN;
             trace::told(&bank.close(deadline).await.context("the bank")?.to_string());

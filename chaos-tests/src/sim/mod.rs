@@ -48,6 +48,7 @@
 //!   `ottla_host::delay_work`. A node may end by itself when its disk fails, and is started
 //!   again when the window ends. At any other time a node that ends by itself makes the run a
 //!   failed one.
+//! - **An object store** that is slow, throttles, loses responses or is down: `bucket`.
 //! - **A paused process** (SIGSTOP): `pause`.
 //! - **Roles**: a client watches which nodes lead, are in the ISR or are the controller
 //!   (`view`), so that a fault can choose its target by role. What it saw may be out of date.
@@ -59,6 +60,7 @@
 //! steps (`story`), or be timed by a transaction (`interruption`).
 
 mod application;
+mod bucket;
 mod churn;
 mod cluster;
 mod faults;
@@ -133,11 +135,20 @@ pub struct Options {
     pub mirror: bool,
     /// Work queues in combination with other features, on five nodes by default.
     pub queues: bool,
+    /// Tiered topics, which otherwise a quarter of the seeds have.
+    pub tiered: bool,
 }
 
 impl Default for Options {
     fn default() -> Self {
-        Self { nodes: None, windows: 6, scenario: None, mirror: false, queues: false }
+        Self {
+            nodes: None,
+            windows: 6,
+            scenario: None,
+            mirror: false,
+            queues: false,
+            tiered: false,
+        }
     }
 }
 
@@ -293,6 +304,7 @@ fn simulate(seed: u64, options: Options, dir: TempDir) -> anyhow::Result<Run> {
     };
     let name = format!("simulation of seed {seed}");
     let extras = options.scenario.map_or_else(|| Extras::of(seed), |scenario| scenario.extras);
+    let extras = Extras { is_tiered: extras.is_tiered || options.tiered, ..extras };
     let links = options.scenario.map_or_else(|| plan::links(seed), |_| Links::PLAIN);
     if extras.kafka_clients {
         plan::add_interruptions(seed, &mut plan);
@@ -300,7 +312,8 @@ fn simulate(seed: u64, options: Options, dir: TempDir) -> anyhow::Result<Run> {
     trace::told(&format!("{extras:?}, {links:?}"));
     let (handle, load) =
         load::load(name, nodes, plan::group_partitions(seed), extras, links, &plan);
-    let mut cluster = Cluster::new(seed, nodes, lag_ms, links, dir)?;
+    let bucket = extras.is_tiered.then(|| bucket::Bucket::new(seed));
+    let mut cluster = Cluster::new(seed, nodes, lag_ms, links, bucket, dir)?;
     let view = Arc::new(Mutex::new(View::default()));
     let seen = Arc::clone(&view);
     let (desk, asked) = operator::desk();
@@ -345,14 +358,18 @@ fn complete(
         Err(_) => Some("the simulation panicked".to_owned()),
     };
     let simulated = cluster.elapsed();
+    let downloads = cluster.bucket.as_ref().map(|bucket| bucket.store.record_reads());
     drop(cluster);
     if PANICS.get() > 0 {
         trouble.get_or_insert_with(|| "a task panicked".to_owned());
     }
-    let (history, trouble) = (handle.history(), trouble.or_else(|| handle.failed()));
+    let unread = || (downloads == Some(0)).then(|| "nothing was read from the bucket".to_owned());
+    let (history, trouble) =
+        (handle.history(), trouble.or_else(|| handle.failed()).or_else(unread));
     let verdict = check(&history)?;
     let (took, fingerprint) = (Duration::ZERO, Fingerprint::default());
-    let summary = verdict.total.to_string();
+    let downloads = downloads.map(|count| format!(", {count} reads from the bucket"));
+    let summary = format!("{}{}", verdict.total, downloads.unwrap_or_default());
     Ok(Run { seed, nodes, plan, simulated, took, history, summary, verdict, fingerprint, trouble })
 }
 
@@ -376,6 +393,7 @@ fn drive(
             let (name, detail) = (window.fault.name(), format!("{:?}", window.fault));
             handle.recorder().fault(cluster.elapsed(), name, &detail)
         });
+        cluster.bucket.iter().for_each(bucket::Bucket::draw_faults);
         let undo = cluster.begin(&window.fault, stage)?;
         cluster.run_for(window.lasts)?;
         trace::told("ends");
@@ -385,6 +403,7 @@ fn drive(
         }
     }
     network::resolve(Resolver::Quick);
+    cluster.bucket.iter().for_each(bucket::Bucket::heal);
     handle.end();
     cluster.spare_mortal();
     let deadline = cluster.elapsed() + GIVE_UP;

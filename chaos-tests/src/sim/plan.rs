@@ -234,18 +234,26 @@ pub struct Extras {
     pub shares_jobs: bool,
     /// Kafka-protocol clients run, too.
     pub kafka_clients: bool,
+    /// Their topics are tiered.
+    pub is_tiered: bool,
 }
 
 impl Extras {
     /// Nothing.
-    pub const NONE: Self = Self { moves_money: false, shares_jobs: false, kafka_clients: false };
+    pub const NONE: Self =
+        Self { moves_money: false, shares_jobs: false, kafka_clients: false, is_tiered: false };
 
     /// What a seed says.
     #[must_use]
     pub(super) fn of(seed: u64) -> Self {
         // Independent of the plan, as above.
         let half = |turned| StdRng::seed_from_u64(!seed.rotate_left(turned)).random_ratio(1, 2);
-        Self { moves_money: half(40), shares_jobs: half(48), kafka_clients: half(56) }
+        Self {
+            moves_money: half(40),
+            shares_jobs: half(48),
+            kafka_clients: half(56),
+            is_tiered: half(20) && half(28),
+        }
     }
 }
 

@@ -10,6 +10,7 @@ pub(crate) const PURE: &[&str] = &[
     "crates/filter/src",
     "crates/kafka/src",
     "crates/mirror/src/core",
+    "crates/tier/src/core",
     "metadata/src/records",
     "metadata/src/image",
     "metadata/src/controller",
@@ -101,6 +102,11 @@ pub(crate) const DEPENDENCIES: Table = &[
             "tls",
         ],
     ),
+    // It uses `mirror` to append a restored, compacted log at its old offsets.
+    (
+        "crates/tier",
+        &["commitlog", "host", "input", "metadata", "mirror", "proto", "replication", "tls"],
+    ),
     (
         "crates/broker",
         &[
@@ -113,6 +119,7 @@ pub(crate) const DEPENDENCIES: Table = &[
             "mirror",
             "proto",
             "replication",
+            "tier",
             "tls",
             "trace",
         ],
@@ -140,6 +147,7 @@ pub(crate) const DEPENDENCIES: Table = &[
             "proto",
             "replication",
             "schemas",
+            "tier",
             "tls",
             "trace",
         ],
@@ -166,6 +174,7 @@ pub(crate) const DEPENDENCIES: Table = &[
             "node",
             "proto",
             "replication",
+            "tier",
             "tls",
         ],
     ),
@@ -230,6 +239,7 @@ pub(crate) const LAYERS: Table = &[
             "flow",
             "room",
             "cluster",
+            "remote",
             "options",
             "log_config",
             "budget",

@@ -65,6 +65,7 @@ mod settings;
 mod shares;
 mod startup;
 mod surroundings;
+mod tiering;
 mod tls;
 mod traces;
 mod transactions;

@@ -44,6 +44,13 @@ fn queues_lose_and_repeat_nothing_on_five_nodes() {
 }
 
 #[test]
+fn tiered_topics_lose_nothing_with_a_faulty_store() {
+    let (good, said) = sim(&["--tiered", "--seeds", "2..4", "--windows", "3", "--jobs", "2"]);
+    println!("{said}");
+    assert!(good && said.contains("2 good, 0 bad"), "there are bad seeds");
+}
+
+#[test]
 fn a_run_leaves_a_page_and_the_same_as_json() {
     let dir = tempfile::tempdir().expect("a temporary directory");
     let report = |name: &str| {

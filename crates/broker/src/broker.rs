@@ -16,6 +16,7 @@ use ottla_metadata::image::Image;
 use ottla_mirror::Mirrors;
 use ottla_proto::{ApiError, NodeId, v1};
 use ottla_replication::Replicas;
+use ottla_tier::Tier;
 use ottla_trace::Tracer;
 use std::sync::Arc;
 use tokio::sync::{Mutex, Semaphore};
@@ -41,6 +42,8 @@ pub struct Broker {
     pub(crate) markers: Markers,
     pub(crate) shares: Shares,
     pub(crate) mirrors: Mirrors,
+    /// `None` without a bucket.
+    pub(crate) tier: Option<Arc<Tier>>,
     pub(crate) mirrored_commits: CommitOrder,
     /// Serializes configuration changes that are derived from the current values.
     pub(crate) config_changes: Mutex<()>,

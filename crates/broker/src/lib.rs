@@ -12,6 +12,7 @@ mod audit;
 mod audit_writer;
 pub mod auth;
 mod broker;
+mod bucket;
 mod catalog;
 pub mod connection;
 mod context;

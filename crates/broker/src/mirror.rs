@@ -160,14 +160,14 @@ async fn commit_here(
     request: internal::MirroredOffsets,
     deadline: Instant,
 ) -> Result<()> {
-    let internal::MirroredOffsets { group, is_share_group, offsets, term } = request;
+    let internal::MirroredOffsets { group, is_share_group, offsets, term, is_restore } = request;
     // Keeps the offsets of a later controller from passing between the check and the write.
     let _order = broker.mirrored_commits.lock(term).await;
     let image = broker.metadata.current_image(deadline).await?;
     if term < broker.metadata.quorum().term {
         return Err(ApiError::new(R::NotController, "the active controller has changed"));
     }
-    let commits = offsets.into_iter().filter_map(|offset| to_commit(&image, offset));
+    let commits = offsets.into_iter().filter_map(|offset| to_commit(&image, offset, is_restore));
     let commits: Vec<_> = commits.collect();
     if commits.is_empty() {
         return Ok(());
@@ -180,11 +180,20 @@ async fn commit_here(
     Ok(broker.groups.commit(&group, CommittedBy::Consumer(Committer::Anybody), commits).await?)
 }
 
-fn to_commit(image: &Image, mirrored: internal::MirroredOffset) -> Option<Commit> {
+fn to_commit(
+    image: &Image,
+    mirrored: internal::MirroredOffset,
+    is_restore: bool,
+) -> Option<Commit> {
     let internal::MirroredOffset { topic_id, partition: index, offset, metadata } = mirrored;
     let partition = PartitionId { topic: TopicId::from_wire(&topic_id)?, index };
     let is_mirrored = image.mirrors.following(partition.topic).is_some();
-    is_mirrored.then_some(Commit { partition, offset, leader_epoch: None, metadata })
+    (is_mirrored || is_restore).then_some(Commit {
+        partition,
+        offset,
+        leader_epoch: None,
+        metadata,
+    })
 }
 
 /// Lets the commits of one controller run concurrently, and those of the next only after them.

@@ -10,7 +10,7 @@ use crate::log::{Partitions, SESSION_CACHE_BYTES};
 use crate::quotas::Quotas;
 use crate::share::{self, JobRecords, Shares};
 use crate::transaction::{Markers, ProducerIds, Transactions};
-use crate::{Broker, Peers, audit_writer};
+use crate::{Broker, Peers, audit_writer, bucket};
 use ottla_coordinator::group::consumer::GroupOptions;
 use ottla_coordinator::share::ShareCoordinator;
 use ottla_coordinator::transaction::{TransactionCoordinator, TransactionOptions};
@@ -21,6 +21,7 @@ use ottla_proto::NodeId;
 use ottla_proto::internal::v1::MirrorStatus;
 use ottla_proto::v1::ListedShareGroup;
 use ottla_replication::Replicas;
+use ottla_tier::Tier;
 use ottla_trace::Tracer;
 use parking_lot::Mutex;
 use std::sync::Arc;
@@ -40,6 +41,7 @@ pub struct BrokerOptions {
     pub peers: Arc<dyn Peers>,
     /// Reaches other clusters, without this cluster's TLS.
     pub external_network: Arc<dyn Network>,
+    pub tier: Option<Arc<Tier>>,
     pub quotas: Arc<Quotas>,
     pub tracer: Tracer,
     pub auth: AuthOptions,
@@ -112,6 +114,7 @@ impl BrokerRuntime {
                 full: Default::default(),
             },
             mirrors,
+            tier: options.tier,
             mirrored_commits: Default::default(),
             config_changes: Default::default(),
             snapshots: Semaphore::new((cpus / 2).max(1)),
@@ -133,6 +136,11 @@ impl BrokerRuntime {
         tasks.spawn(async move { share::full::run(&broker).await });
         let broker = Arc::clone(&self.broker);
         tasks.spawn(async move { broker.mirrors.run(broker.clone()).await });
+        if let Some(tier) = self.broker.tier.clone() {
+            tasks.spawn(Arc::clone(&tier).run());
+            let broker = Arc::clone(&self.broker);
+            tasks.spawn(async move { bucket::positions::run(&broker, &tier).await });
+        }
         let authorizer = Arc::clone(&self.broker.authorizer);
         tasks.spawn(async move { authorizer.follow_keys().await });
         if records_lag_history {

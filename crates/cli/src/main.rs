@@ -7,6 +7,7 @@
 mod acl;
 mod backup;
 mod bench;
+mod bucket;
 mod certs;
 mod cluster;
 mod completion;
@@ -69,6 +70,8 @@ enum Command {
     #[command(subcommand)]
     Mirror(mirror::Command),
     #[command(subcommand)]
+    Bucket(bucket::Command),
+    #[command(subcommand)]
     Log(log::Command),
     Bench(bench::Args),
     #[command(subcommand)]
@@ -99,6 +102,7 @@ fn main() -> ExitCode {
             Command::Acl(args) => acl::run(args).await,
             Command::Backup(args) => backup::run(args).await,
             Command::Mirror(args) => Box::pin(mirror::run(args)).await,
+            Command::Bucket(args) => Box::pin(bucket::run(args)).await,
             Command::Log(args) => Ok(log::run(args)),
             Command::Bench(args) => bench::run(args),
             Command::Profile(args) => profile::run(args),

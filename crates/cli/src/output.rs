@@ -117,6 +117,16 @@ pub fn table(heading: &[&str], rows: impl IntoIterator<Item = Vec<String>>) -> S
     lines.collect::<Vec<_>>().join("\n")
 }
 
+/// Formats a titled list, or nothing if it is empty. Items are escaped.
+#[must_use]
+pub fn section(title: &str, items: &[String]) -> String {
+    if items.is_empty() {
+        return String::new();
+    }
+    let lines: Vec<_> = items.iter().map(|item| printable(item)).collect();
+    format!("\n\n{title}:\n  {}", lines.join("\n  "))
+}
+
 /// Joins items with commas, such as `1,2,3`.
 pub fn list<T: ToString>(items: impl IntoIterator<Item = T>) -> String {
     items.into_iter().map(|item| item.to_string()).collect::<Vec<_>>().join(",")

@@ -63,6 +63,15 @@ pub struct LogConfig {
     pub mirrored: bool,
 }
 
+/// How much of a log is kept. `None` is no limit.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Retention {
+    /// Records may be deleted once they are older than this.
+    pub ms: Option<u64>,
+    /// Records may be deleted while the rest is at least this large.
+    pub bytes: Option<u64>,
+}
+
 /// What happens to old records. With neither, they are kept for ever.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Cleanup {

@@ -5,6 +5,7 @@
 #![recursion_limit = "256"]
 
 mod admin;
+mod bucket;
 mod deadline;
 mod groups;
 mod identify;

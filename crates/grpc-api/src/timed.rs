@@ -25,6 +25,7 @@ fn kind(path: &str) -> Option<RequestKind> {
     match (service, method) {
         ("LogService", "DeleteRecords")
         | ("TransactionService", "AbortTransaction" | "PauseCommits")
+        | ("BucketService", _)
         | ("TopicService" | "ClusterService" | "AccessService" | "MirrorService", _) => {
             Some(RequestKind::Admin)
         }

@@ -49,7 +49,8 @@ pub(super) fn code(error: &ApiError) -> E {
         R::NotEnoughReplicasAfterAppend => E::NotEnoughReplicasAfterAppend,
         // Kafka has no overload code that makes all clients back off.
         R::RequestTimedOut | R::Overloaded => E::RequestTimedOut,
-        R::PartitionOffline | R::DiskFull => E::StorageError,
+        R::PartitionOffline | R::DiskFull | R::RemoteStorageUnavailable => E::StorageError,
+        R::RemoteObjectCorrupt => E::CorruptMessage,
         R::OutOfOrderSequence => E::OutOfOrderSequenceNumber,
         R::InvalidProducerEpoch => E::InvalidProducerEpoch,
         R::InvalidTransactionState => E::InvalidTxnState,

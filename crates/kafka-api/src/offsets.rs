@@ -60,7 +60,6 @@ impl Handler {
             LATEST => OffsetPosition::Latest,
             EARLIEST => OffsetPosition::Earliest,
             MAX_TIMESTAMP => OffsetPosition::MaxTimestamp,
-            // All records are local, so the last two find no offset and only check the leader.
             EARLIEST_LOCAL if self.version >= 8 => OffsetPosition::Earliest,
             LATEST_TIERED if self.version >= 9 => OffsetPosition::Earliest,
             EARLIEST_PENDING_UPLOAD if self.version >= 11 => OffsetPosition::Earliest,
@@ -72,14 +71,26 @@ impl Handler {
         };
         let (partition, leader_epoch) =
             (partition_index(requested.index), expected_epoch(requested.current_leader_epoch));
-        let list =
-            ListOffset { topic: topic.to_owned(), partition, position, isolation, leader_epoch };
-        let log::ListedOffset { offset, timestamp_ms, leader_epoch, .. } =
-            self.call_until(list, deadline).await?;
+        let list = ListOffset {
+            topic: topic.to_owned(),
+            partition,
+            position,
+            isolation,
+            leader_epoch,
+        };
+        let log::ListedOffset {
+            offset, timestamp_ms, leader_epoch, local_start, remote_end, ..
+        } = self.call_until(list, deadline).await?;
         let listed = ListedOffset { index: requested.index, ..ListedOffset::default() };
         let leader_epoch = epoch_number(leader_epoch.0);
+        let offset = match (requested.timestamp, remote_end) {
+            (EARLIEST_LOCAL, _) => local_start,
+            (LATEST_TIERED, Some(end)) => end - 1,
+            (EARLIEST_PENDING_UPLOAD, Some(end)) => end,
+            (LATEST_TIERED | EARLIEST_PENDING_UPLOAD, None) => return Ok(listed),
+            _ => offset,
+        };
         Ok(match (position, timestamp_ms) {
-            _ if matches!(requested.timestamp, LATEST_TIERED | EARLIEST_PENDING_UPLOAD) => listed,
             (OffsetPosition::Latest | OffsetPosition::Earliest, _) => {
                 ListedOffset { offset: offset_number(offset), leader_epoch, ..listed }
             }

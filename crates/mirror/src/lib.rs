@@ -20,6 +20,7 @@ mod source;
 mod status;
 mod sync;
 
+pub use crate::core::batches::committed_batches;
 pub use link::Cluster;
 pub use mirrors::Mirrors;
 pub use status::lag_records;

@@ -12,7 +12,7 @@
 use crate::active_controller::{access_wire, quiesce, wire};
 use crate::context::Context;
 use crate::context::local_controller::Submitted;
-use crate::controller::{Command, MirrorCommand, Precondition, Reply, Requested};
+use crate::controller::{Command, MirrorCommand, Precondition, RemoteCommand, Reply, Requested};
 use crate::membership::voters;
 use bytes::Bytes;
 use ottla_proto::internal::v1 as internal;
@@ -84,24 +84,34 @@ calls! {
     AlterAcls: AlterAclsRequest => AlterAclsResponse;
 }
 
-impl AdminCall for MirrorCommand {
-    type Response = v1::AlterMirrorResponse;
+/// Commands that travel as MessagePack, because they carry metadata records.
+macro_rules! packed_calls {
+    ($($name:ident: $command:ty => $response:ty;)*) => {
+        $(impl AdminCall for $command {
+            type Response = $response;
 
-    fn into_call(self) -> Call {
-        let bytes = rmp_serde::to_vec_named(&self);
-        Call::Mirror(bytes.expect("plain structs always serialise into memory").into())
-    }
+            fn into_call(self) -> Call {
+                let bytes = rmp_serde::to_vec_named(&self);
+                Call::$name(bytes.expect("plain structs always serialise into memory").into())
+            }
 
-    fn response_of(answer: Answer) -> Option<Self::Response> {
-        match answer {
-            Answer::Mirror(response) => Some(response),
-            _ => None,
-        }
-    }
+            fn response_of(answer: Answer) -> Option<Self::Response> {
+                match answer {
+                    Answer::$name(response) => Some(response),
+                    _ => None,
+                }
+            }
 
-    fn header(response: &mut Self::Response) -> &mut Option<v1::ResponseHeader> {
-        &mut response.header
-    }
+            fn header(response: &mut Self::Response) -> &mut Option<v1::ResponseHeader> {
+                &mut response.header
+            }
+        })*
+    };
+}
+
+packed_calls! {
+    Mirror: MirrorCommand => v1::AlterMirrorResponse;
+    Remote: RemoteCommand => internal::RemoteResponse;
 }
 
 // The gRPC API has no such call, so its messages are internal.
@@ -171,6 +181,7 @@ pub(crate) fn request_id(call: &mut Call) -> Option<&mut Bytes> {
         | Call::AddVoter(_)
         | Call::RemoveNode(_)
         | Call::Mirror(_)
+        | Call::Remote(_)
         | Call::ReplaceDisk(_) => return None,
     })
 }
@@ -211,6 +222,9 @@ fn command(call: Call) -> Result<Command, ApiError> {
         Call::AlterUser(request) => access_wire::alter_user(request)?,
         Call::DeleteUser(request) => Command::DeleteUser { name: request.name },
         Call::AlterAcls(request) => access_wire::alter_acls(request)?,
+        Call::Remote(bytes) => {
+            Command::Remote(rmp_serde::from_slice(&bytes).map_err(|_| unknown_call())?)
+        }
         Call::Mirror(bytes) => {
             Command::Mirror(rmp_serde::from_slice(&bytes).map_err(|_| unknown_call())?)
         }
@@ -275,6 +289,7 @@ fn answer(context: &Context, submitted: Submitted) -> Result<Answer, ApiError> {
             Answer::AlterAcls(v1::AlterAclsResponse { header, added, removed })
         }
         Reply::MirrorChanged => Answer::Mirror(v1::AlterMirrorResponse { header }),
+        Reply::RemoteChanged => Answer::Remote(internal::RemoteResponse { header }),
         reply => return Err(wire::unexpected(&reply)),
     })
 }

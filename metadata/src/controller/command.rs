@@ -118,6 +118,8 @@ pub enum Command {
     AlterAcls(AlterAcls),
     /// Changes a mirror. The reply is [`Reply::MirrorChanged`], even if nothing changes.
     Mirror(Box<super::MirrorCommand>),
+    /// Changes what is known of the bucket. The reply is [`Reply::RemoteChanged`].
+    Remote(Box<super::RemoteCommand>),
     /// An operator's command that is executed once, however often it is sent with this id.
     /// Answered like the command itself.
     Requested(Requested),
@@ -460,6 +462,8 @@ pub enum Reply {
     },
     UserDeleted,
     MirrorChanged,
+    /// The requested state of tiered storage holds.
+    RemoteChanged,
     GroupConfigAltered,
     /// How many ACLs were not there before, and how many were.
     AclsAltered {

@@ -51,6 +51,7 @@ pub(super) fn check(before: &Image, after: &Image, records: &[MetadataRecord]) {
             | MetadataRecord::AclRemoved(_)
             | MetadataRecord::DecoyKeyDrawn(_)
             | MetadataRecord::MirrorChanged(_)
+            | MetadataRecord::RemoteChanged(_)
             | MetadataRecord::GroupConfigChanged(_)
             | MetadataRecord::BrokerDraining(_)
             // Replay checks that the broker has no replicas left.

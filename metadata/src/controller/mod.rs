@@ -39,7 +39,9 @@ mod placement;
 mod precondition;
 mod producer_ids;
 mod reassign;
+mod remote;
 mod requests;
+mod restore;
 mod sessions;
 mod settings;
 mod topics;
@@ -69,7 +71,9 @@ pub use mirror_command::{AlterMirror, MirrorAction, MirrorCommand, SourceTopic};
 pub use offline::MAX_OFFLINE_REPLICAS;
 pub use precondition::Precondition;
 pub use producer_ids::PRODUCER_ID_BLOCK;
+pub use remote::RemoteCommand;
 pub use requests::{MAX_REMEMBERED_REQUESTS, REMEMBERED_REQUESTS_MS};
+pub use restore::RestoredTopic;
 pub use topics::{
     DEFAULT_REPLICATION_FACTOR, MAX_TOPIC_NAME_BYTES, check_topic_name, unknown_topic,
 };
@@ -244,6 +248,7 @@ impl Controller {
             Command::DeleteUser { name } => access::delete_user(draft, &name),
             Command::AlterAcls(request) => access::alter_acls(draft, &request),
             Command::Mirror(command) => mirrors::run(draft, *command),
+            Command::Remote(command) => remote::run(draft, *command),
             Command::Requested(request) => self.request(draft, request, now_ms),
             Command::BalanceLeaders => Ok(balance::give_back(draft)),
         }

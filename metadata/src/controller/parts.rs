@@ -59,6 +59,7 @@ impl Command {
             | Self::DeleteUser { .. }
             | Self::AlterAcls(_)
             | Self::Mirror(_)
+            | Self::Remote(_)
             | Self::Requested(_) => false,
         }
     }

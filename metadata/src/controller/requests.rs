@@ -99,6 +99,7 @@ fn subject(command: &Command) -> Option<String> {
         | Command::FinishLeftOver
         | Command::BalanceLeaders
         | Command::Mirror(_)
+        | Command::Remote(_)
         | Command::Requested(_) => return None,
     })
 }

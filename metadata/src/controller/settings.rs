@@ -13,8 +13,8 @@ use super::draft::Draft;
 use super::members::unknown;
 use super::partitions::change_partitions_where;
 use super::topics::{give_up_eligible, invalid_config};
-use super::{AlterConfig, Reply};
-use crate::image::{Image, Settings};
+use super::{AlterConfig, Reply, remote};
+use crate::image::{Image, Settings, Topic};
 use crate::records::{
     ConfigChanged, ConfigError, ConfigResource, OPTION_NAMES, ignored_option, node_option,
     node_options, topic_option,
@@ -60,6 +60,7 @@ fn write_down(draft: &mut Draft, resource: ConfigResource, settings: Settings) {
         if new != old.config {
             changed.insert(*id);
             give_up_eligible(draft, *id, &old.config, &new);
+            remote::follow_change(draft, old);
         }
     }
     if !changed.is_empty() {
@@ -120,12 +121,14 @@ fn unknown_option(resource: ConfigResource, name: &str) -> ConfigError {
 fn check_topics(image: &Image, settings: &Settings) -> Result<(), ApiError> {
     let defaults = settings.topics.options().clone().into();
     for topic in image.topics.values() {
-        if let Err(error) = topic.config.with_defaults(&defaults).check() {
+        let config = topic.config.with_defaults(&defaults);
+        if let Err(error) = config.check() {
             let message = format!("this default is invalid for topic `{}`: {error}", topic.name);
             return Err(ApiError::new(ErrorReason::InvalidConfig, message)
                 .with("option", error.option())
                 .with("topic", &topic.name));
         }
+        remote::check_change(image, topic, &Topic { config, ..Topic::clone(topic) })?;
     }
     Ok(())
 }

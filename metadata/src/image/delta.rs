@@ -2,7 +2,7 @@
 //! reader can skip images.
 
 use super::{Broker, Image, Partition, Settings, Topic};
-use crate::records::{ConfigResource, MirroredTopic};
+use crate::records::{ConfigResource, MirroredTopic, RemoteLog};
 use imbl::ordmap::DiffItem;
 use imbl::{OrdMap, OrdSet};
 use ottla_proto::{NodeId, PartitionId, TopicId};
@@ -37,6 +37,8 @@ pub struct Delta {
     pub settings: Vec<Change<ConfigResource, Settings>>,
     /// Topics that became mirrors, or were promoted.
     pub mirrored_topics: Vec<Change<TopicId, MirroredTopic>>,
+    /// Partitions whose part in the bucket differs.
+    pub remote_logs: Vec<Change<PartitionId, RemoteLog>>,
 }
 
 impl Delta {
@@ -51,6 +53,7 @@ impl Delta {
             offline_replicas: changes(&before.offline_replicas, &after.offline_replicas),
             settings: changes(&before.settings, &after.settings),
             mirrored_topics: changes(&before.mirrors.topics, &after.mirrors.topics),
+            remote_logs: changes(&before.remote.logs, &after.remote.logs),
         }
     }
 
@@ -63,6 +66,7 @@ impl Delta {
             && self.offline_replicas.is_empty()
             && self.settings.is_empty()
             && self.mirrored_topics.is_empty()
+            && self.remote_logs.is_empty()
     }
 }
 

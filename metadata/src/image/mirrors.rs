@@ -66,11 +66,17 @@ impl Mirrors {
 }
 
 impl Image {
-    /// Rejects a change to a mirrored topic.
+    /// Rejects a change to a topic that is mirrored, or being restored from the bucket.
     ///
     /// # Errors
     /// `TOPIC_READ_ONLY`.
     pub fn check_writable(&self, topic: &str) -> Result<(), ApiError> {
+        if !self.remote.restoring.is_empty()
+            && self.topic_ids.get(topic).is_some_and(|id| self.remote.is_restoring(*id))
+        {
+            let message = format!("topic `{topic}` is read-only until it is restored");
+            return Err(ApiError::new(ErrorReason::TopicReadOnly, message));
+        }
         if self.mirrors.topics.is_empty() {
             return Ok(());
         }

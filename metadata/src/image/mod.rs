@@ -6,6 +6,7 @@
 mod delta;
 mod mirrors;
 mod offline;
+mod remote;
 mod replay;
 mod settings;
 mod snapshot;
@@ -14,6 +15,7 @@ mod tests;
 
 pub use delta::{Change, Delta};
 pub use mirrors::Mirrors;
+pub use remote::Remote;
 pub use replay::ReplayError;
 pub use settings::Settings;
 pub(crate) use snapshot::partition_creation;
@@ -64,6 +66,7 @@ pub struct Image {
     /// Users and ACLs.
     pub access: Access,
     pub mirrors: Mirrors,
+    pub remote: Remote,
 }
 
 /// A registered broker: its registration record, updated by the later records about it.

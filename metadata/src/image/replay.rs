@@ -102,6 +102,7 @@ impl Image {
                 Ok(())
             }
             MetadataRecord::MirrorChanged(r) => self.replay_mirror(r),
+            MetadataRecord::RemoteChanged(r) => self.replay_remote(r),
             MetadataRecord::SnapshotEnded(_) => unreachable!("handled by the caller"),
         }
     }
@@ -228,7 +229,9 @@ impl Image {
         self.forget_offline(r.id);
         self.mirrors.forget_topic(r.id);
         for index in 0..topic.partitions {
-            self.partitions.remove(&PartitionId { topic: r.id, index });
+            let id = PartitionId { topic: r.id, index };
+            self.partitions.remove(&id);
+            self.remote.forget(id);
         }
         Ok(())
     }

@@ -1,6 +1,6 @@
 //! Converts an image to the records of a snapshot, and back.
 
-use super::{Broker, CarriedOut, Image, Mirrors, Partition, ReplayError, Settings, Topic};
+use super::{Broker, CarriedOut, Image, Mirrors, Partition, Remote, ReplayError, Settings, Topic};
 use crate::records::{
     AclAdded, BrokerDraining, ConfigChanged, ConfigResource, DecoyKeyDrawn, DirectoryRetired,
     FeatureLevel, FeatureLevelFinalised, GroupConfigChanged, MetadataRecord, PartitionCreated,
@@ -62,6 +62,7 @@ impl Image {
             .chain(access)
             .chain(groups)
             .chain(mirrors)
+            .chain(self.remote.changes_since(&Remote::default()).0.into_iter().map(Into::into))
             .chain(end)
             .collect()
     }

@@ -78,6 +78,11 @@ fn options() -> impl Strategy<Value = TopicConfig> {
             unclean_leader_election_enable: words.3,
             retention_bytes: times.5,
             retention_ms: times.6,
+            local_retention_bytes: None,
+            local_retention_ms: None,
+            remote_log_copy_disable: words.3,
+            remote_log_delete_on_disable: words.3,
+            remote_storage_enable: words.3,
             ignored: words.5.into_iter().collect(),
         })
         .expect("drawn within the bounds")
@@ -334,6 +339,29 @@ fn mirror() -> impl Strategy<Value = MirrorChanged> {
     ]
 }
 
+fn remote() -> impl Strategy<Value = super::RemoteChanged> {
+    use super::{BucketClaim, ManifestSummary, RemoteChanged, RemoteLog};
+    let claim = any::<(u64, u64)>().prop_map(|(incarnation, number)| {
+        RemoteChanged::Claim(BucketClaim { incarnation, number })
+    });
+    let fields = any::<(u64, u64, Option<u32>, Option<u64>, bool)>();
+    let log =
+        (partition_id(), fields).prop_map(|(id, (version, end, epoch, key, is_restoring))| {
+            let manifest = key.map(|key_id| ManifestSummary { key_id, ..Default::default() });
+            let last_epoch = epoch.map(LeaderEpoch);
+            let log = RemoteLog {
+                version,
+                end,
+                last_epoch,
+                manifest,
+                is_restoring,
+                ..Default::default()
+            };
+            RemoteChanged::Log { id, log }
+        });
+    prop_oneof![claim, log]
+}
+
 /// A strategy for any record.
 pub(crate) fn record() -> impl Strategy<Value = MetadataRecord> {
     prop_oneof![
@@ -386,6 +414,7 @@ pub(crate) fn record() -> impl Strategy<Value = MetadataRecord> {
             }
         ),
         mirror().prop_map(MetadataRecord::from),
+        remote().prop_map(MetadataRecord::from),
         acl().prop_map(|acl| AclAdded { acl }.into()),
         acl().prop_map(|acl| AclRemoved { acl }.into()),
         vec(any::<u8>(), 0..9).prop_map(|key| DecoyKeyDrawn { key: key.into() }.into()),

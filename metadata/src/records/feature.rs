@@ -68,6 +68,9 @@ impl FeatureLevel {
     /// From this level on a user's entry says which of its passwords was set last.
     pub const LATEST_PASSWORD: Self = Self(5);
 
+    /// From this level on there is tiered storage.
+    pub const TIERING: Self = Self(5);
+
     /// The newest level that this release supports.
     #[expect(clippy::cast_possible_truncation, reason = "a handful")]
     pub const NEWEST: Self = Self(NEWEST_VERSIONS.len() as u16);

@@ -25,6 +25,7 @@ mod mirror;
 mod overrides;
 mod partition;
 mod producer_ids;
+mod remote;
 mod request;
 mod snapshot;
 mod topic;
@@ -45,8 +46,9 @@ pub use config::{
     IgnoredOption, LogFilter, MAX_MAX_MESSAGE_BYTES, MAX_NODE_MEMORY_BYTES, MAX_NODE_MS,
     MAX_PARTITIONS_PER_TOPIC, MAX_SEGMENT_BYTES, MIN_MAX_MESSAGE_BYTES, MIN_SEGMENT_BYTES,
     NodeDefault, NodeOption, NodeOptions, NodeValue, OPTION_NAMES, OptionEntry, OptionInfo, Quota,
-    Ratio, TimestampType, TopicConfig, TopicOptions, TopicSource, UNLIMITED, ignored_option,
-    node_option, node_options, topic_option, topic_options,
+    Ratio, TimestampType, TopicConfig, TopicOptions, TopicSource, UNLIMITED, enables_tiering,
+    ignored_option, is_discardable, is_kafka_option, node_option, node_options, topic_option,
+    topic_options,
 };
 pub use feature::{FeatureLevel, FeatureLevelFinalised, FeatureLevels};
 pub use group::{GroupConfig, GroupConfigChanged};
@@ -59,6 +61,9 @@ pub use partition::{
     Leadership, PartitionChanged, PartitionCreated, Reassignment, ReassignmentChange,
 };
 pub use producer_ids::ProducerIdsAllocated;
+pub use remote::{
+    BucketClaim, ManifestSummary, ObjectId, ObjectSpan, RemoteChanged, RemoteLog, Tiering,
+};
 pub use request::RequestCarriedOut;
 pub use snapshot::SnapshotEnded;
 pub use topic::{TopicConfigChanged, TopicCreated, TopicDeleted, TopicGrown};
@@ -129,6 +134,9 @@ const KAFKA_OPTIONS_VERSION: u8 = 13;
 /// First version with options of groups.
 const GROUP_CONFIG_VERSION: u8 = 13;
 
+/// First version with tiered storage.
+const TIERING_VERSION: u8 = 13;
+
 /// One record of the metadata log.
 ///
 /// Inside other messages it is serialised as the byte string of [`encode`](Self::encode), so
@@ -188,6 +196,8 @@ pub enum MetadataRecord {
     MirrorChanged(Box<MirrorChanged>),
     /// The options of a consumer group changed.
     GroupConfigChanged(GroupConfigChanged),
+    /// The claim of the bucket, or the remote log of a partition, changed.
+    RemoteChanged(Box<RemoteChanged>),
     /// Last record of a snapshot.
     SnapshotEnded(SnapshotEnded),
 }
@@ -267,6 +277,7 @@ impl MetadataRecord {
             Self::UserChanged(record) if record.user.latest.is_some() => LISTENERS_VERSION,
             Self::MirrorChanged(_) => MIRRORS_VERSION,
             Self::GroupConfigChanged(_) => GROUP_CONFIG_VERSION,
+            Self::RemoteChanged(_) => TIERING_VERSION,
             Self::TopicGrown(_) => GROWTH_VERSION,
             Self::PartitionCreated(record) if record.needs_reassignment() => REASSIGNMENT_VERSION,
             Self::PartitionChanged(record) if record.needs_reassignment() => REASSIGNMENT_VERSION,
@@ -359,6 +370,12 @@ impl From<ConfigChanged> for MetadataRecord {
 impl From<MirrorChanged> for MetadataRecord {
     fn from(record: MirrorChanged) -> Self {
         Self::MirrorChanged(Box::new(record))
+    }
+}
+
+impl From<RemoteChanged> for MetadataRecord {
+    fn from(record: RemoteChanged) -> Self {
+        Self::RemoteChanged(Box::new(record))
     }
 }
 

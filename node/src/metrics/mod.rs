@@ -24,6 +24,7 @@ mod requests;
 mod shares;
 #[cfg(test)]
 mod tests;
+mod tiering;
 mod tls;
 mod transactions;
 
@@ -56,6 +57,7 @@ impl Metrics {
         let (quotas, shared) = (Arc::clone(&node.quotas), Arc::clone(&node.shared));
         let (metadata, replicas, certificates) =
             (node.metadata.clone(), node.replicas.clone(), node.certificates.clone());
+        let tier = node.tier.clone();
         register(&mut few, move |to| {
             machine::encode(to, started)?;
             disks::encode(to, &replicas.disks())?;
@@ -67,15 +69,18 @@ impl Metrics {
             access::encode(to, broker.authorizer())?;
             transactions::encode(to, &coordinator)?;
             logs::encode(to, &shared)?;
+            tier.iter().try_for_each(|tier| tiering::encode_requests(to, tier))?;
             replication::encode(to, &replicas.figures())
         });
 
         let mut many = Registry::with_prefix("ottla");
         let (metadata, replicas) = (node.metadata.clone(), node.replicas.clone());
         let (lags, backlog) = (runtime.lags(), runtime.backlog());
-        let runtime = Arc::clone(runtime);
+        let (runtime, tier) = (Arc::clone(runtime), node.tier.clone());
         register(&mut many, move |to| {
-            partitions::encode(to, &metadata.image(), &replicas.led())?;
+            let (image, led) = (metadata.image(), replicas.led());
+            partitions::encode(to, &image, &led)?;
+            tier.iter().try_for_each(|tier| tiering::encode_topics(to, tier, &image, &led))?;
             mirrors::encode(to, &metadata.image().mirrors, &runtime.mirrors())?;
             // Cloned, so that encoding does not hold the channels' locks.
             let (lags, backlog) = (Arc::clone(&lags.borrow()), Arc::clone(&backlog.borrow()));

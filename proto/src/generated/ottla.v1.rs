@@ -131,6 +131,3150 @@ impl PayloadFormat {
         }
     }
 }
+/// How to reach the source. Only `bootstrap_servers` is ever returned.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+#[prost(skip_debug)]
+pub struct MirrorSource {
+    /// `HOST:PORT` of the source's Kafka listeners.
+    #[prost(string, repeated, tag = "1")]
+    pub bootstrap_servers: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    #[prost(bool, tag = "2")]
+    pub tls: bool,
+    /// PEM. Empty: the CAs of the nodes' operating system.
+    #[prost(string, tag = "3")]
+    pub tls_ca: ::prost::alloc::string::String,
+    /// PEM. Optional, for mutual TLS.
+    #[prost(string, tag = "4")]
+    pub tls_certificate: ::prost::alloc::string::String,
+    #[prost(string, tag = "5")]
+    pub tls_key: ::prost::alloc::string::String,
+    /// `PLAIN`, `SCRAM-SHA-256`, `SCRAM-SHA-512` or `OAUTHBEARER`. Empty: no login.
+    #[prost(string, tag = "6")]
+    pub sasl_mechanism: ::prost::alloc::string::String,
+    /// With `OAUTHBEARER`, the client ID and secret.
+    #[prost(string, tag = "7")]
+    pub sasl_username: ::prost::alloc::string::String,
+    #[prost(string, tag = "8")]
+    pub sasl_password: ::prost::alloc::string::String,
+    /// With `OAUTHBEARER`, the endpoint for the client credentials grant, and an optional scope.
+    #[prost(string, tag = "9")]
+    pub oauth_token_url: ::prost::alloc::string::String,
+    #[prost(string, tag = "10")]
+    pub oauth_scope: ::prost::alloc::string::String,
+}
+/// Patterns are regular expressions that must match the whole name.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct MirrorOptions {
+    /// Empty: all topics except internal ones.
+    #[prost(string, repeated, tag = "1")]
+    pub topics: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    #[prost(string, repeated, tag = "2")]
+    pub exclude_topics: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// The consumer groups and share groups whose offsets are copied. Empty: all.
+    #[prost(string, repeated, tag = "3")]
+    pub groups: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    #[prost(string, repeated, tag = "4")]
+    pub exclude_groups: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// The limit for each node. 0 means no limit.
+    #[prost(uint64, tag = "5")]
+    pub bytes_per_second: u64,
+    /// Copies the source's ACLs, and removes copied ones that the source no longer has.
+    #[prost(bool, tag = "6")]
+    pub acls: bool,
+    /// Deletes records here when the source has deleted them.
+    #[prost(bool, tag = "7")]
+    pub follow_deletes: bool,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct CreateMirrorRequest {
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    #[prost(message, optional, tag = "2")]
+    pub source: ::core::option::Option<MirrorSource>,
+    #[prost(message, optional, tag = "3")]
+    pub options: ::core::option::Option<MirrorOptions>,
+    /// Only checks the source.
+    #[prost(bool, tag = "4")]
+    pub validate_only: bool,
+    /// For swapping roles: existing topics that the source mirrors from this cluster, by their 16-byte
+    /// IDs here. They become read-only, and are copied after `AlterMirrorRequest.reversed`.
+    #[prost(bytes = "bytes", repeated, tag = "5")]
+    pub adopt_topic_ids: ::prost::alloc::vec::Vec<::prost::bytes::Bytes>,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct CreateMirrorResponse {
+    #[prost(message, optional, tag = "1")]
+    pub header: ::core::option::Option<ResponseHeader>,
+    #[prost(message, optional, tag = "2")]
+    pub check: ::core::option::Option<MirrorCheck>,
+}
+/// What a mirror would copy, and what is in its way.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct MirrorCheck {
+    #[prost(string, tag = "1")]
+    pub source_cluster_id: ::prost::alloc::string::String,
+    #[prost(message, repeated, tag = "2")]
+    pub topics: ::prost::alloc::vec::Vec<CheckedTopic>,
+    /// The number of groups whose offsets would be copied.
+    #[prost(uint32, tag = "3")]
+    pub groups: u32,
+    /// Users of the source that do not exist here. Passwords cannot be copied.
+    #[prost(string, repeated, tag = "4")]
+    pub missing_users: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// What would not be copied, a sentence each.
+    #[prost(string, repeated, tag = "5")]
+    pub problems: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// What would differ, or could not be checked, a sentence each.
+    #[prost(string, repeated, tag = "6")]
+    pub warnings: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// Disk space for all replicas, and free space of all nodes, in bytes. Absent if unknown.
+    #[prost(uint64, optional, tag = "7")]
+    pub required_bytes: ::core::option::Option<u64>,
+    #[prost(uint64, optional, tag = "8")]
+    pub free_bytes: ::core::option::Option<u64>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct CheckedTopic {
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    #[prost(uint32, tag = "2")]
+    pub partitions: u32,
+    /// Size of one replica at the source. Absent if unknown.
+    #[prost(uint64, optional, tag = "3")]
+    pub bytes: ::core::option::Option<u64>,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct AlterMirrorRequest {
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    /// Replaces the addresses and all credentials. It must be the same cluster.
+    #[prost(message, optional, tag = "2")]
+    pub source: ::core::option::Option<MirrorSource>,
+    /// Replaces all options. Topics that are already mirrored stay mirrored.
+    #[prost(message, optional, tag = "3")]
+    pub options: ::core::option::Option<MirrorOptions>,
+    #[prost(bool, optional, tag = "4")]
+    pub paused: ::core::option::Option<bool>,
+    /// Restarts the stopped partitions of these topics, without the records that are missing.
+    #[prost(string, repeated, tag = "5")]
+    pub accept_loss: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// Starts copying adopted topics, which the source has promoted.
+    #[prost(message, repeated, tag = "6")]
+    pub reversed: ::prost::alloc::vec::Vec<ReversedTopic>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ReversedTopic {
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    /// The source's `MirrorTopic.promoted_epochs`.
+    #[prost(uint32, repeated, tag = "2")]
+    pub promoted_epochs: ::prost::alloc::vec::Vec<u32>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct AlterMirrorResponse {
+    #[prost(message, optional, tag = "1")]
+    pub header: ::core::option::Option<ResponseHeader>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct DescribeMirrorsRequest {
+    /// Empty: all mirrors.
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    /// Lists every partition, not only those with an error.
+    #[prost(bool, tag = "2")]
+    pub all_partitions: bool,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct DescribeMirrorsResponse {
+    #[prost(message, optional, tag = "1")]
+    pub header: ::core::option::Option<ResponseHeader>,
+    #[prost(message, repeated, tag = "2")]
+    pub mirrors: ::prost::alloc::vec::Vec<Mirror>,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct Mirror {
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    #[prost(string, repeated, tag = "2")]
+    pub bootstrap_servers: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// Such as `SASL_SSL (SCRAM-SHA-256)`.
+    #[prost(string, tag = "3")]
+    pub security: ::prost::alloc::string::String,
+    #[prost(string, tag = "4")]
+    pub source_cluster_id: ::prost::alloc::string::String,
+    #[prost(message, optional, tag = "5")]
+    pub options: ::core::option::Option<MirrorOptions>,
+    #[prost(enumeration = "MirrorState", tag = "6")]
+    pub state: i32,
+    #[prost(message, repeated, tag = "7")]
+    pub topics: ::prost::alloc::vec::Vec<MirrorTopic>,
+    /// Why topics, options, offsets or ACLs are not being copied, a sentence each.
+    #[prost(string, repeated, tag = "8")]
+    pub problems: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    #[prost(message, optional, tag = "9")]
+    pub lag: ::core::option::Option<MirrorLag>,
+    #[prost(uint64, tag = "10")]
+    pub bytes_per_second: u64,
+    /// Estimated time to catch up. Absent if the lag is unknown or not shrinking.
+    #[prost(uint64, optional, tag = "11")]
+    pub remaining_ms: ::core::option::Option<u64>,
+    /// Age of the copied group offsets. Absent if the active controller has not copied any yet.
+    #[prost(uint64, optional, tag = "12")]
+    pub offsets_age_ms: ::core::option::Option<u64>,
+}
+/// Both are absent if any partition's is unknown.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct MirrorLag {
+    /// Offsets that the source had at the last contact, and that are not committed here.
+    #[prost(uint64, optional, tag = "1")]
+    pub records: ::core::option::Option<u64>,
+    /// Time since everything that the source had committed was also committed here.
+    #[prost(uint64, optional, tag = "2")]
+    pub ms: ::core::option::Option<u64>,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct MirrorTopic {
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    /// 16 bytes. All zero if the source has no topic IDs.
+    #[prost(bytes = "bytes", tag = "2")]
+    pub source_topic_id: ::prost::bytes::Bytes,
+    #[prost(enumeration = "MirrorState", tag = "3")]
+    pub state: i32,
+    #[prost(uint32, tag = "4")]
+    pub partition_count: u32,
+    #[prost(message, optional, tag = "5")]
+    pub lag: ::core::option::Option<MirrorLag>,
+    /// The number of offsets that the partitions have here.
+    #[prost(uint64, tag = "6")]
+    pub records: u64,
+    #[prost(message, repeated, tag = "7")]
+    pub partitions: ::prost::alloc::vec::Vec<MirrorPartition>,
+    /// After promotion: for each partition, the last leader epoch in which it was copied.
+    #[prost(uint32, repeated, tag = "8")]
+    pub promoted_epochs: ::prost::alloc::vec::Vec<u32>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct MirrorPartition {
+    #[prost(uint32, tag = "1")]
+    pub partition: u32,
+    #[prost(enumeration = "MirrorState", tag = "2")]
+    pub state: i32,
+    /// The high watermarks here and, at the last contact, at the source. Absent if unknown.
+    #[prost(uint64, optional, tag = "3")]
+    pub end_offset: ::core::option::Option<u64>,
+    #[prost(uint64, optional, tag = "4")]
+    pub source_end_offset: ::core::option::Option<u64>,
+    #[prost(message, optional, tag = "5")]
+    pub lag: ::core::option::Option<MirrorLag>,
+    /// Why it is stopped or retrying.
+    #[prost(string, tag = "6")]
+    pub error: ::prost::alloc::string::String,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct PromoteMirrorRequest {
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    /// Empty: all topics. The mirror then stops looking for new ones.
+    #[prost(string, repeated, tag = "2")]
+    pub topics: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// Promotes immediately, without contacting the source.
+    #[prost(bool, tag = "3")]
+    pub force: bool,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct PromoteMirrorResponse {
+    #[prost(message, optional, tag = "1")]
+    pub header: ::core::option::Option<ResponseHeader>,
+    /// The topics that this call promoted, with all partitions, as they were just before.
+    #[prost(message, repeated, tag = "2")]
+    pub topics: ::prost::alloc::vec::Vec<MirrorTopic>,
+    /// What may be missing or needs attention, a sentence each.
+    #[prost(string, repeated, tag = "3")]
+    pub warnings: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct DeleteMirrorRequest {
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct DeleteMirrorResponse {
+    #[prost(message, optional, tag = "1")]
+    pub header: ::core::option::Option<ResponseHeader>,
+}
+/// In increasing order of precedence: a topic has the last state of its partitions, and a mirror that
+/// of its topics.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+#[repr(i32)]
+pub enum MirrorState {
+    Unspecified = 0,
+    Promoted = 1,
+    Copying = 2,
+    Paused = 3,
+    /// Adopted, and waiting for the source's promotion.
+    Waiting = 4,
+    /// The last attempt failed, and is repeated.
+    Retrying = 5,
+    /// Copying cannot continue without an operator.
+    Stopped = 6,
+}
+impl MirrorState {
+    /// String value of the enum field names used in the ProtoBuf definition.
+    ///
+    /// The values are not transformed in any way and thus are considered stable
+    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+    pub fn as_str_name(&self) -> &'static str {
+        match self {
+            Self::Unspecified => "MIRROR_STATE_UNSPECIFIED",
+            Self::Promoted => "MIRROR_STATE_PROMOTED",
+            Self::Copying => "MIRROR_STATE_COPYING",
+            Self::Paused => "MIRROR_STATE_PAUSED",
+            Self::Waiting => "MIRROR_STATE_WAITING",
+            Self::Retrying => "MIRROR_STATE_RETRYING",
+            Self::Stopped => "MIRROR_STATE_STOPPED",
+        }
+    }
+    /// Creates an enum from field names used in the ProtoBuf definition.
+    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+        match value {
+            "MIRROR_STATE_UNSPECIFIED" => Some(Self::Unspecified),
+            "MIRROR_STATE_PROMOTED" => Some(Self::Promoted),
+            "MIRROR_STATE_COPYING" => Some(Self::Copying),
+            "MIRROR_STATE_PAUSED" => Some(Self::Paused),
+            "MIRROR_STATE_WAITING" => Some(Self::Waiting),
+            "MIRROR_STATE_RETRYING" => Some(Self::Retrying),
+            "MIRROR_STATE_STOPPED" => Some(Self::Stopped),
+            _ => None,
+        }
+    }
+}
+/// Generated client implementations.
+pub mod mirror_service_client {
+    #![allow(
+        unused_variables,
+        dead_code,
+        missing_docs,
+        clippy::wildcard_imports,
+        clippy::let_unit_value,
+    )]
+    use tonic::codegen::*;
+    use tonic::codegen::http::Uri;
+    /// Copies topics from another cluster that speaks Kafka's protocol, with the same offsets. A mirrored
+    /// topic rejects writes with `TOPIC_READ_ONLY` until it is promoted. Any node serves these calls.
+    /// Repeating one changes nothing more.
+    #[derive(Debug, Clone)]
+    pub struct MirrorServiceClient<T> {
+        inner: tonic::client::Grpc<T>,
+    }
+    impl MirrorServiceClient<tonic::transport::Channel> {
+        /// Attempt to create a new client by connecting to a given endpoint.
+        pub async fn connect<D>(dst: D) -> Result<Self, tonic::transport::Error>
+        where
+            D: TryInto<tonic::transport::Endpoint>,
+            D::Error: Into<StdError>,
+        {
+            let conn = tonic::transport::Endpoint::new(dst)?.connect().await?;
+            Ok(Self::new(conn))
+        }
+    }
+    impl<T> MirrorServiceClient<T>
+    where
+        T: tonic::client::GrpcService<tonic::body::Body>,
+        T::Error: Into<StdError>,
+        T::ResponseBody: Body<Data = Bytes> + std::marker::Send + 'static,
+        <T::ResponseBody as Body>::Error: Into<StdError> + std::marker::Send,
+    {
+        pub fn new(inner: T) -> Self {
+            let inner = tonic::client::Grpc::new(inner);
+            Self { inner }
+        }
+        pub fn with_origin(inner: T, origin: Uri) -> Self {
+            let inner = tonic::client::Grpc::with_origin(inner, origin);
+            Self { inner }
+        }
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> MirrorServiceClient<InterceptedService<T, F>>
+        where
+            F: tonic::service::Interceptor,
+            T::ResponseBody: Default,
+            T: tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+                Response = http::Response<
+                    <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
+                >,
+            >,
+            <T as tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+            >>::Error: Into<StdError> + std::marker::Send + std::marker::Sync,
+        {
+            MirrorServiceClient::new(InterceptedService::new(inner, interceptor))
+        }
+        /// Compress requests with the given encoding.
+        ///
+        /// This requires the server to support it otherwise it might respond with an
+        /// error.
+        #[must_use]
+        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.inner = self.inner.send_compressed(encoding);
+            self
+        }
+        /// Enable decompressing responses.
+        #[must_use]
+        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.inner = self.inner.accept_compressed(encoding);
+            self
+        }
+        /// Limits the maximum size of a decoded message.
+        ///
+        /// Default: `4MB`
+        #[must_use]
+        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
+            self.inner = self.inner.max_decoding_message_size(limit);
+            self
+        }
+        /// Limits the maximum size of an encoded message.
+        ///
+        /// Default: `usize::MAX`
+        #[must_use]
+        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
+            self.inner = self.inner.max_encoding_message_size(limit);
+            self
+        }
+        /// Checks the source and starts copying. Fails with `SOURCE_UNAVAILABLE` if it cannot log in.
+        pub async fn create_mirror(
+            &mut self,
+            request: impl tonic::IntoRequest<super::CreateMirrorRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::CreateMirrorResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/ottla.v1.MirrorService/CreateMirror",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("ottla.v1.MirrorService", "CreateMirror"));
+            self.inner.unary(req, path, codec).await
+        }
+        pub async fn alter_mirror(
+            &mut self,
+            request: impl tonic::IntoRequest<super::AlterMirrorRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::AlterMirrorResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/ottla.v1.MirrorService/AlterMirror",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("ottla.v1.MirrorService", "AlterMirror"));
+            self.inner.unary(req, path, codec).await
+        }
+        pub async fn describe_mirrors(
+            &mut self,
+            request: impl tonic::IntoRequest<super::DescribeMirrorsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::DescribeMirrorsResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/ottla.v1.MirrorService/DescribeMirrors",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("ottla.v1.MirrorService", "DescribeMirrors"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Stops copying and makes topics writable. Unless forced, it waits until the call's deadline for
+        /// the copy to complete, and fails with `MIRROR_NOT_READY` if anything may be missing.
+        pub async fn promote_mirror(
+            &mut self,
+            request: impl tonic::IntoRequest<super::PromoteMirrorRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::PromoteMirrorResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/ottla.v1.MirrorService/PromoteMirror",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("ottla.v1.MirrorService", "PromoteMirror"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Deletes a mirror and its credentials. Its topics must have been promoted or deleted.
+        pub async fn delete_mirror(
+            &mut self,
+            request: impl tonic::IntoRequest<super::DeleteMirrorRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::DeleteMirrorResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/ottla.v1.MirrorService/DeleteMirror",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("ottla.v1.MirrorService", "DeleteMirror"));
+            self.inner.unary(req, path, codec).await
+        }
+    }
+}
+/// Generated server implementations.
+pub mod mirror_service_server {
+    #![allow(
+        unused_variables,
+        dead_code,
+        missing_docs,
+        clippy::wildcard_imports,
+        clippy::let_unit_value,
+    )]
+    use tonic::codegen::*;
+    /// Generated trait containing gRPC methods that should be implemented for use with MirrorServiceServer.
+    #[async_trait]
+    pub trait MirrorService: std::marker::Send + std::marker::Sync + 'static {
+        /// Checks the source and starts copying. Fails with `SOURCE_UNAVAILABLE` if it cannot log in.
+        async fn create_mirror(
+            &self,
+            request: tonic::Request<super::CreateMirrorRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::CreateMirrorResponse>,
+            tonic::Status,
+        >;
+        async fn alter_mirror(
+            &self,
+            request: tonic::Request<super::AlterMirrorRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::AlterMirrorResponse>,
+            tonic::Status,
+        >;
+        async fn describe_mirrors(
+            &self,
+            request: tonic::Request<super::DescribeMirrorsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::DescribeMirrorsResponse>,
+            tonic::Status,
+        >;
+        /// Stops copying and makes topics writable. Unless forced, it waits until the call's deadline for
+        /// the copy to complete, and fails with `MIRROR_NOT_READY` if anything may be missing.
+        async fn promote_mirror(
+            &self,
+            request: tonic::Request<super::PromoteMirrorRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::PromoteMirrorResponse>,
+            tonic::Status,
+        >;
+        /// Deletes a mirror and its credentials. Its topics must have been promoted or deleted.
+        async fn delete_mirror(
+            &self,
+            request: tonic::Request<super::DeleteMirrorRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::DeleteMirrorResponse>,
+            tonic::Status,
+        >;
+    }
+    /// Copies topics from another cluster that speaks Kafka's protocol, with the same offsets. A mirrored
+    /// topic rejects writes with `TOPIC_READ_ONLY` until it is promoted. Any node serves these calls.
+    /// Repeating one changes nothing more.
+    #[derive(Debug)]
+    pub struct MirrorServiceServer<T> {
+        inner: Arc<T>,
+        accept_compression_encodings: EnabledCompressionEncodings,
+        send_compression_encodings: EnabledCompressionEncodings,
+        max_decoding_message_size: Option<usize>,
+        max_encoding_message_size: Option<usize>,
+    }
+    impl<T> MirrorServiceServer<T> {
+        pub fn new(inner: T) -> Self {
+            Self::from_arc(Arc::new(inner))
+        }
+        pub fn from_arc(inner: Arc<T>) -> Self {
+            Self {
+                inner,
+                accept_compression_encodings: Default::default(),
+                send_compression_encodings: Default::default(),
+                max_decoding_message_size: None,
+                max_encoding_message_size: None,
+            }
+        }
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> InterceptedService<Self, F>
+        where
+            F: tonic::service::Interceptor,
+        {
+            InterceptedService::new(Self::new(inner), interceptor)
+        }
+        /// Enable decompressing requests with the given encoding.
+        #[must_use]
+        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.accept_compression_encodings.enable(encoding);
+            self
+        }
+        /// Compress responses with the given encoding, if the client supports it.
+        #[must_use]
+        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.send_compression_encodings.enable(encoding);
+            self
+        }
+        /// Limits the maximum size of a decoded message.
+        ///
+        /// Default: `4MB`
+        #[must_use]
+        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
+            self.max_decoding_message_size = Some(limit);
+            self
+        }
+        /// Limits the maximum size of an encoded message.
+        ///
+        /// Default: `usize::MAX`
+        #[must_use]
+        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
+            self.max_encoding_message_size = Some(limit);
+            self
+        }
+    }
+    impl<T, B> tonic::codegen::Service<http::Request<B>> for MirrorServiceServer<T>
+    where
+        T: MirrorService,
+        B: Body + std::marker::Send + 'static,
+        B::Error: Into<StdError> + std::marker::Send + 'static,
+    {
+        type Response = http::Response<tonic::body::Body>;
+        type Error = std::convert::Infallible;
+        type Future = BoxFuture<Self::Response, Self::Error>;
+        fn poll_ready(
+            &mut self,
+            _cx: &mut Context<'_>,
+        ) -> Poll<std::result::Result<(), Self::Error>> {
+            Poll::Ready(Ok(()))
+        }
+        fn call(&mut self, req: http::Request<B>) -> Self::Future {
+            match req.uri().path() {
+                "/ottla.v1.MirrorService/CreateMirror" => {
+                    #[allow(non_camel_case_types)]
+                    struct CreateMirrorSvc<T: MirrorService>(pub Arc<T>);
+                    impl<
+                        T: MirrorService,
+                    > tonic::server::UnaryService<super::CreateMirrorRequest>
+                    for CreateMirrorSvc<T> {
+                        type Response = super::CreateMirrorResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::CreateMirrorRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as MirrorService>::create_mirror(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = CreateMirrorSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/ottla.v1.MirrorService/AlterMirror" => {
+                    #[allow(non_camel_case_types)]
+                    struct AlterMirrorSvc<T: MirrorService>(pub Arc<T>);
+                    impl<
+                        T: MirrorService,
+                    > tonic::server::UnaryService<super::AlterMirrorRequest>
+                    for AlterMirrorSvc<T> {
+                        type Response = super::AlterMirrorResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::AlterMirrorRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as MirrorService>::alter_mirror(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = AlterMirrorSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/ottla.v1.MirrorService/DescribeMirrors" => {
+                    #[allow(non_camel_case_types)]
+                    struct DescribeMirrorsSvc<T: MirrorService>(pub Arc<T>);
+                    impl<
+                        T: MirrorService,
+                    > tonic::server::UnaryService<super::DescribeMirrorsRequest>
+                    for DescribeMirrorsSvc<T> {
+                        type Response = super::DescribeMirrorsResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::DescribeMirrorsRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as MirrorService>::describe_mirrors(&inner, request)
+                                    .await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = DescribeMirrorsSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/ottla.v1.MirrorService/PromoteMirror" => {
+                    #[allow(non_camel_case_types)]
+                    struct PromoteMirrorSvc<T: MirrorService>(pub Arc<T>);
+                    impl<
+                        T: MirrorService,
+                    > tonic::server::UnaryService<super::PromoteMirrorRequest>
+                    for PromoteMirrorSvc<T> {
+                        type Response = super::PromoteMirrorResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::PromoteMirrorRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as MirrorService>::promote_mirror(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = PromoteMirrorSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/ottla.v1.MirrorService/DeleteMirror" => {
+                    #[allow(non_camel_case_types)]
+                    struct DeleteMirrorSvc<T: MirrorService>(pub Arc<T>);
+                    impl<
+                        T: MirrorService,
+                    > tonic::server::UnaryService<super::DeleteMirrorRequest>
+                    for DeleteMirrorSvc<T> {
+                        type Response = super::DeleteMirrorResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::DeleteMirrorRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as MirrorService>::delete_mirror(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = DeleteMirrorSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                _ => {
+                    Box::pin(async move {
+                        let mut response = http::Response::new(
+                            tonic::body::Body::default(),
+                        );
+                        let headers = response.headers_mut();
+                        headers
+                            .insert(
+                                tonic::Status::GRPC_STATUS,
+                                (tonic::Code::Unimplemented as i32).into(),
+                            );
+                        headers
+                            .insert(
+                                http::header::CONTENT_TYPE,
+                                tonic::metadata::GRPC_CONTENT_TYPE,
+                            );
+                        Ok(response)
+                    })
+                }
+            }
+        }
+    }
+    impl<T> Clone for MirrorServiceServer<T> {
+        fn clone(&self) -> Self {
+            let inner = self.inner.clone();
+            Self {
+                inner,
+                accept_compression_encodings: self.accept_compression_encodings,
+                send_compression_encodings: self.send_compression_encodings,
+                max_decoding_message_size: self.max_decoding_message_size,
+                max_encoding_message_size: self.max_encoding_message_size,
+            }
+        }
+    }
+    /// Generated gRPC service name
+    pub const SERVICE_NAME: &str = "ottla.v1.MirrorService";
+    impl<T> tonic::server::NamedService for MirrorServiceServer<T> {
+        const NAME: &'static str = SERVICE_NAME;
+    }
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct Error {
+    #[prost(enumeration = "ErrorReason", tag = "1")]
+    pub reason: i32,
+    /// A human-readable description of what happened and what was expected.
+    #[prost(string, tag = "2")]
+    pub message: ::prost::alloc::string::String,
+    /// The same call may succeed later, or on another node.
+    #[prost(bool, tag = "3")]
+    pub retriable: bool,
+    /// True: the write may have been applied. False: it certainly was not.
+    #[prost(bool, tag = "4")]
+    pub indefinite: bool,
+    /// Details specific to the reason, such as `log_start_offset`.
+    #[prost(map = "string, string", tag = "5")]
+    pub metadata: ::std::collections::HashMap<
+        ::prost::alloc::string::String,
+        ::prost::alloc::string::String,
+    >,
+    /// Set for `NOT_LEADER`, `NOT_CONTROLLER` and `NOT_COORDINATOR`, if known.
+    #[prost(message, optional, tag = "6")]
+    pub leader: ::core::option::Option<LeaderHint>,
+    /// Wait at least this long before a retry.
+    #[prost(uint32, optional, tag = "7")]
+    pub retry_after_ms: ::core::option::Option<u32>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct LeaderHint {
+    #[prost(uint64, tag = "1")]
+    pub node_id: u64,
+    /// Leader epoch of the partition; 0 for the controller.
+    #[prost(uint32, tag = "2")]
+    pub leader_epoch: u32,
+    #[prost(message, optional, tag = "3")]
+    pub endpoint: ::core::option::Option<Endpoint>,
+}
+/// Why a call failed. Failed unary calls and streams carry it in the status details, as the `reason`
+/// of a `google.rpc.ErrorInfo` (domain `ottla.v1`, without the `ERROR_REASON_` prefix). Responses
+/// within a `ProduceStream` carry an `Error` message instead.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+#[repr(i32)]
+pub enum ErrorReason {
+    Unspecified = 0,
+    /// The request is invalid; retrying cannot help.
+    InvalidRequest = 1,
+    InvalidTopicName = 2,
+    InvalidPartitions = 3,
+    InvalidReplicationFactor = 4,
+    InvalidConfig = 5,
+    InvalidAcks = 6,
+    RecordTooLarge = 7,
+    CorruptBatch = 8,
+    TopicAlreadyExists = 9,
+    OffsetOutOfRange = 10,
+    WrongCluster = 11,
+    /// A record without a key in a compacted topic.
+    InvalidRecord = 12,
+    /// The assignment names unknown nodes, or would drop a replica that is needed.
+    InvalidReplicaAssignment = 13,
+    /// A timestamp is further in the future or past than the topic allows. Check that it is in
+    /// milliseconds.
+    InvalidTimestamp = 14,
+    UserAlreadyExists = 15,
+    /// This node does not know the resource. It may have just been created.
+    UnknownTopic = 20,
+    UnknownPartition = 21,
+    UnknownNode = 22,
+    UnknownUser = 23,
+    UnknownTransactionalId = 24,
+    /// Retry on the node in metadata `leader_id`, `leader_epoch` and `leader_endpoint`.
+    NotLeader = 30,
+    NotController = 31,
+    /// The partition currently has no leader.
+    LeaderNotAvailable = 32,
+    ControllerNotAvailable = 33,
+    FencedLeaderEpoch = 34,
+    UnknownLeaderEpoch = 35,
+    /// A new leader does not know the high watermark yet.
+    OffsetNotAvailable = 36,
+    /// Fewer in-sync replicas than min.insync.replicas; nothing was written.
+    NotEnoughReplicas = 40,
+    /// The ISR fell below its minimum after the append. The record stays in the log.
+    NotEnoughReplicasAfterAppend = 41,
+    /// Replication did not finish in time; the record may still be committed.
+    RequestTimedOut = 42,
+    /// Leadership ended before the record was committed; it may or may not survive.
+    LeadershipLost = 43,
+    /// This node cannot serve the partition: its disk failed.
+    PartitionOffline = 50,
+    DiskFull = 51,
+    /// A limit of this node was exceeded; `RetryInfo` gives the backoff.
+    Overloaded = 52,
+    ShuttingDown = 53,
+    /// Errors between nodes. `INVALID_UPDATE_VERSION` also reports a stale `fencing_token` to clients.
+    StaleBrokerEpoch = 60,
+    DuplicateBrokerRegistration = 61,
+    BrokerNotRegistered = 62,
+    InvalidUpdateVersion = 63,
+    IneligibleReplica = 64,
+    BlankDiskOfKnownVoter = 65,
+    NewLeaderElected = 66,
+    /// The node, or its data directory, was removed from the cluster.
+    NodeRemoved = 67,
+    /// Idempotent and transactional producers: the batch was rejected, and retrying it cannot help.
+    /// An earlier batch is missing: see metadata `expected` and `got`.
+    OutOfOrderSequence = 70,
+    /// A newer producer has taken over the producer ID.
+    InvalidProducerEpoch = 71,
+    /// A newer coordinator has taken over the transaction.
+    TransactionCoordinatorFenced = 72,
+    /// The request does not match the transaction's state: it has ended, or never started.
+    InvalidTransactionState = 73,
+    /// Another producer has taken over the transactional ID. This one must stop.
+    ProducerFenced = 74,
+    /// The transactional ID has expired or has a different producer ID. Initialize it again.
+    UnknownProducerId = 75,
+    /// The transaction timed out and was aborted. Initialize again, and repeat it.
+    TransactionTimedOut = 76,
+    InvalidTransactionTimeout = 77,
+    /// Membership of the metadata quorum; nothing was changed.
+    /// Another change is in progress, and only one at a time is safe.
+    MembershipChangeRunning = 80,
+    /// A learner has not applied enough of the metadata log yet to vote.
+    LearnerBehind = 81,
+    /// Too few of the resulting voters are up.
+    TooFewVoters = 82,
+    /// The node still has replicas, or is still running.
+    NodeInUse = 83,
+    /// Feature levels; nothing was changed.
+    /// The release of a node or the controller does not support the feature level.
+    UnsupportedFeatureLevel = 85,
+    /// The request needs a higher feature level than the cluster's.
+    FeatureLevelTooLow = 86,
+    Internal = 90,
+    /// Consumer groups; nothing was changed.
+    /// Retry on the coordinator, given in `leader_id` and `leader_endpoint`.
+    NotCoordinator = 100,
+    /// The group currently has no coordinator.
+    CoordinatorNotAvailable = 101,
+    UnknownGroup = 102,
+    /// The member never joined, has left, or its session expired. Release all partitions and rejoin
+    /// with epoch 0.
+    UnknownMember = 103,
+    /// The member epoch is wrong (`expected`, `got`). Recover as for `UNKNOWN_MEMBER`.
+    FencedMemberEpoch = 104,
+    /// The commit has a stale epoch. Send a heartbeat, then commit again.
+    StaleMemberEpoch = 105,
+    /// Another member still holds this instance ID.
+    UnreleasedInstance = 106,
+    /// Another member has taken over this instance ID.
+    FencedInstance = 107,
+    /// The operation requires a group without members.
+    GroupNotEmpty = 108,
+    GroupFull = 109,
+    InvalidSubscription = 110,
+    OffsetMetadataTooLarge = 111,
+    /// Share groups: the worker's lease has ended, so the job may be processed again.
+    JobNotLeased = 112,
+    /// Access control.
+    /// The username, password or token is invalid. Retriable if metadata has `token_expired`: the
+    /// token expired during the call, so retry with a new one.
+    AuthenticationFailed = 120,
+    /// The user lacks permission: see metadata `user`, `operation` and `resource`.
+    AccessDenied = 121,
+    /// Mirrors; nothing was changed.
+    /// The topic is mirrored from another cluster: see metadata `mirror`.
+    TopicReadOnly = 130,
+    UnknownMirror = 131,
+    MirrorAlreadyExists = 132,
+    /// A planned promotion could not verify that nothing is missing. With metadata `catching_up`, it
+    /// suffices to repeat the call.
+    MirrorNotReady = 133,
+    /// The source is unreachable, or rejected the login or a request.
+    SourceUnavailable = 134,
+    /// Tiered storage.
+    /// The bucket is slow or unreachable, or the node lacks its settings, credentials or key.
+    RemoteStorageUnavailable = 140,
+    /// An object is missing or damaged: see metadata `object`.
+    RemoteObjectCorrupt = 141,
+}
+impl ErrorReason {
+    /// String value of the enum field names used in the ProtoBuf definition.
+    ///
+    /// The values are not transformed in any way and thus are considered stable
+    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+    pub fn as_str_name(&self) -> &'static str {
+        match self {
+            Self::Unspecified => "ERROR_REASON_UNSPECIFIED",
+            Self::InvalidRequest => "ERROR_REASON_INVALID_REQUEST",
+            Self::InvalidTopicName => "ERROR_REASON_INVALID_TOPIC_NAME",
+            Self::InvalidPartitions => "ERROR_REASON_INVALID_PARTITIONS",
+            Self::InvalidReplicationFactor => "ERROR_REASON_INVALID_REPLICATION_FACTOR",
+            Self::InvalidConfig => "ERROR_REASON_INVALID_CONFIG",
+            Self::InvalidAcks => "ERROR_REASON_INVALID_ACKS",
+            Self::RecordTooLarge => "ERROR_REASON_RECORD_TOO_LARGE",
+            Self::CorruptBatch => "ERROR_REASON_CORRUPT_BATCH",
+            Self::TopicAlreadyExists => "ERROR_REASON_TOPIC_ALREADY_EXISTS",
+            Self::OffsetOutOfRange => "ERROR_REASON_OFFSET_OUT_OF_RANGE",
+            Self::WrongCluster => "ERROR_REASON_WRONG_CLUSTER",
+            Self::InvalidRecord => "ERROR_REASON_INVALID_RECORD",
+            Self::InvalidReplicaAssignment => "ERROR_REASON_INVALID_REPLICA_ASSIGNMENT",
+            Self::InvalidTimestamp => "ERROR_REASON_INVALID_TIMESTAMP",
+            Self::UserAlreadyExists => "ERROR_REASON_USER_ALREADY_EXISTS",
+            Self::UnknownTopic => "ERROR_REASON_UNKNOWN_TOPIC",
+            Self::UnknownPartition => "ERROR_REASON_UNKNOWN_PARTITION",
+            Self::UnknownNode => "ERROR_REASON_UNKNOWN_NODE",
+            Self::UnknownUser => "ERROR_REASON_UNKNOWN_USER",
+            Self::UnknownTransactionalId => "ERROR_REASON_UNKNOWN_TRANSACTIONAL_ID",
+            Self::NotLeader => "ERROR_REASON_NOT_LEADER",
+            Self::NotController => "ERROR_REASON_NOT_CONTROLLER",
+            Self::LeaderNotAvailable => "ERROR_REASON_LEADER_NOT_AVAILABLE",
+            Self::ControllerNotAvailable => "ERROR_REASON_CONTROLLER_NOT_AVAILABLE",
+            Self::FencedLeaderEpoch => "ERROR_REASON_FENCED_LEADER_EPOCH",
+            Self::UnknownLeaderEpoch => "ERROR_REASON_UNKNOWN_LEADER_EPOCH",
+            Self::OffsetNotAvailable => "ERROR_REASON_OFFSET_NOT_AVAILABLE",
+            Self::NotEnoughReplicas => "ERROR_REASON_NOT_ENOUGH_REPLICAS",
+            Self::NotEnoughReplicasAfterAppend => {
+                "ERROR_REASON_NOT_ENOUGH_REPLICAS_AFTER_APPEND"
+            }
+            Self::RequestTimedOut => "ERROR_REASON_REQUEST_TIMED_OUT",
+            Self::LeadershipLost => "ERROR_REASON_LEADERSHIP_LOST",
+            Self::PartitionOffline => "ERROR_REASON_PARTITION_OFFLINE",
+            Self::DiskFull => "ERROR_REASON_DISK_FULL",
+            Self::Overloaded => "ERROR_REASON_OVERLOADED",
+            Self::ShuttingDown => "ERROR_REASON_SHUTTING_DOWN",
+            Self::StaleBrokerEpoch => "ERROR_REASON_STALE_BROKER_EPOCH",
+            Self::DuplicateBrokerRegistration => {
+                "ERROR_REASON_DUPLICATE_BROKER_REGISTRATION"
+            }
+            Self::BrokerNotRegistered => "ERROR_REASON_BROKER_NOT_REGISTERED",
+            Self::InvalidUpdateVersion => "ERROR_REASON_INVALID_UPDATE_VERSION",
+            Self::IneligibleReplica => "ERROR_REASON_INELIGIBLE_REPLICA",
+            Self::BlankDiskOfKnownVoter => "ERROR_REASON_BLANK_DISK_OF_KNOWN_VOTER",
+            Self::NewLeaderElected => "ERROR_REASON_NEW_LEADER_ELECTED",
+            Self::NodeRemoved => "ERROR_REASON_NODE_REMOVED",
+            Self::OutOfOrderSequence => "ERROR_REASON_OUT_OF_ORDER_SEQUENCE",
+            Self::InvalidProducerEpoch => "ERROR_REASON_INVALID_PRODUCER_EPOCH",
+            Self::TransactionCoordinatorFenced => {
+                "ERROR_REASON_TRANSACTION_COORDINATOR_FENCED"
+            }
+            Self::InvalidTransactionState => "ERROR_REASON_INVALID_TRANSACTION_STATE",
+            Self::ProducerFenced => "ERROR_REASON_PRODUCER_FENCED",
+            Self::UnknownProducerId => "ERROR_REASON_UNKNOWN_PRODUCER_ID",
+            Self::TransactionTimedOut => "ERROR_REASON_TRANSACTION_TIMED_OUT",
+            Self::InvalidTransactionTimeout => "ERROR_REASON_INVALID_TRANSACTION_TIMEOUT",
+            Self::MembershipChangeRunning => "ERROR_REASON_MEMBERSHIP_CHANGE_RUNNING",
+            Self::LearnerBehind => "ERROR_REASON_LEARNER_BEHIND",
+            Self::TooFewVoters => "ERROR_REASON_TOO_FEW_VOTERS",
+            Self::NodeInUse => "ERROR_REASON_NODE_IN_USE",
+            Self::UnsupportedFeatureLevel => "ERROR_REASON_UNSUPPORTED_FEATURE_LEVEL",
+            Self::FeatureLevelTooLow => "ERROR_REASON_FEATURE_LEVEL_TOO_LOW",
+            Self::Internal => "ERROR_REASON_INTERNAL",
+            Self::NotCoordinator => "ERROR_REASON_NOT_COORDINATOR",
+            Self::CoordinatorNotAvailable => "ERROR_REASON_COORDINATOR_NOT_AVAILABLE",
+            Self::UnknownGroup => "ERROR_REASON_UNKNOWN_GROUP",
+            Self::UnknownMember => "ERROR_REASON_UNKNOWN_MEMBER",
+            Self::FencedMemberEpoch => "ERROR_REASON_FENCED_MEMBER_EPOCH",
+            Self::StaleMemberEpoch => "ERROR_REASON_STALE_MEMBER_EPOCH",
+            Self::UnreleasedInstance => "ERROR_REASON_UNRELEASED_INSTANCE",
+            Self::FencedInstance => "ERROR_REASON_FENCED_INSTANCE",
+            Self::GroupNotEmpty => "ERROR_REASON_GROUP_NOT_EMPTY",
+            Self::GroupFull => "ERROR_REASON_GROUP_FULL",
+            Self::InvalidSubscription => "ERROR_REASON_INVALID_SUBSCRIPTION",
+            Self::OffsetMetadataTooLarge => "ERROR_REASON_OFFSET_METADATA_TOO_LARGE",
+            Self::JobNotLeased => "ERROR_REASON_JOB_NOT_LEASED",
+            Self::AuthenticationFailed => "ERROR_REASON_AUTHENTICATION_FAILED",
+            Self::AccessDenied => "ERROR_REASON_ACCESS_DENIED",
+            Self::TopicReadOnly => "ERROR_REASON_TOPIC_READ_ONLY",
+            Self::UnknownMirror => "ERROR_REASON_UNKNOWN_MIRROR",
+            Self::MirrorAlreadyExists => "ERROR_REASON_MIRROR_ALREADY_EXISTS",
+            Self::MirrorNotReady => "ERROR_REASON_MIRROR_NOT_READY",
+            Self::SourceUnavailable => "ERROR_REASON_SOURCE_UNAVAILABLE",
+            Self::RemoteStorageUnavailable => "ERROR_REASON_REMOTE_STORAGE_UNAVAILABLE",
+            Self::RemoteObjectCorrupt => "ERROR_REASON_REMOTE_OBJECT_CORRUPT",
+        }
+    }
+    /// Creates an enum from field names used in the ProtoBuf definition.
+    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+        match value {
+            "ERROR_REASON_UNSPECIFIED" => Some(Self::Unspecified),
+            "ERROR_REASON_INVALID_REQUEST" => Some(Self::InvalidRequest),
+            "ERROR_REASON_INVALID_TOPIC_NAME" => Some(Self::InvalidTopicName),
+            "ERROR_REASON_INVALID_PARTITIONS" => Some(Self::InvalidPartitions),
+            "ERROR_REASON_INVALID_REPLICATION_FACTOR" => {
+                Some(Self::InvalidReplicationFactor)
+            }
+            "ERROR_REASON_INVALID_CONFIG" => Some(Self::InvalidConfig),
+            "ERROR_REASON_INVALID_ACKS" => Some(Self::InvalidAcks),
+            "ERROR_REASON_RECORD_TOO_LARGE" => Some(Self::RecordTooLarge),
+            "ERROR_REASON_CORRUPT_BATCH" => Some(Self::CorruptBatch),
+            "ERROR_REASON_TOPIC_ALREADY_EXISTS" => Some(Self::TopicAlreadyExists),
+            "ERROR_REASON_OFFSET_OUT_OF_RANGE" => Some(Self::OffsetOutOfRange),
+            "ERROR_REASON_WRONG_CLUSTER" => Some(Self::WrongCluster),
+            "ERROR_REASON_INVALID_RECORD" => Some(Self::InvalidRecord),
+            "ERROR_REASON_INVALID_REPLICA_ASSIGNMENT" => {
+                Some(Self::InvalidReplicaAssignment)
+            }
+            "ERROR_REASON_INVALID_TIMESTAMP" => Some(Self::InvalidTimestamp),
+            "ERROR_REASON_USER_ALREADY_EXISTS" => Some(Self::UserAlreadyExists),
+            "ERROR_REASON_UNKNOWN_TOPIC" => Some(Self::UnknownTopic),
+            "ERROR_REASON_UNKNOWN_PARTITION" => Some(Self::UnknownPartition),
+            "ERROR_REASON_UNKNOWN_NODE" => Some(Self::UnknownNode),
+            "ERROR_REASON_UNKNOWN_USER" => Some(Self::UnknownUser),
+            "ERROR_REASON_UNKNOWN_TRANSACTIONAL_ID" => Some(Self::UnknownTransactionalId),
+            "ERROR_REASON_NOT_LEADER" => Some(Self::NotLeader),
+            "ERROR_REASON_NOT_CONTROLLER" => Some(Self::NotController),
+            "ERROR_REASON_LEADER_NOT_AVAILABLE" => Some(Self::LeaderNotAvailable),
+            "ERROR_REASON_CONTROLLER_NOT_AVAILABLE" => Some(Self::ControllerNotAvailable),
+            "ERROR_REASON_FENCED_LEADER_EPOCH" => Some(Self::FencedLeaderEpoch),
+            "ERROR_REASON_UNKNOWN_LEADER_EPOCH" => Some(Self::UnknownLeaderEpoch),
+            "ERROR_REASON_OFFSET_NOT_AVAILABLE" => Some(Self::OffsetNotAvailable),
+            "ERROR_REASON_NOT_ENOUGH_REPLICAS" => Some(Self::NotEnoughReplicas),
+            "ERROR_REASON_NOT_ENOUGH_REPLICAS_AFTER_APPEND" => {
+                Some(Self::NotEnoughReplicasAfterAppend)
+            }
+            "ERROR_REASON_REQUEST_TIMED_OUT" => Some(Self::RequestTimedOut),
+            "ERROR_REASON_LEADERSHIP_LOST" => Some(Self::LeadershipLost),
+            "ERROR_REASON_PARTITION_OFFLINE" => Some(Self::PartitionOffline),
+            "ERROR_REASON_DISK_FULL" => Some(Self::DiskFull),
+            "ERROR_REASON_OVERLOADED" => Some(Self::Overloaded),
+            "ERROR_REASON_SHUTTING_DOWN" => Some(Self::ShuttingDown),
+            "ERROR_REASON_STALE_BROKER_EPOCH" => Some(Self::StaleBrokerEpoch),
+            "ERROR_REASON_DUPLICATE_BROKER_REGISTRATION" => {
+                Some(Self::DuplicateBrokerRegistration)
+            }
+            "ERROR_REASON_BROKER_NOT_REGISTERED" => Some(Self::BrokerNotRegistered),
+            "ERROR_REASON_INVALID_UPDATE_VERSION" => Some(Self::InvalidUpdateVersion),
+            "ERROR_REASON_INELIGIBLE_REPLICA" => Some(Self::IneligibleReplica),
+            "ERROR_REASON_BLANK_DISK_OF_KNOWN_VOTER" => Some(Self::BlankDiskOfKnownVoter),
+            "ERROR_REASON_NEW_LEADER_ELECTED" => Some(Self::NewLeaderElected),
+            "ERROR_REASON_NODE_REMOVED" => Some(Self::NodeRemoved),
+            "ERROR_REASON_OUT_OF_ORDER_SEQUENCE" => Some(Self::OutOfOrderSequence),
+            "ERROR_REASON_INVALID_PRODUCER_EPOCH" => Some(Self::InvalidProducerEpoch),
+            "ERROR_REASON_TRANSACTION_COORDINATOR_FENCED" => {
+                Some(Self::TransactionCoordinatorFenced)
+            }
+            "ERROR_REASON_INVALID_TRANSACTION_STATE" => {
+                Some(Self::InvalidTransactionState)
+            }
+            "ERROR_REASON_PRODUCER_FENCED" => Some(Self::ProducerFenced),
+            "ERROR_REASON_UNKNOWN_PRODUCER_ID" => Some(Self::UnknownProducerId),
+            "ERROR_REASON_TRANSACTION_TIMED_OUT" => Some(Self::TransactionTimedOut),
+            "ERROR_REASON_INVALID_TRANSACTION_TIMEOUT" => {
+                Some(Self::InvalidTransactionTimeout)
+            }
+            "ERROR_REASON_MEMBERSHIP_CHANGE_RUNNING" => {
+                Some(Self::MembershipChangeRunning)
+            }
+            "ERROR_REASON_LEARNER_BEHIND" => Some(Self::LearnerBehind),
+            "ERROR_REASON_TOO_FEW_VOTERS" => Some(Self::TooFewVoters),
+            "ERROR_REASON_NODE_IN_USE" => Some(Self::NodeInUse),
+            "ERROR_REASON_UNSUPPORTED_FEATURE_LEVEL" => {
+                Some(Self::UnsupportedFeatureLevel)
+            }
+            "ERROR_REASON_FEATURE_LEVEL_TOO_LOW" => Some(Self::FeatureLevelTooLow),
+            "ERROR_REASON_INTERNAL" => Some(Self::Internal),
+            "ERROR_REASON_NOT_COORDINATOR" => Some(Self::NotCoordinator),
+            "ERROR_REASON_COORDINATOR_NOT_AVAILABLE" => {
+                Some(Self::CoordinatorNotAvailable)
+            }
+            "ERROR_REASON_UNKNOWN_GROUP" => Some(Self::UnknownGroup),
+            "ERROR_REASON_UNKNOWN_MEMBER" => Some(Self::UnknownMember),
+            "ERROR_REASON_FENCED_MEMBER_EPOCH" => Some(Self::FencedMemberEpoch),
+            "ERROR_REASON_STALE_MEMBER_EPOCH" => Some(Self::StaleMemberEpoch),
+            "ERROR_REASON_UNRELEASED_INSTANCE" => Some(Self::UnreleasedInstance),
+            "ERROR_REASON_FENCED_INSTANCE" => Some(Self::FencedInstance),
+            "ERROR_REASON_GROUP_NOT_EMPTY" => Some(Self::GroupNotEmpty),
+            "ERROR_REASON_GROUP_FULL" => Some(Self::GroupFull),
+            "ERROR_REASON_INVALID_SUBSCRIPTION" => Some(Self::InvalidSubscription),
+            "ERROR_REASON_OFFSET_METADATA_TOO_LARGE" => {
+                Some(Self::OffsetMetadataTooLarge)
+            }
+            "ERROR_REASON_JOB_NOT_LEASED" => Some(Self::JobNotLeased),
+            "ERROR_REASON_AUTHENTICATION_FAILED" => Some(Self::AuthenticationFailed),
+            "ERROR_REASON_ACCESS_DENIED" => Some(Self::AccessDenied),
+            "ERROR_REASON_TOPIC_READ_ONLY" => Some(Self::TopicReadOnly),
+            "ERROR_REASON_UNKNOWN_MIRROR" => Some(Self::UnknownMirror),
+            "ERROR_REASON_MIRROR_ALREADY_EXISTS" => Some(Self::MirrorAlreadyExists),
+            "ERROR_REASON_MIRROR_NOT_READY" => Some(Self::MirrorNotReady),
+            "ERROR_REASON_SOURCE_UNAVAILABLE" => Some(Self::SourceUnavailable),
+            "ERROR_REASON_REMOTE_STORAGE_UNAVAILABLE" => {
+                Some(Self::RemoteStorageUnavailable)
+            }
+            "ERROR_REASON_REMOTE_OBJECT_CORRUPT" => Some(Self::RemoteObjectCorrupt),
+            _ => None,
+        }
+    }
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct WorkRequest {
+    /// Required in the first message.
+    #[prost(message, optional, tag = "1")]
+    pub start: ::core::option::Option<WorkStart>,
+    /// Allows this many more jobs. The node sends none without credit.
+    #[prost(uint32, tag = "2")]
+    pub add_credit: u32,
+    #[prost(message, repeated, tag = "3")]
+    pub settlements: ::prost::alloc::vec::Vec<Settlement>,
+}
+#[derive(Eq, Hash)]
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct WorkStart {
+    #[prost(string, tag = "1")]
+    pub group: ::prost::alloc::string::String,
+    /// The topics need not exist yet. Empty: the group's topics, or else the topic with its name.
+    #[prost(string, repeated, tag = "2")]
+    pub topics: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// Creates the group as a temporary queue with these bindings, unless it already is one. It starts
+    /// at the end of its topics, keeps no dead letters, and is deleted after a minute without workers.
+    #[prost(message, repeated, tag = "3")]
+    pub temporary: ::prost::alloc::vec::Vec<TopicBindings>,
+}
+/// The records of a topic that are jobs.
+#[derive(Eq, Hash)]
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct TopicBindings {
+    #[prost(string, tag = "1")]
+    pub topic: ::prost::alloc::string::String,
+    /// A record is a job if it matches at least one.
+    #[prost(message, repeated, tag = "2")]
+    pub filters: ::prost::alloc::vec::Vec<RecordFilter>,
+    /// Replaced filters that still apply to unread records, oldest first.
+    #[prost(message, repeated, tag = "3")]
+    pub earlier: ::prost::alloc::vec::Vec<EarlierBindings>,
+}
+#[derive(Eq, Hash)]
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct EarlierBindings {
+    #[prost(message, repeated, tag = "1")]
+    pub filters: ::prost::alloc::vec::Vec<RecordFilter>,
+    /// For each partition, the offset at which the next filters take over.
+    #[prost(uint64, repeated, tag = "2")]
+    pub until: ::prost::alloc::vec::Vec<u64>,
+}
+/// Topic, partition, offset, `deliveries` and `lease_id` identify a lease across streams and nodes.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Settlement {
+    /// Chosen by the caller and echoed in the response.
+    #[prost(uint64, tag = "1")]
+    pub correlation_id: u64,
+    #[prost(string, tag = "2")]
+    pub topic: ::prost::alloc::string::String,
+    #[prost(uint32, tag = "3")]
+    pub partition: u32,
+    #[prost(uint64, tag = "4")]
+    pub offset: u64,
+    /// Copied from the job.
+    #[prost(uint32, tag = "5")]
+    pub deliveries: u32,
+    #[prost(enumeration = "Verdict", tag = "6")]
+    pub verdict: i32,
+    /// The delay for `VERDICT_RELEASE` and `VERDICT_RETURN`. Absent: a released job waits for the
+    /// group's backoff, which doubles with each delivery.
+    #[prost(uint64, optional, tag = "7")]
+    pub pause_ms: ::core::option::Option<u64>,
+    /// A human-readable failure reason, stored in the dead letter.
+    #[prost(string, tag = "8")]
+    pub cause: ::prost::alloc::string::String,
+    /// Copied from the job. 0 means the lease that this stream delivered or, if it delivered none, any
+    /// lease with these `deliveries`.
+    #[prost(fixed32, tag = "9")]
+    pub lease_id: u32,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct WorkResponse {
+    #[prost(message, optional, tag = "1")]
+    pub header: ::core::option::Option<ResponseHeader>,
+    #[prost(message, repeated, tag = "2")]
+    pub jobs: ::prost::alloc::vec::Vec<SharedJob>,
+    #[prost(message, repeated, tag = "3")]
+    pub settled: ::prost::alloc::vec::Vec<Settled>,
+    /// The lease duration in milliseconds; `VERDICT_EXTEND` renews it. Set in the first response and
+    /// on change; otherwise 0.
+    #[prost(uint32, tag = "4")]
+    pub lease_ms: u32,
+    /// The group's coordinator. Connecting to it saves a network hop per job.
+    #[prost(message, optional, tag = "5")]
+    pub coordinator: ::core::option::Option<Endpoint>,
+    /// The worker's topics. Set in the first response.
+    #[prost(string, repeated, tag = "6")]
+    pub topics: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct SharedJob {
+    #[prost(string, tag = "1")]
+    pub topic: ::prost::alloc::string::String,
+    #[prost(uint32, tag = "2")]
+    pub partition: u32,
+    /// The delivery count, including this delivery.
+    #[prost(uint32, tag = "3")]
+    pub deliveries: u32,
+    #[prost(message, optional, tag = "4")]
+    pub record: ::core::option::Option<ConsumedRecord>,
+    /// Distinguishes leases with the same offset and `deliveries`: after `VERDICT_RETURN`, or after
+    /// the topic or the group was re-created.
+    #[prost(fixed32, tag = "5")]
+    pub lease_id: u32,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct Settled {
+    #[prost(uint64, tag = "1")]
+    pub correlation_id: u64,
+    /// Absent: the settlement succeeded and is final. `JOB_NOT_LEASED`: the lease has ended.
+    #[prost(message, optional, tag = "2")]
+    pub error: ::core::option::Option<Error>,
+}
+/// An absent option keeps its current value or its default.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ShareGroupOptions {
+    /// How long a worker holds a job unless it extends the lease. Default: 30,000 ms.
+    #[prost(uint32, optional, tag = "1")]
+    pub lease_ms: ::core::option::Option<u32>,
+    /// A job becomes a dead letter after this many failed deliveries. Default: 5, or 84 with push,
+    /// which takes about three days.
+    #[prost(uint32, optional, tag = "2")]
+    pub max_deliveries: ::core::option::Option<u32>,
+    /// The initial retry backoff, doubled with each delivery. Default: 1,000 ms.
+    #[prost(uint32, optional, tag = "3")]
+    pub first_pause_ms: ::core::option::Option<u32>,
+    /// The maximum retry backoff. Default: 3,600,000 ms.
+    #[prost(uint32, optional, tag = "4")]
+    pub longest_pause_ms: ::core::option::Option<u32>,
+    /// Processes jobs with the same key one at a time, in order. Default: false.
+    #[prost(bool, optional, tag = "5")]
+    pub ordered: ::core::option::Option<bool>,
+    /// Delivers jobs of higher priority first. Default: false.
+    #[prost(bool, optional, tag = "6")]
+    pub priorities: ::core::option::Option<bool>,
+    /// Skips a job if one with the same `ottla-job-id` was sent to its partition within this window.
+    /// Default: 0 ms (off).
+    #[prost(uint32, optional, tag = "7")]
+    pub repeat_window_ms: ::core::option::Option<u32>,
+    /// The topic for dead letters; empty drops them. Default: the job's topic plus `-dead`.
+    #[prost(string, optional, tag = "8")]
+    pub dead_letter_topic: ::core::option::Option<::prost::alloc::string::String>,
+    /// Starts at the end of each topic, skipping existing records. Default: false.
+    #[prost(bool, optional, tag = "9")]
+    pub begins_at_end: ::core::option::Option<bool>,
+    /// Protects unfinished jobs from retention up to this age, in milliseconds. Default: 366 days.
+    #[prost(uint64, optional, tag = "10")]
+    pub keep_ms: ::core::option::Option<u64>,
+    /// A job becomes a dead letter this long after it is due, unless it is leased. Default: 0 (never).
+    #[prost(uint64, optional, tag = "11")]
+    pub ttl_ms: ::core::option::Option<u64>,
+    /// The maximum number of waiting jobs, at most 1,000,000. Default: 0 (no limit).
+    #[prost(uint32, optional, tag = "12")]
+    pub max_length: ::core::option::Option<u32>,
+    /// What happens at `max_length`.
+    #[prost(enumeration = "Overflow", optional, tag = "13")]
+    pub overflow: ::core::option::Option<i32>,
+    /// Deletes the group after this long without workers or leases. Default: 0 (never).
+    #[prost(uint64, optional, tag = "14")]
+    pub idle_timeout_ms: ::core::option::Option<u64>,
+    /// One level of priority outweighs this much waiting time. Default: 60,000 ms.
+    #[prost(uint32, optional, tag = "15")]
+    pub priority_step_ms: ::core::option::Option<u32>,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ListShareGroupsRequest {}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ListShareGroupsResponse {
+    #[prost(message, optional, tag = "1")]
+    pub header: ::core::option::Option<ResponseHeader>,
+    #[prost(message, repeated, tag = "2")]
+    pub groups: ::prost::alloc::vec::Vec<ListedShareGroup>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ListedShareGroup {
+    #[prost(string, tag = "1")]
+    pub group: ::prost::alloc::string::String,
+    #[prost(uint32, tag = "2")]
+    pub workers: u32,
+    /// Jobs read so far that are waiting for a worker or for an earlier job with the same key.
+    #[prost(uint64, tag = "3")]
+    pub ready: u64,
+    /// Jobs leased to workers.
+    #[prost(uint64, tag = "4")]
+    pub leased: u64,
+    /// Jobs that are delayed or waiting for a retry.
+    #[prost(uint64, tag = "5")]
+    pub later: u64,
+    /// Jobs whose dead letters have yet to be written.
+    #[prost(uint64, tag = "6")]
+    pub dead: u64,
+    /// Records not yet read. Bindings may exclude some of them.
+    #[prost(uint64, tag = "7")]
+    pub unread: u64,
+    /// When the next job was sent, in milliseconds since the Unix epoch. Absent if none is waiting.
+    #[prost(int64, optional, tag = "8")]
+    pub oldest_ms: ::core::option::Option<i64>,
+    /// Total dead letters since the group was created.
+    #[prost(uint64, tag = "9")]
+    pub dead_letters: u64,
+    /// Total records that matched no binding.
+    #[prost(uint64, tag = "10")]
+    pub skipped: u64,
+    /// Those of them whose value a binding could not parse as a JSON object.
+    #[prost(uint64, tag = "11")]
+    pub unparsable: u64,
+    /// Total offsets that were deleted from the log before they were done.
+    #[prost(uint64, tag = "12")]
+    pub lost: u64,
+    /// The group has reached `max_length`, and rejects writes.
+    #[prost(bool, tag = "13")]
+    pub full: bool,
+    /// Why dead letters cannot be written, or jobs cannot be pushed.
+    #[prost(string, repeated, tag = "14")]
+    pub problems: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct DescribeShareGroupRequest {
+    #[prost(string, tag = "1")]
+    pub group: ::prost::alloc::string::String,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct DescribeShareGroupResponse {
+    #[prost(message, optional, tag = "1")]
+    pub header: ::core::option::Option<ResponseHeader>,
+    #[prost(message, optional, tag = "2")]
+    pub group: ::core::option::Option<ListedShareGroup>,
+    /// The effective options. `dead_letter_topic` is absent if it has its default.
+    #[prost(message, optional, tag = "3")]
+    pub options: ::core::option::Option<ShareGroupOptions>,
+    #[prost(message, repeated, tag = "4")]
+    pub partitions: ::prost::alloc::vec::Vec<SharePartition>,
+    #[prost(message, repeated, tag = "5")]
+    pub workers: ::prost::alloc::vec::Vec<ShareWorker>,
+    #[prost(uint64, tag = "6")]
+    pub coordinator_id: u64,
+    /// All records of the other topics are jobs.
+    #[prost(message, repeated, tag = "7")]
+    pub bindings: ::prost::alloc::vec::Vec<TopicBindings>,
+    /// Without secrets.
+    #[prost(message, optional, tag = "8")]
+    pub push: ::core::option::Option<Push>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct SharePartition {
+    #[prost(string, tag = "1")]
+    pub topic: ::prost::alloc::string::String,
+    #[prost(uint32, tag = "2")]
+    pub partition: u32,
+    /// All jobs below this offset are done.
+    #[prost(uint64, tag = "3")]
+    pub start: u64,
+    /// Offset of the next record to read.
+    #[prost(uint64, tag = "4")]
+    pub next: u64,
+    #[prost(uint64, tag = "5")]
+    pub ready: u64,
+    #[prost(uint64, tag = "6")]
+    pub leased: u64,
+    #[prost(uint64, tag = "7")]
+    pub later: u64,
+    #[prost(uint64, tag = "8")]
+    pub dead: u64,
+    #[prost(uint64, tag = "9")]
+    pub unread: u64,
+    /// Offset of the next job to deliver, if one is waiting.
+    #[prost(uint64, optional, tag = "10")]
+    pub first_ready: ::core::option::Option<u64>,
+    /// Cancelled jobs at or above `next`. They are not counted in `unread`.
+    #[prost(uint64, tag = "11")]
+    pub cancelled: u64,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ShareWorker {
+    #[prost(string, tag = "1")]
+    pub member_id: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub client_id: ::prost::alloc::string::String,
+    /// The worker's IP address.
+    #[prost(string, tag = "3")]
+    pub host: ::prost::alloc::string::String,
+    /// The topics that it subscribes to.
+    #[prost(string, repeated, tag = "4")]
+    pub topics: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct AlterShareGroupRequest {
+    #[prost(string, tag = "1")]
+    pub group: ::prost::alloc::string::String,
+    #[prost(message, optional, tag = "2")]
+    pub options: ::core::option::Option<ShareGroupOptions>,
+    /// Resets absent options to their defaults.
+    #[prost(bool, tag = "3")]
+    pub replace: bool,
+    /// Subscribes the group to these topics without a worker. Their records are then counted as jobs,
+    /// can be cancelled, and are protected from retention.
+    #[prost(string, repeated, tag = "4")]
+    pub topics: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// Keeps an abandoned attempt from taking effect after its retry. Send 0 first: the call fails
+    /// with `INVALID_UPDATE_VERSION` and changes nothing. Repeat it with the `fencing_token` from that
+    /// error's metadata, as often as the error occurs. Absent: the call is not fenced.
+    #[prost(fixed64, optional, tag = "5")]
+    pub fencing_token: ::core::option::Option<u64>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct AlterShareGroupResponse {
+    #[prost(message, optional, tag = "1")]
+    pub header: ::core::option::Option<ResponseHeader>,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct BindShareGroupRequest {
+    #[prost(string, tag = "1")]
+    pub group: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub topic: ::prost::alloc::string::String,
+    #[prost(message, repeated, tag = "3")]
+    pub add: ::prost::alloc::vec::Vec<RecordFilter>,
+    /// Filters that are not bound are ignored. A topic without filters has no jobs.
+    #[prost(message, repeated, tag = "4")]
+    pub remove: ::prost::alloc::vec::Vec<RecordFilter>,
+    /// Removes all filters first.
+    #[prost(bool, tag = "5")]
+    pub replace: bool,
+    /// As in `AlterShareGroupRequest`.
+    #[prost(fixed64, optional, tag = "6")]
+    pub fencing_token: ::core::option::Option<u64>,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct BindShareGroupResponse {
+    #[prost(message, optional, tag = "1")]
+    pub header: ::core::option::Option<ResponseHeader>,
+    /// The topic's filters after the change.
+    #[prost(message, repeated, tag = "2")]
+    pub filters: ::prost::alloc::vec::Vec<RecordFilter>,
+}
+/// Where a group's jobs are sent, as Standard Webhooks. An absent field keeps its current value.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+#[prost(skip_debug)]
+pub struct Push {
+    /// An `http` or `https` URL that `push_allow` permits.
+    #[prost(string, optional, tag = "1")]
+    pub url: ::core::option::Option<::prost::alloc::string::String>,
+    /// One signing secret, or two during a rotation: `whsec_` and 24 to 64 bytes in base64.
+    #[prost(string, repeated, tag = "2")]
+    pub secrets: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// Also set when the receiver responds with 410.
+    #[prost(bool, optional, tag = "3")]
+    pub paused: ::core::option::Option<bool>,
+    /// The maximum number of requests in flight, from 1 to 256. Default: 16.
+    #[prost(uint32, optional, tag = "4")]
+    pub max_concurrency: ::core::option::Option<u32>,
+    /// The CAs of the receiver, in PEM. Default: those of the system.
+    #[prost(string, optional, tag = "5")]
+    pub ca: ::core::option::Option<::prost::alloc::string::String>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct AlterPushRequest {
+    #[prost(string, tag = "1")]
+    pub group: ::prost::alloc::string::String,
+    /// Absent: stops pushing, and deletes the secrets.
+    #[prost(message, optional, tag = "2")]
+    pub push: ::core::option::Option<Push>,
+    /// As in `AlterShareGroupRequest`.
+    #[prost(fixed64, optional, tag = "3")]
+    pub fencing_token: ::core::option::Option<u64>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct AlterPushResponse {
+    #[prost(message, optional, tag = "1")]
+    pub header: ::core::option::Option<ResponseHeader>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ListJobsRequest {
+    #[prost(string, tag = "1")]
+    pub group: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub topic: ::prost::alloc::string::String,
+    #[prost(uint32, tag = "3")]
+    pub partition: u32,
+    /// 0, or `resume_offset` from the previous response.
+    #[prost(uint64, tag = "4")]
+    pub offset: u64,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ListJobsResponse {
+    #[prost(message, optional, tag = "1")]
+    pub header: ::core::option::Option<ResponseHeader>,
+    #[prost(message, optional, tag = "2")]
+    pub jobs: ::core::option::Option<PartitionJobs>,
+    /// Absent: the list is complete.
+    #[prost(uint64, optional, tag = "3")]
+    pub resume_offset: ::core::option::Option<u64>,
+    #[prost(bytes = "bytes", tag = "4")]
+    pub topic_id: ::prost::bytes::Bytes,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct PartitionJobs {
+    /// Offset of the next record to read. Earlier jobs that are not listed are done.
+    #[prost(uint64, tag = "1")]
+    pub next: u64,
+    /// Sorted by offset.
+    #[prost(message, repeated, tag = "2")]
+    pub jobs: ::prost::alloc::vec::Vec<ListedJob>,
+    /// The ids within `repeat_window_ms`.
+    #[prost(message, repeated, tag = "3")]
+    pub ids: ::prost::alloc::vec::Vec<ListedJobId>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ListedJob {
+    #[prost(uint64, tag = "1")]
+    pub offset: u64,
+    #[prost(enumeration = "JobState", tag = "2")]
+    pub state: i32,
+    #[prost(uint32, tag = "3")]
+    pub deliveries: u32,
+    /// With `JOB_STATE_SCHEDULED`, in milliseconds since the Unix epoch.
+    #[prost(uint64, tag = "4")]
+    pub due_ms: u64,
+    /// 0: never.
+    #[prost(uint64, tag = "5")]
+    pub expires_ms: u64,
+    /// With `JOB_STATE_DEAD`.
+    #[prost(string, tag = "6")]
+    pub cause: ::prost::alloc::string::String,
+    /// The hash of the record's key, or 0.
+    #[prost(fixed64, tag = "7")]
+    pub key_hash: u64,
+    /// Jobs with a lower rank are delivered first.
+    #[prost(uint64, tag = "8")]
+    pub rank: u64,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ListedJobId {
+    #[prost(uint64, tag = "1")]
+    pub offset: u64,
+    /// 16 bytes.
+    #[prost(bytes = "bytes", tag = "2")]
+    pub hash: ::prost::bytes::Bytes,
+    #[prost(uint64, tag = "3")]
+    pub sent_ms: u64,
+}
+/// Send the options and bindings first, and then the jobs of each partition in offset order.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct RestoreShareGroupRequest {
+    #[prost(string, tag = "1")]
+    pub group: ::prost::alloc::string::String,
+    /// If set, replaces all options.
+    #[prost(message, optional, tag = "2")]
+    pub options: ::core::option::Option<ShareGroupOptions>,
+    #[prost(message, repeated, tag = "3")]
+    pub bindings: ::prost::alloc::vec::Vec<TopicBindings>,
+    #[prost(string, tag = "4")]
+    pub topic: ::prost::alloc::string::String,
+    #[prost(uint32, tag = "5")]
+    pub partition: u32,
+    /// If set, replaces the partition's jobs.
+    #[prost(message, optional, tag = "6")]
+    pub jobs: ::core::option::Option<PartitionJobs>,
+    /// Adds `jobs` to those of the previous request instead.
+    #[prost(bool, tag = "7")]
+    pub append: bool,
+    /// As in `AlterShareGroupRequest`.
+    #[prost(fixed64, optional, tag = "8")]
+    pub fencing_token: ::core::option::Option<u64>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RestoreShareGroupResponse {
+    #[prost(message, optional, tag = "1")]
+    pub header: ::core::option::Option<ResponseHeader>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct CancelJobsRequest {
+    #[prost(string, tag = "1")]
+    pub group: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub topic: ::prost::alloc::string::String,
+    /// Set both to cancel one job, or neither to cancel all current jobs of the topic.
+    #[prost(uint32, optional, tag = "3")]
+    pub partition: ::core::option::Option<u32>,
+    #[prost(uint64, optional, tag = "4")]
+    pub offset: ::core::option::Option<u64>,
+    /// As in `AlterShareGroupRequest`.
+    #[prost(fixed64, optional, tag = "5")]
+    pub fencing_token: ::core::option::Option<u64>,
+    /// A random number. A retry with the same one also counts the jobs that earlier attempts cancelled.
+    #[prost(fixed64, tag = "6")]
+    pub request_id: u64,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct CancelJobsResponse {
+    #[prost(message, optional, tag = "1")]
+    pub header: ::core::option::Option<ResponseHeader>,
+    /// The number of jobs cancelled. Finished and leased jobs are skipped.
+    #[prost(uint64, tag = "2")]
+    pub cancelled: u64,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RedriveDeadLettersRequest {
+    #[prost(string, tag = "1")]
+    pub group: ::prost::alloc::string::String,
+    /// The dead-letter topic.
+    #[prost(string, tag = "2")]
+    pub topic: ::prost::alloc::string::String,
+    /// Redrives only letters whose cause contains this single-line text. The others can follow later.
+    #[prost(string, tag = "3")]
+    pub cause: ::prost::alloc::string::String,
+    /// From the previous response. Absent in the first call.
+    #[prost(message, optional, tag = "4")]
+    pub cursor: ::core::option::Option<RedriveCursor>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RedriveDeadLettersResponse {
+    #[prost(message, optional, tag = "1")]
+    pub header: ::core::option::Option<ResponseHeader>,
+    /// Letters that this call sent.
+    #[prost(uint64, tag = "2")]
+    pub sent: u64,
+    /// Absent: the redrive is complete.
+    #[prost(message, optional, tag = "3")]
+    pub cursor: ::core::option::Option<RedriveCursor>,
+    /// An error message for each letter that its topic rejected. The next redrive retries them.
+    #[prost(string, repeated, tag = "4")]
+    pub skipped: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RedriveCursor {
+    /// The partition of the dead-letter topic to continue with.
+    #[prost(uint32, tag = "1")]
+    pub partition: u32,
+    /// Its end when the redrive reached it. Jobs that fail again land beyond it, so the redrive ends.
+    #[prost(uint64, optional, tag = "2")]
+    pub end_offset: ::core::option::Option<u64>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct DeleteShareGroupRequest {
+    #[prost(string, tag = "1")]
+    pub group: ::prost::alloc::string::String,
+    /// As in `AlterShareGroupRequest`.
+    #[prost(fixed64, optional, tag = "2")]
+    pub fencing_token: ::core::option::Option<u64>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct DeleteShareGroupResponse {
+    #[prost(message, optional, tag = "1")]
+    pub header: ::core::option::Option<ResponseHeader>,
+}
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+#[repr(i32)]
+pub enum Verdict {
+    /// Defaults to `VERDICT_ACCEPT`.
+    Unspecified = 0,
+    /// The job is done.
+    Accept = 1,
+    /// Retries the job after a backoff.
+    Release = 2,
+    /// The job failed permanently, and becomes a dead letter.
+    Reject = 3,
+    /// Renews the lease.
+    Extend = 4,
+    /// Returns an unstarted job, or postpones it by `pause_ms`. The delivery does not count.
+    Return = 5,
+}
+impl Verdict {
+    /// String value of the enum field names used in the ProtoBuf definition.
+    ///
+    /// The values are not transformed in any way and thus are considered stable
+    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+    pub fn as_str_name(&self) -> &'static str {
+        match self {
+            Self::Unspecified => "VERDICT_UNSPECIFIED",
+            Self::Accept => "VERDICT_ACCEPT",
+            Self::Release => "VERDICT_RELEASE",
+            Self::Reject => "VERDICT_REJECT",
+            Self::Extend => "VERDICT_EXTEND",
+            Self::Return => "VERDICT_RETURN",
+        }
+    }
+    /// Creates an enum from field names used in the ProtoBuf definition.
+    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+        match value {
+            "VERDICT_UNSPECIFIED" => Some(Self::Unspecified),
+            "VERDICT_ACCEPT" => Some(Self::Accept),
+            "VERDICT_RELEASE" => Some(Self::Release),
+            "VERDICT_REJECT" => Some(Self::Reject),
+            "VERDICT_EXTEND" => Some(Self::Extend),
+            "VERDICT_RETURN" => Some(Self::Return),
+            _ => None,
+        }
+    }
+}
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+#[repr(i32)]
+pub enum Overflow {
+    /// Defaults to `OVERFLOW_REJECT`.
+    Unspecified = 0,
+    /// All writes to the group's topics fail with `OVERLOADED`. Needs Alter on these topics.
+    Reject = 1,
+    /// The oldest waiting jobs become dead letters.
+    DeadLetter = 2,
+}
+impl Overflow {
+    /// String value of the enum field names used in the ProtoBuf definition.
+    ///
+    /// The values are not transformed in any way and thus are considered stable
+    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+    pub fn as_str_name(&self) -> &'static str {
+        match self {
+            Self::Unspecified => "OVERFLOW_UNSPECIFIED",
+            Self::Reject => "OVERFLOW_REJECT",
+            Self::DeadLetter => "OVERFLOW_DEAD_LETTER",
+        }
+    }
+    /// Creates an enum from field names used in the ProtoBuf definition.
+    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+        match value {
+            "OVERFLOW_UNSPECIFIED" => Some(Self::Unspecified),
+            "OVERFLOW_REJECT" => Some(Self::Reject),
+            "OVERFLOW_DEAD_LETTER" => Some(Self::DeadLetter),
+            _ => None,
+        }
+    }
+}
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+#[repr(i32)]
+pub enum JobState {
+    Unspecified = 0,
+    Waiting = 1,
+    Scheduled = 2,
+    /// Restored as waiting.
+    Leased = 3,
+    /// Its dead letter is not written yet.
+    Dead = 4,
+    /// Cancelled before it was read.
+    Cancelled = 5,
+}
+impl JobState {
+    /// String value of the enum field names used in the ProtoBuf definition.
+    ///
+    /// The values are not transformed in any way and thus are considered stable
+    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+    pub fn as_str_name(&self) -> &'static str {
+        match self {
+            Self::Unspecified => "JOB_STATE_UNSPECIFIED",
+            Self::Waiting => "JOB_STATE_WAITING",
+            Self::Scheduled => "JOB_STATE_SCHEDULED",
+            Self::Leased => "JOB_STATE_LEASED",
+            Self::Dead => "JOB_STATE_DEAD",
+            Self::Cancelled => "JOB_STATE_CANCELLED",
+        }
+    }
+    /// Creates an enum from field names used in the ProtoBuf definition.
+    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+        match value {
+            "JOB_STATE_UNSPECIFIED" => Some(Self::Unspecified),
+            "JOB_STATE_WAITING" => Some(Self::Waiting),
+            "JOB_STATE_SCHEDULED" => Some(Self::Scheduled),
+            "JOB_STATE_LEASED" => Some(Self::Leased),
+            "JOB_STATE_DEAD" => Some(Self::Dead),
+            "JOB_STATE_CANCELLED" => Some(Self::Cancelled),
+            _ => None,
+        }
+    }
+}
+/// Generated client implementations.
+pub mod share_group_service_client {
+    #![allow(
+        unused_variables,
+        dead_code,
+        missing_docs,
+        clippy::wildcard_imports,
+        clippy::let_unit_value,
+    )]
+    use tonic::codegen::*;
+    use tonic::codegen::http::Uri;
+    /// Share groups: workers lease individual records as jobs, and settle each one (KIP-932). Any node
+    /// accepts calls and forwards them to the group's coordinator.
+    ///
+    /// Record headers that control a job:
+    ///
+    /// * `ottla-deliver-at`: the earliest delivery time, in milliseconds since the Unix epoch.
+    /// * `ottla-expires-at`: the job becomes a dead letter if it is not leased at this time.
+    /// * `ottla-priority`: 0 to 9. Higher goes first, if the group enables `priorities`.
+    /// * `ottla-job-id`: duplicates within the group's `repeat_window_ms` are skipped.
+    ///
+    /// A job with a malformed time or priority becomes a dead letter.
+    #[derive(Debug, Clone)]
+    pub struct ShareGroupServiceClient<T> {
+        inner: tonic::client::Grpc<T>,
+    }
+    impl ShareGroupServiceClient<tonic::transport::Channel> {
+        /// Attempt to create a new client by connecting to a given endpoint.
+        pub async fn connect<D>(dst: D) -> Result<Self, tonic::transport::Error>
+        where
+            D: TryInto<tonic::transport::Endpoint>,
+            D::Error: Into<StdError>,
+        {
+            let conn = tonic::transport::Endpoint::new(dst)?.connect().await?;
+            Ok(Self::new(conn))
+        }
+    }
+    impl<T> ShareGroupServiceClient<T>
+    where
+        T: tonic::client::GrpcService<tonic::body::Body>,
+        T::Error: Into<StdError>,
+        T::ResponseBody: Body<Data = Bytes> + std::marker::Send + 'static,
+        <T::ResponseBody as Body>::Error: Into<StdError> + std::marker::Send,
+    {
+        pub fn new(inner: T) -> Self {
+            let inner = tonic::client::Grpc::new(inner);
+            Self { inner }
+        }
+        pub fn with_origin(inner: T, origin: Uri) -> Self {
+            let inner = tonic::client::Grpc::with_origin(inner, origin);
+            Self { inner }
+        }
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> ShareGroupServiceClient<InterceptedService<T, F>>
+        where
+            F: tonic::service::Interceptor,
+            T::ResponseBody: Default,
+            T: tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+                Response = http::Response<
+                    <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
+                >,
+            >,
+            <T as tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+            >>::Error: Into<StdError> + std::marker::Send + std::marker::Sync,
+        {
+            ShareGroupServiceClient::new(InterceptedService::new(inner, interceptor))
+        }
+        /// Compress requests with the given encoding.
+        ///
+        /// This requires the server to support it otherwise it might respond with an
+        /// error.
+        #[must_use]
+        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.inner = self.inner.send_compressed(encoding);
+            self
+        }
+        /// Enable decompressing responses.
+        #[must_use]
+        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.inner = self.inner.accept_compressed(encoding);
+            self
+        }
+        /// Limits the maximum size of a decoded message.
+        ///
+        /// Default: `4MB`
+        #[must_use]
+        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
+            self.inner = self.inner.max_decoding_message_size(limit);
+            self
+        }
+        /// Limits the maximum size of an encoded message.
+        ///
+        /// Default: `usize::MAX`
+        #[must_use]
+        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
+            self.inner = self.inner.max_encoding_message_size(limit);
+            self
+        }
+        /// Streams jobs, limited by the caller's credit, and accepts settlements. When the stream ends,
+        /// unsettled jobs go to other workers, unless the node stopped or the caller's token expired.
+        pub async fn work(
+            &mut self,
+            request: impl tonic::IntoStreamingRequest<Message = super::WorkRequest>,
+        ) -> std::result::Result<
+            tonic::Response<tonic::codec::Streaming<super::WorkResponse>>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/ottla.v1.ShareGroupService/Work",
+            );
+            let mut req = request.into_streaming_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("ottla.v1.ShareGroupService", "Work"));
+            self.inner.streaming(req, path, codec).await
+        }
+        /// Lists the share groups that this node coordinates. Call every node for a full list.
+        pub async fn list_share_groups(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ListShareGroupsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ListShareGroupsResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/ottla.v1.ShareGroupService/ListShareGroups",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(
+                    GrpcMethod::new("ottla.v1.ShareGroupService", "ListShareGroups"),
+                );
+            self.inner.unary(req, path, codec).await
+        }
+        pub async fn describe_share_group(
+            &mut self,
+            request: impl tonic::IntoRequest<super::DescribeShareGroupRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::DescribeShareGroupResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/ottla.v1.ShareGroupService/DescribeShareGroup",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(
+                    GrpcMethod::new("ottla.v1.ShareGroupService", "DescribeShareGroup"),
+                );
+            self.inner.unary(req, path, codec).await
+        }
+        /// Sets a group's options, creating the group if necessary.
+        pub async fn alter_share_group(
+            &mut self,
+            request: impl tonic::IntoRequest<super::AlterShareGroupRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::AlterShareGroupResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/ottla.v1.ShareGroupService/AlterShareGroup",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(
+                    GrpcMethod::new("ottla.v1.ShareGroupService", "AlterShareGroup"),
+                );
+            self.inner.unary(req, path, codec).await
+        }
+        /// Changes which records of a topic are a group's jobs, creating the group if necessary. The change
+        /// applies to records that are written afterwards or, if the topic is new to the group, to all.
+        pub async fn bind_share_group(
+            &mut self,
+            request: impl tonic::IntoRequest<super::BindShareGroupRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::BindShareGroupResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/ottla.v1.ShareGroupService/BindShareGroup",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("ottla.v1.ShareGroupService", "BindShareGroup"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Makes the group's coordinator send its jobs to a URL, with the caller's permissions.
+        pub async fn alter_push(
+            &mut self,
+            request: impl tonic::IntoRequest<super::AlterPushRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::AlterPushResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/ottla.v1.ShareGroupService/AlterPush",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("ottla.v1.ShareGroupService", "AlterPush"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Lists the unfinished jobs that the group has read in one partition, without their records.
+        pub async fn list_jobs(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ListJobsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ListJobsResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/ottla.v1.ShareGroupService/ListJobs",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("ottla.v1.ShareGroupService", "ListJobs"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Restores a group that has no workers from the results of `DescribeShareGroup` and `ListJobs`.
+        pub async fn restore_share_group(
+            &mut self,
+            request: impl tonic::IntoRequest<super::RestoreShareGroupRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::RestoreShareGroupResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/ottla.v1.ShareGroupService/RestoreShareGroup",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(
+                    GrpcMethod::new("ottla.v1.ShareGroupService", "RestoreShareGroup"),
+                );
+            self.inner.unary(req, path, codec).await
+        }
+        /// Cancels one job, or all jobs of a topic. Leased jobs are not cancelled.
+        pub async fn cancel_jobs(
+            &mut self,
+            request: impl tonic::IntoRequest<super::CancelJobsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::CancelJobsResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/ottla.v1.ShareGroupService/CancelJobs",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("ottla.v1.ShareGroupService", "CancelJobs"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Sends a group's dead letters back to the group's own topics. A call works for about a second:
+        /// repeat it with the returned cursor until there is none. Progress is committed with each letter
+        /// in the consumer group `<group>-redrive`, and only that group's coordinator accepts the call;
+        /// other nodes return `NOT_COORDINATOR`. A failed call can be repeated without duplicates.
+        ///
+        /// Needs Describe on the group, Read on `<group>-redrive` and on the dead-letter topic, and Write
+        /// on the topics that letters return to.
+        pub async fn redrive_dead_letters(
+            &mut self,
+            request: impl tonic::IntoRequest<super::RedriveDeadLettersRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::RedriveDeadLettersResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/ottla.v1.ShareGroupService/RedriveDeadLetters",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(
+                    GrpcMethod::new("ottla.v1.ShareGroupService", "RedriveDeadLetters"),
+                );
+            self.inner.unary(req, path, codec).await
+        }
+        /// Deletes a group that has no workers, and its progress.
+        pub async fn delete_share_group(
+            &mut self,
+            request: impl tonic::IntoRequest<super::DeleteShareGroupRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::DeleteShareGroupResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/ottla.v1.ShareGroupService/DeleteShareGroup",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(
+                    GrpcMethod::new("ottla.v1.ShareGroupService", "DeleteShareGroup"),
+                );
+            self.inner.unary(req, path, codec).await
+        }
+    }
+}
+/// Generated server implementations.
+pub mod share_group_service_server {
+    #![allow(
+        unused_variables,
+        dead_code,
+        missing_docs,
+        clippy::wildcard_imports,
+        clippy::let_unit_value,
+    )]
+    use tonic::codegen::*;
+    /// Generated trait containing gRPC methods that should be implemented for use with ShareGroupServiceServer.
+    #[async_trait]
+    pub trait ShareGroupService: std::marker::Send + std::marker::Sync + 'static {
+        /// Server streaming response type for the Work method.
+        type WorkStream: tonic::codegen::tokio_stream::Stream<
+                Item = std::result::Result<super::WorkResponse, tonic::Status>,
+            >
+            + std::marker::Send
+            + 'static;
+        /// Streams jobs, limited by the caller's credit, and accepts settlements. When the stream ends,
+        /// unsettled jobs go to other workers, unless the node stopped or the caller's token expired.
+        async fn work(
+            &self,
+            request: tonic::Request<tonic::Streaming<super::WorkRequest>>,
+        ) -> std::result::Result<tonic::Response<Self::WorkStream>, tonic::Status>;
+        /// Lists the share groups that this node coordinates. Call every node for a full list.
+        async fn list_share_groups(
+            &self,
+            request: tonic::Request<super::ListShareGroupsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ListShareGroupsResponse>,
+            tonic::Status,
+        >;
+        async fn describe_share_group(
+            &self,
+            request: tonic::Request<super::DescribeShareGroupRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::DescribeShareGroupResponse>,
+            tonic::Status,
+        >;
+        /// Sets a group's options, creating the group if necessary.
+        async fn alter_share_group(
+            &self,
+            request: tonic::Request<super::AlterShareGroupRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::AlterShareGroupResponse>,
+            tonic::Status,
+        >;
+        /// Changes which records of a topic are a group's jobs, creating the group if necessary. The change
+        /// applies to records that are written afterwards or, if the topic is new to the group, to all.
+        async fn bind_share_group(
+            &self,
+            request: tonic::Request<super::BindShareGroupRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::BindShareGroupResponse>,
+            tonic::Status,
+        >;
+        /// Makes the group's coordinator send its jobs to a URL, with the caller's permissions.
+        async fn alter_push(
+            &self,
+            request: tonic::Request<super::AlterPushRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::AlterPushResponse>,
+            tonic::Status,
+        >;
+        /// Lists the unfinished jobs that the group has read in one partition, without their records.
+        async fn list_jobs(
+            &self,
+            request: tonic::Request<super::ListJobsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ListJobsResponse>,
+            tonic::Status,
+        >;
+        /// Restores a group that has no workers from the results of `DescribeShareGroup` and `ListJobs`.
+        async fn restore_share_group(
+            &self,
+            request: tonic::Request<super::RestoreShareGroupRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::RestoreShareGroupResponse>,
+            tonic::Status,
+        >;
+        /// Cancels one job, or all jobs of a topic. Leased jobs are not cancelled.
+        async fn cancel_jobs(
+            &self,
+            request: tonic::Request<super::CancelJobsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::CancelJobsResponse>,
+            tonic::Status,
+        >;
+        /// Sends a group's dead letters back to the group's own topics. A call works for about a second:
+        /// repeat it with the returned cursor until there is none. Progress is committed with each letter
+        /// in the consumer group `<group>-redrive`, and only that group's coordinator accepts the call;
+        /// other nodes return `NOT_COORDINATOR`. A failed call can be repeated without duplicates.
+        ///
+        /// Needs Describe on the group, Read on `<group>-redrive` and on the dead-letter topic, and Write
+        /// on the topics that letters return to.
+        async fn redrive_dead_letters(
+            &self,
+            request: tonic::Request<super::RedriveDeadLettersRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::RedriveDeadLettersResponse>,
+            tonic::Status,
+        >;
+        /// Deletes a group that has no workers, and its progress.
+        async fn delete_share_group(
+            &self,
+            request: tonic::Request<super::DeleteShareGroupRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::DeleteShareGroupResponse>,
+            tonic::Status,
+        >;
+    }
+    /// Share groups: workers lease individual records as jobs, and settle each one (KIP-932). Any node
+    /// accepts calls and forwards them to the group's coordinator.
+    ///
+    /// Record headers that control a job:
+    ///
+    /// * `ottla-deliver-at`: the earliest delivery time, in milliseconds since the Unix epoch.
+    /// * `ottla-expires-at`: the job becomes a dead letter if it is not leased at this time.
+    /// * `ottla-priority`: 0 to 9. Higher goes first, if the group enables `priorities`.
+    /// * `ottla-job-id`: duplicates within the group's `repeat_window_ms` are skipped.
+    ///
+    /// A job with a malformed time or priority becomes a dead letter.
+    #[derive(Debug)]
+    pub struct ShareGroupServiceServer<T> {
+        inner: Arc<T>,
+        accept_compression_encodings: EnabledCompressionEncodings,
+        send_compression_encodings: EnabledCompressionEncodings,
+        max_decoding_message_size: Option<usize>,
+        max_encoding_message_size: Option<usize>,
+    }
+    impl<T> ShareGroupServiceServer<T> {
+        pub fn new(inner: T) -> Self {
+            Self::from_arc(Arc::new(inner))
+        }
+        pub fn from_arc(inner: Arc<T>) -> Self {
+            Self {
+                inner,
+                accept_compression_encodings: Default::default(),
+                send_compression_encodings: Default::default(),
+                max_decoding_message_size: None,
+                max_encoding_message_size: None,
+            }
+        }
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> InterceptedService<Self, F>
+        where
+            F: tonic::service::Interceptor,
+        {
+            InterceptedService::new(Self::new(inner), interceptor)
+        }
+        /// Enable decompressing requests with the given encoding.
+        #[must_use]
+        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.accept_compression_encodings.enable(encoding);
+            self
+        }
+        /// Compress responses with the given encoding, if the client supports it.
+        #[must_use]
+        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.send_compression_encodings.enable(encoding);
+            self
+        }
+        /// Limits the maximum size of a decoded message.
+        ///
+        /// Default: `4MB`
+        #[must_use]
+        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
+            self.max_decoding_message_size = Some(limit);
+            self
+        }
+        /// Limits the maximum size of an encoded message.
+        ///
+        /// Default: `usize::MAX`
+        #[must_use]
+        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
+            self.max_encoding_message_size = Some(limit);
+            self
+        }
+    }
+    impl<T, B> tonic::codegen::Service<http::Request<B>> for ShareGroupServiceServer<T>
+    where
+        T: ShareGroupService,
+        B: Body + std::marker::Send + 'static,
+        B::Error: Into<StdError> + std::marker::Send + 'static,
+    {
+        type Response = http::Response<tonic::body::Body>;
+        type Error = std::convert::Infallible;
+        type Future = BoxFuture<Self::Response, Self::Error>;
+        fn poll_ready(
+            &mut self,
+            _cx: &mut Context<'_>,
+        ) -> Poll<std::result::Result<(), Self::Error>> {
+            Poll::Ready(Ok(()))
+        }
+        fn call(&mut self, req: http::Request<B>) -> Self::Future {
+            match req.uri().path() {
+                "/ottla.v1.ShareGroupService/Work" => {
+                    #[allow(non_camel_case_types)]
+                    struct WorkSvc<T: ShareGroupService>(pub Arc<T>);
+                    impl<
+                        T: ShareGroupService,
+                    > tonic::server::StreamingService<super::WorkRequest>
+                    for WorkSvc<T> {
+                        type Response = super::WorkResponse;
+                        type ResponseStream = T::WorkStream;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::ResponseStream>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<tonic::Streaming<super::WorkRequest>>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as ShareGroupService>::work(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = WorkSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.streaming(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/ottla.v1.ShareGroupService/ListShareGroups" => {
+                    #[allow(non_camel_case_types)]
+                    struct ListShareGroupsSvc<T: ShareGroupService>(pub Arc<T>);
+                    impl<
+                        T: ShareGroupService,
+                    > tonic::server::UnaryService<super::ListShareGroupsRequest>
+                    for ListShareGroupsSvc<T> {
+                        type Response = super::ListShareGroupsResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ListShareGroupsRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as ShareGroupService>::list_share_groups(&inner, request)
+                                    .await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ListShareGroupsSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/ottla.v1.ShareGroupService/DescribeShareGroup" => {
+                    #[allow(non_camel_case_types)]
+                    struct DescribeShareGroupSvc<T: ShareGroupService>(pub Arc<T>);
+                    impl<
+                        T: ShareGroupService,
+                    > tonic::server::UnaryService<super::DescribeShareGroupRequest>
+                    for DescribeShareGroupSvc<T> {
+                        type Response = super::DescribeShareGroupResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::DescribeShareGroupRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as ShareGroupService>::describe_share_group(
+                                        &inner,
+                                        request,
+                                    )
+                                    .await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = DescribeShareGroupSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/ottla.v1.ShareGroupService/AlterShareGroup" => {
+                    #[allow(non_camel_case_types)]
+                    struct AlterShareGroupSvc<T: ShareGroupService>(pub Arc<T>);
+                    impl<
+                        T: ShareGroupService,
+                    > tonic::server::UnaryService<super::AlterShareGroupRequest>
+                    for AlterShareGroupSvc<T> {
+                        type Response = super::AlterShareGroupResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::AlterShareGroupRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as ShareGroupService>::alter_share_group(&inner, request)
+                                    .await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = AlterShareGroupSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/ottla.v1.ShareGroupService/BindShareGroup" => {
+                    #[allow(non_camel_case_types)]
+                    struct BindShareGroupSvc<T: ShareGroupService>(pub Arc<T>);
+                    impl<
+                        T: ShareGroupService,
+                    > tonic::server::UnaryService<super::BindShareGroupRequest>
+                    for BindShareGroupSvc<T> {
+                        type Response = super::BindShareGroupResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::BindShareGroupRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as ShareGroupService>::bind_share_group(&inner, request)
+                                    .await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = BindShareGroupSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/ottla.v1.ShareGroupService/AlterPush" => {
+                    #[allow(non_camel_case_types)]
+                    struct AlterPushSvc<T: ShareGroupService>(pub Arc<T>);
+                    impl<
+                        T: ShareGroupService,
+                    > tonic::server::UnaryService<super::AlterPushRequest>
+                    for AlterPushSvc<T> {
+                        type Response = super::AlterPushResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::AlterPushRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as ShareGroupService>::alter_push(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = AlterPushSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/ottla.v1.ShareGroupService/ListJobs" => {
+                    #[allow(non_camel_case_types)]
+                    struct ListJobsSvc<T: ShareGroupService>(pub Arc<T>);
+                    impl<
+                        T: ShareGroupService,
+                    > tonic::server::UnaryService<super::ListJobsRequest>
+                    for ListJobsSvc<T> {
+                        type Response = super::ListJobsResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ListJobsRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as ShareGroupService>::list_jobs(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ListJobsSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/ottla.v1.ShareGroupService/RestoreShareGroup" => {
+                    #[allow(non_camel_case_types)]
+                    struct RestoreShareGroupSvc<T: ShareGroupService>(pub Arc<T>);
+                    impl<
+                        T: ShareGroupService,
+                    > tonic::server::UnaryService<super::RestoreShareGroupRequest>
+                    for RestoreShareGroupSvc<T> {
+                        type Response = super::RestoreShareGroupResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::RestoreShareGroupRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as ShareGroupService>::restore_share_group(
+                                        &inner,
+                                        request,
+                                    )
+                                    .await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = RestoreShareGroupSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/ottla.v1.ShareGroupService/CancelJobs" => {
+                    #[allow(non_camel_case_types)]
+                    struct CancelJobsSvc<T: ShareGroupService>(pub Arc<T>);
+                    impl<
+                        T: ShareGroupService,
+                    > tonic::server::UnaryService<super::CancelJobsRequest>
+                    for CancelJobsSvc<T> {
+                        type Response = super::CancelJobsResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::CancelJobsRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as ShareGroupService>::cancel_jobs(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = CancelJobsSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/ottla.v1.ShareGroupService/RedriveDeadLetters" => {
+                    #[allow(non_camel_case_types)]
+                    struct RedriveDeadLettersSvc<T: ShareGroupService>(pub Arc<T>);
+                    impl<
+                        T: ShareGroupService,
+                    > tonic::server::UnaryService<super::RedriveDeadLettersRequest>
+                    for RedriveDeadLettersSvc<T> {
+                        type Response = super::RedriveDeadLettersResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::RedriveDeadLettersRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as ShareGroupService>::redrive_dead_letters(
+                                        &inner,
+                                        request,
+                                    )
+                                    .await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = RedriveDeadLettersSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/ottla.v1.ShareGroupService/DeleteShareGroup" => {
+                    #[allow(non_camel_case_types)]
+                    struct DeleteShareGroupSvc<T: ShareGroupService>(pub Arc<T>);
+                    impl<
+                        T: ShareGroupService,
+                    > tonic::server::UnaryService<super::DeleteShareGroupRequest>
+                    for DeleteShareGroupSvc<T> {
+                        type Response = super::DeleteShareGroupResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::DeleteShareGroupRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as ShareGroupService>::delete_share_group(
+                                        &inner,
+                                        request,
+                                    )
+                                    .await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = DeleteShareGroupSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                _ => {
+                    Box::pin(async move {
+                        let mut response = http::Response::new(
+                            tonic::body::Body::default(),
+                        );
+                        let headers = response.headers_mut();
+                        headers
+                            .insert(
+                                tonic::Status::GRPC_STATUS,
+                                (tonic::Code::Unimplemented as i32).into(),
+                            );
+                        headers
+                            .insert(
+                                http::header::CONTENT_TYPE,
+                                tonic::metadata::GRPC_CONTENT_TYPE,
+                            );
+                        Ok(response)
+                    })
+                }
+            }
+        }
+    }
+    impl<T> Clone for ShareGroupServiceServer<T> {
+        fn clone(&self) -> Self {
+            let inner = self.inner.clone();
+            Self {
+                inner,
+                accept_compression_encodings: self.accept_compression_encodings,
+                send_compression_encodings: self.send_compression_encodings,
+                max_decoding_message_size: self.max_decoding_message_size,
+                max_encoding_message_size: self.max_encoding_message_size,
+            }
+        }
+    }
+    /// Generated gRPC service name
+    pub const SERVICE_NAME: &str = "ottla.v1.ShareGroupService";
+    impl<T> tonic::server::NamedService for ShareGroupServiceServer<T> {
+        const NAME: &'static str = SERVICE_NAME;
+    }
+}
 /// A password, hashed by the client.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ScramPassword {
@@ -2866,1319 +6010,6 @@ pub mod cluster_service_server {
         const NAME: &'static str = SERVICE_NAME;
     }
 }
-#[derive(Clone, PartialEq, ::prost::Message)]
-pub struct Error {
-    #[prost(enumeration = "ErrorReason", tag = "1")]
-    pub reason: i32,
-    /// A human-readable description of what happened and what was expected.
-    #[prost(string, tag = "2")]
-    pub message: ::prost::alloc::string::String,
-    /// The same call may succeed later, or on another node.
-    #[prost(bool, tag = "3")]
-    pub retriable: bool,
-    /// True: the write may have been applied. False: it certainly was not.
-    #[prost(bool, tag = "4")]
-    pub indefinite: bool,
-    /// Details specific to the reason, such as `log_start_offset`.
-    #[prost(map = "string, string", tag = "5")]
-    pub metadata: ::std::collections::HashMap<
-        ::prost::alloc::string::String,
-        ::prost::alloc::string::String,
-    >,
-    /// Set for `NOT_LEADER`, `NOT_CONTROLLER` and `NOT_COORDINATOR`, if known.
-    #[prost(message, optional, tag = "6")]
-    pub leader: ::core::option::Option<LeaderHint>,
-    /// Wait at least this long before a retry.
-    #[prost(uint32, optional, tag = "7")]
-    pub retry_after_ms: ::core::option::Option<u32>,
-}
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct LeaderHint {
-    #[prost(uint64, tag = "1")]
-    pub node_id: u64,
-    /// Leader epoch of the partition; 0 for the controller.
-    #[prost(uint32, tag = "2")]
-    pub leader_epoch: u32,
-    #[prost(message, optional, tag = "3")]
-    pub endpoint: ::core::option::Option<Endpoint>,
-}
-/// Why a call failed. Failed unary calls and streams carry it in the status details, as the `reason`
-/// of a `google.rpc.ErrorInfo` (domain `ottla.v1`, without the `ERROR_REASON_` prefix). Responses
-/// within a `ProduceStream` carry an `Error` message instead.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
-#[repr(i32)]
-pub enum ErrorReason {
-    Unspecified = 0,
-    /// The request is invalid; retrying cannot help.
-    InvalidRequest = 1,
-    InvalidTopicName = 2,
-    InvalidPartitions = 3,
-    InvalidReplicationFactor = 4,
-    InvalidConfig = 5,
-    InvalidAcks = 6,
-    RecordTooLarge = 7,
-    CorruptBatch = 8,
-    TopicAlreadyExists = 9,
-    OffsetOutOfRange = 10,
-    WrongCluster = 11,
-    /// A record without a key in a compacted topic.
-    InvalidRecord = 12,
-    /// The assignment names unknown nodes, or would drop a replica that is needed.
-    InvalidReplicaAssignment = 13,
-    /// A timestamp is further in the future or past than the topic allows. Check that it is in
-    /// milliseconds.
-    InvalidTimestamp = 14,
-    UserAlreadyExists = 15,
-    /// This node does not know the resource. It may have just been created.
-    UnknownTopic = 20,
-    UnknownPartition = 21,
-    UnknownNode = 22,
-    UnknownUser = 23,
-    UnknownTransactionalId = 24,
-    /// Retry on the node in metadata `leader_id`, `leader_epoch` and `leader_endpoint`.
-    NotLeader = 30,
-    NotController = 31,
-    /// The partition currently has no leader.
-    LeaderNotAvailable = 32,
-    ControllerNotAvailable = 33,
-    FencedLeaderEpoch = 34,
-    UnknownLeaderEpoch = 35,
-    /// A new leader does not know the high watermark yet.
-    OffsetNotAvailable = 36,
-    /// Fewer in-sync replicas than min.insync.replicas; nothing was written.
-    NotEnoughReplicas = 40,
-    /// The ISR fell below its minimum after the append. The record stays in the log.
-    NotEnoughReplicasAfterAppend = 41,
-    /// Replication did not finish in time; the record may still be committed.
-    RequestTimedOut = 42,
-    /// Leadership ended before the record was committed; it may or may not survive.
-    LeadershipLost = 43,
-    /// This node cannot serve the partition: its disk failed.
-    PartitionOffline = 50,
-    DiskFull = 51,
-    /// A limit of this node was exceeded; `RetryInfo` gives the backoff.
-    Overloaded = 52,
-    ShuttingDown = 53,
-    /// Errors between nodes. `INVALID_UPDATE_VERSION` also reports a stale `fencing_token` to clients.
-    StaleBrokerEpoch = 60,
-    DuplicateBrokerRegistration = 61,
-    BrokerNotRegistered = 62,
-    InvalidUpdateVersion = 63,
-    IneligibleReplica = 64,
-    BlankDiskOfKnownVoter = 65,
-    NewLeaderElected = 66,
-    /// The node, or its data directory, was removed from the cluster.
-    NodeRemoved = 67,
-    /// Idempotent and transactional producers: the batch was rejected, and retrying it cannot help.
-    /// An earlier batch is missing: see metadata `expected` and `got`.
-    OutOfOrderSequence = 70,
-    /// A newer producer has taken over the producer ID.
-    InvalidProducerEpoch = 71,
-    /// A newer coordinator has taken over the transaction.
-    TransactionCoordinatorFenced = 72,
-    /// The request does not match the transaction's state: it has ended, or never started.
-    InvalidTransactionState = 73,
-    /// Another producer has taken over the transactional ID. This one must stop.
-    ProducerFenced = 74,
-    /// The transactional ID has expired or has a different producer ID. Initialize it again.
-    UnknownProducerId = 75,
-    /// The transaction timed out and was aborted. Initialize again, and repeat it.
-    TransactionTimedOut = 76,
-    InvalidTransactionTimeout = 77,
-    /// Membership of the metadata quorum; nothing was changed.
-    /// Another change is in progress, and only one at a time is safe.
-    MembershipChangeRunning = 80,
-    /// A learner has not applied enough of the metadata log yet to vote.
-    LearnerBehind = 81,
-    /// Too few of the resulting voters are up.
-    TooFewVoters = 82,
-    /// The node still has replicas, or is still running.
-    NodeInUse = 83,
-    /// Feature levels; nothing was changed.
-    /// The release of a node or the controller does not support the feature level.
-    UnsupportedFeatureLevel = 85,
-    /// The request needs a higher feature level than the cluster's.
-    FeatureLevelTooLow = 86,
-    Internal = 90,
-    /// Consumer groups; nothing was changed.
-    /// Retry on the coordinator, given in `leader_id` and `leader_endpoint`.
-    NotCoordinator = 100,
-    /// The group currently has no coordinator.
-    CoordinatorNotAvailable = 101,
-    UnknownGroup = 102,
-    /// The member never joined, has left, or its session expired. Release all partitions and rejoin
-    /// with epoch 0.
-    UnknownMember = 103,
-    /// The member epoch is wrong (`expected`, `got`). Recover as for `UNKNOWN_MEMBER`.
-    FencedMemberEpoch = 104,
-    /// The commit has a stale epoch. Send a heartbeat, then commit again.
-    StaleMemberEpoch = 105,
-    /// Another member still holds this instance ID.
-    UnreleasedInstance = 106,
-    /// Another member has taken over this instance ID.
-    FencedInstance = 107,
-    /// The operation requires a group without members.
-    GroupNotEmpty = 108,
-    GroupFull = 109,
-    InvalidSubscription = 110,
-    OffsetMetadataTooLarge = 111,
-    /// Share groups: the worker's lease has ended, so the job may be processed again.
-    JobNotLeased = 112,
-    /// Access control.
-    /// The username, password or token is invalid. Retriable if metadata has `token_expired`: the
-    /// token expired during the call, so retry with a new one.
-    AuthenticationFailed = 120,
-    /// The user lacks permission: see metadata `user`, `operation` and `resource`.
-    AccessDenied = 121,
-    /// Mirrors; nothing was changed.
-    /// The topic is mirrored from another cluster: see metadata `mirror`.
-    TopicReadOnly = 130,
-    UnknownMirror = 131,
-    MirrorAlreadyExists = 132,
-    /// A planned promotion could not verify that nothing is missing. With metadata `catching_up`, it
-    /// suffices to repeat the call.
-    MirrorNotReady = 133,
-    /// The source is unreachable, or rejected the login or a request.
-    SourceUnavailable = 134,
-}
-impl ErrorReason {
-    /// String value of the enum field names used in the ProtoBuf definition.
-    ///
-    /// The values are not transformed in any way and thus are considered stable
-    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
-    pub fn as_str_name(&self) -> &'static str {
-        match self {
-            Self::Unspecified => "ERROR_REASON_UNSPECIFIED",
-            Self::InvalidRequest => "ERROR_REASON_INVALID_REQUEST",
-            Self::InvalidTopicName => "ERROR_REASON_INVALID_TOPIC_NAME",
-            Self::InvalidPartitions => "ERROR_REASON_INVALID_PARTITIONS",
-            Self::InvalidReplicationFactor => "ERROR_REASON_INVALID_REPLICATION_FACTOR",
-            Self::InvalidConfig => "ERROR_REASON_INVALID_CONFIG",
-            Self::InvalidAcks => "ERROR_REASON_INVALID_ACKS",
-            Self::RecordTooLarge => "ERROR_REASON_RECORD_TOO_LARGE",
-            Self::CorruptBatch => "ERROR_REASON_CORRUPT_BATCH",
-            Self::TopicAlreadyExists => "ERROR_REASON_TOPIC_ALREADY_EXISTS",
-            Self::OffsetOutOfRange => "ERROR_REASON_OFFSET_OUT_OF_RANGE",
-            Self::WrongCluster => "ERROR_REASON_WRONG_CLUSTER",
-            Self::InvalidRecord => "ERROR_REASON_INVALID_RECORD",
-            Self::InvalidReplicaAssignment => "ERROR_REASON_INVALID_REPLICA_ASSIGNMENT",
-            Self::InvalidTimestamp => "ERROR_REASON_INVALID_TIMESTAMP",
-            Self::UserAlreadyExists => "ERROR_REASON_USER_ALREADY_EXISTS",
-            Self::UnknownTopic => "ERROR_REASON_UNKNOWN_TOPIC",
-            Self::UnknownPartition => "ERROR_REASON_UNKNOWN_PARTITION",
-            Self::UnknownNode => "ERROR_REASON_UNKNOWN_NODE",
-            Self::UnknownUser => "ERROR_REASON_UNKNOWN_USER",
-            Self::UnknownTransactionalId => "ERROR_REASON_UNKNOWN_TRANSACTIONAL_ID",
-            Self::NotLeader => "ERROR_REASON_NOT_LEADER",
-            Self::NotController => "ERROR_REASON_NOT_CONTROLLER",
-            Self::LeaderNotAvailable => "ERROR_REASON_LEADER_NOT_AVAILABLE",
-            Self::ControllerNotAvailable => "ERROR_REASON_CONTROLLER_NOT_AVAILABLE",
-            Self::FencedLeaderEpoch => "ERROR_REASON_FENCED_LEADER_EPOCH",
-            Self::UnknownLeaderEpoch => "ERROR_REASON_UNKNOWN_LEADER_EPOCH",
-            Self::OffsetNotAvailable => "ERROR_REASON_OFFSET_NOT_AVAILABLE",
-            Self::NotEnoughReplicas => "ERROR_REASON_NOT_ENOUGH_REPLICAS",
-            Self::NotEnoughReplicasAfterAppend => {
-                "ERROR_REASON_NOT_ENOUGH_REPLICAS_AFTER_APPEND"
-            }
-            Self::RequestTimedOut => "ERROR_REASON_REQUEST_TIMED_OUT",
-            Self::LeadershipLost => "ERROR_REASON_LEADERSHIP_LOST",
-            Self::PartitionOffline => "ERROR_REASON_PARTITION_OFFLINE",
-            Self::DiskFull => "ERROR_REASON_DISK_FULL",
-            Self::Overloaded => "ERROR_REASON_OVERLOADED",
-            Self::ShuttingDown => "ERROR_REASON_SHUTTING_DOWN",
-            Self::StaleBrokerEpoch => "ERROR_REASON_STALE_BROKER_EPOCH",
-            Self::DuplicateBrokerRegistration => {
-                "ERROR_REASON_DUPLICATE_BROKER_REGISTRATION"
-            }
-            Self::BrokerNotRegistered => "ERROR_REASON_BROKER_NOT_REGISTERED",
-            Self::InvalidUpdateVersion => "ERROR_REASON_INVALID_UPDATE_VERSION",
-            Self::IneligibleReplica => "ERROR_REASON_INELIGIBLE_REPLICA",
-            Self::BlankDiskOfKnownVoter => "ERROR_REASON_BLANK_DISK_OF_KNOWN_VOTER",
-            Self::NewLeaderElected => "ERROR_REASON_NEW_LEADER_ELECTED",
-            Self::NodeRemoved => "ERROR_REASON_NODE_REMOVED",
-            Self::OutOfOrderSequence => "ERROR_REASON_OUT_OF_ORDER_SEQUENCE",
-            Self::InvalidProducerEpoch => "ERROR_REASON_INVALID_PRODUCER_EPOCH",
-            Self::TransactionCoordinatorFenced => {
-                "ERROR_REASON_TRANSACTION_COORDINATOR_FENCED"
-            }
-            Self::InvalidTransactionState => "ERROR_REASON_INVALID_TRANSACTION_STATE",
-            Self::ProducerFenced => "ERROR_REASON_PRODUCER_FENCED",
-            Self::UnknownProducerId => "ERROR_REASON_UNKNOWN_PRODUCER_ID",
-            Self::TransactionTimedOut => "ERROR_REASON_TRANSACTION_TIMED_OUT",
-            Self::InvalidTransactionTimeout => "ERROR_REASON_INVALID_TRANSACTION_TIMEOUT",
-            Self::MembershipChangeRunning => "ERROR_REASON_MEMBERSHIP_CHANGE_RUNNING",
-            Self::LearnerBehind => "ERROR_REASON_LEARNER_BEHIND",
-            Self::TooFewVoters => "ERROR_REASON_TOO_FEW_VOTERS",
-            Self::NodeInUse => "ERROR_REASON_NODE_IN_USE",
-            Self::UnsupportedFeatureLevel => "ERROR_REASON_UNSUPPORTED_FEATURE_LEVEL",
-            Self::FeatureLevelTooLow => "ERROR_REASON_FEATURE_LEVEL_TOO_LOW",
-            Self::Internal => "ERROR_REASON_INTERNAL",
-            Self::NotCoordinator => "ERROR_REASON_NOT_COORDINATOR",
-            Self::CoordinatorNotAvailable => "ERROR_REASON_COORDINATOR_NOT_AVAILABLE",
-            Self::UnknownGroup => "ERROR_REASON_UNKNOWN_GROUP",
-            Self::UnknownMember => "ERROR_REASON_UNKNOWN_MEMBER",
-            Self::FencedMemberEpoch => "ERROR_REASON_FENCED_MEMBER_EPOCH",
-            Self::StaleMemberEpoch => "ERROR_REASON_STALE_MEMBER_EPOCH",
-            Self::UnreleasedInstance => "ERROR_REASON_UNRELEASED_INSTANCE",
-            Self::FencedInstance => "ERROR_REASON_FENCED_INSTANCE",
-            Self::GroupNotEmpty => "ERROR_REASON_GROUP_NOT_EMPTY",
-            Self::GroupFull => "ERROR_REASON_GROUP_FULL",
-            Self::InvalidSubscription => "ERROR_REASON_INVALID_SUBSCRIPTION",
-            Self::OffsetMetadataTooLarge => "ERROR_REASON_OFFSET_METADATA_TOO_LARGE",
-            Self::JobNotLeased => "ERROR_REASON_JOB_NOT_LEASED",
-            Self::AuthenticationFailed => "ERROR_REASON_AUTHENTICATION_FAILED",
-            Self::AccessDenied => "ERROR_REASON_ACCESS_DENIED",
-            Self::TopicReadOnly => "ERROR_REASON_TOPIC_READ_ONLY",
-            Self::UnknownMirror => "ERROR_REASON_UNKNOWN_MIRROR",
-            Self::MirrorAlreadyExists => "ERROR_REASON_MIRROR_ALREADY_EXISTS",
-            Self::MirrorNotReady => "ERROR_REASON_MIRROR_NOT_READY",
-            Self::SourceUnavailable => "ERROR_REASON_SOURCE_UNAVAILABLE",
-        }
-    }
-    /// Creates an enum from field names used in the ProtoBuf definition.
-    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
-        match value {
-            "ERROR_REASON_UNSPECIFIED" => Some(Self::Unspecified),
-            "ERROR_REASON_INVALID_REQUEST" => Some(Self::InvalidRequest),
-            "ERROR_REASON_INVALID_TOPIC_NAME" => Some(Self::InvalidTopicName),
-            "ERROR_REASON_INVALID_PARTITIONS" => Some(Self::InvalidPartitions),
-            "ERROR_REASON_INVALID_REPLICATION_FACTOR" => {
-                Some(Self::InvalidReplicationFactor)
-            }
-            "ERROR_REASON_INVALID_CONFIG" => Some(Self::InvalidConfig),
-            "ERROR_REASON_INVALID_ACKS" => Some(Self::InvalidAcks),
-            "ERROR_REASON_RECORD_TOO_LARGE" => Some(Self::RecordTooLarge),
-            "ERROR_REASON_CORRUPT_BATCH" => Some(Self::CorruptBatch),
-            "ERROR_REASON_TOPIC_ALREADY_EXISTS" => Some(Self::TopicAlreadyExists),
-            "ERROR_REASON_OFFSET_OUT_OF_RANGE" => Some(Self::OffsetOutOfRange),
-            "ERROR_REASON_WRONG_CLUSTER" => Some(Self::WrongCluster),
-            "ERROR_REASON_INVALID_RECORD" => Some(Self::InvalidRecord),
-            "ERROR_REASON_INVALID_REPLICA_ASSIGNMENT" => {
-                Some(Self::InvalidReplicaAssignment)
-            }
-            "ERROR_REASON_INVALID_TIMESTAMP" => Some(Self::InvalidTimestamp),
-            "ERROR_REASON_USER_ALREADY_EXISTS" => Some(Self::UserAlreadyExists),
-            "ERROR_REASON_UNKNOWN_TOPIC" => Some(Self::UnknownTopic),
-            "ERROR_REASON_UNKNOWN_PARTITION" => Some(Self::UnknownPartition),
-            "ERROR_REASON_UNKNOWN_NODE" => Some(Self::UnknownNode),
-            "ERROR_REASON_UNKNOWN_USER" => Some(Self::UnknownUser),
-            "ERROR_REASON_UNKNOWN_TRANSACTIONAL_ID" => Some(Self::UnknownTransactionalId),
-            "ERROR_REASON_NOT_LEADER" => Some(Self::NotLeader),
-            "ERROR_REASON_NOT_CONTROLLER" => Some(Self::NotController),
-            "ERROR_REASON_LEADER_NOT_AVAILABLE" => Some(Self::LeaderNotAvailable),
-            "ERROR_REASON_CONTROLLER_NOT_AVAILABLE" => Some(Self::ControllerNotAvailable),
-            "ERROR_REASON_FENCED_LEADER_EPOCH" => Some(Self::FencedLeaderEpoch),
-            "ERROR_REASON_UNKNOWN_LEADER_EPOCH" => Some(Self::UnknownLeaderEpoch),
-            "ERROR_REASON_OFFSET_NOT_AVAILABLE" => Some(Self::OffsetNotAvailable),
-            "ERROR_REASON_NOT_ENOUGH_REPLICAS" => Some(Self::NotEnoughReplicas),
-            "ERROR_REASON_NOT_ENOUGH_REPLICAS_AFTER_APPEND" => {
-                Some(Self::NotEnoughReplicasAfterAppend)
-            }
-            "ERROR_REASON_REQUEST_TIMED_OUT" => Some(Self::RequestTimedOut),
-            "ERROR_REASON_LEADERSHIP_LOST" => Some(Self::LeadershipLost),
-            "ERROR_REASON_PARTITION_OFFLINE" => Some(Self::PartitionOffline),
-            "ERROR_REASON_DISK_FULL" => Some(Self::DiskFull),
-            "ERROR_REASON_OVERLOADED" => Some(Self::Overloaded),
-            "ERROR_REASON_SHUTTING_DOWN" => Some(Self::ShuttingDown),
-            "ERROR_REASON_STALE_BROKER_EPOCH" => Some(Self::StaleBrokerEpoch),
-            "ERROR_REASON_DUPLICATE_BROKER_REGISTRATION" => {
-                Some(Self::DuplicateBrokerRegistration)
-            }
-            "ERROR_REASON_BROKER_NOT_REGISTERED" => Some(Self::BrokerNotRegistered),
-            "ERROR_REASON_INVALID_UPDATE_VERSION" => Some(Self::InvalidUpdateVersion),
-            "ERROR_REASON_INELIGIBLE_REPLICA" => Some(Self::IneligibleReplica),
-            "ERROR_REASON_BLANK_DISK_OF_KNOWN_VOTER" => Some(Self::BlankDiskOfKnownVoter),
-            "ERROR_REASON_NEW_LEADER_ELECTED" => Some(Self::NewLeaderElected),
-            "ERROR_REASON_NODE_REMOVED" => Some(Self::NodeRemoved),
-            "ERROR_REASON_OUT_OF_ORDER_SEQUENCE" => Some(Self::OutOfOrderSequence),
-            "ERROR_REASON_INVALID_PRODUCER_EPOCH" => Some(Self::InvalidProducerEpoch),
-            "ERROR_REASON_TRANSACTION_COORDINATOR_FENCED" => {
-                Some(Self::TransactionCoordinatorFenced)
-            }
-            "ERROR_REASON_INVALID_TRANSACTION_STATE" => {
-                Some(Self::InvalidTransactionState)
-            }
-            "ERROR_REASON_PRODUCER_FENCED" => Some(Self::ProducerFenced),
-            "ERROR_REASON_UNKNOWN_PRODUCER_ID" => Some(Self::UnknownProducerId),
-            "ERROR_REASON_TRANSACTION_TIMED_OUT" => Some(Self::TransactionTimedOut),
-            "ERROR_REASON_INVALID_TRANSACTION_TIMEOUT" => {
-                Some(Self::InvalidTransactionTimeout)
-            }
-            "ERROR_REASON_MEMBERSHIP_CHANGE_RUNNING" => {
-                Some(Self::MembershipChangeRunning)
-            }
-            "ERROR_REASON_LEARNER_BEHIND" => Some(Self::LearnerBehind),
-            "ERROR_REASON_TOO_FEW_VOTERS" => Some(Self::TooFewVoters),
-            "ERROR_REASON_NODE_IN_USE" => Some(Self::NodeInUse),
-            "ERROR_REASON_UNSUPPORTED_FEATURE_LEVEL" => {
-                Some(Self::UnsupportedFeatureLevel)
-            }
-            "ERROR_REASON_FEATURE_LEVEL_TOO_LOW" => Some(Self::FeatureLevelTooLow),
-            "ERROR_REASON_INTERNAL" => Some(Self::Internal),
-            "ERROR_REASON_NOT_COORDINATOR" => Some(Self::NotCoordinator),
-            "ERROR_REASON_COORDINATOR_NOT_AVAILABLE" => {
-                Some(Self::CoordinatorNotAvailable)
-            }
-            "ERROR_REASON_UNKNOWN_GROUP" => Some(Self::UnknownGroup),
-            "ERROR_REASON_UNKNOWN_MEMBER" => Some(Self::UnknownMember),
-            "ERROR_REASON_FENCED_MEMBER_EPOCH" => Some(Self::FencedMemberEpoch),
-            "ERROR_REASON_STALE_MEMBER_EPOCH" => Some(Self::StaleMemberEpoch),
-            "ERROR_REASON_UNRELEASED_INSTANCE" => Some(Self::UnreleasedInstance),
-            "ERROR_REASON_FENCED_INSTANCE" => Some(Self::FencedInstance),
-            "ERROR_REASON_GROUP_NOT_EMPTY" => Some(Self::GroupNotEmpty),
-            "ERROR_REASON_GROUP_FULL" => Some(Self::GroupFull),
-            "ERROR_REASON_INVALID_SUBSCRIPTION" => Some(Self::InvalidSubscription),
-            "ERROR_REASON_OFFSET_METADATA_TOO_LARGE" => {
-                Some(Self::OffsetMetadataTooLarge)
-            }
-            "ERROR_REASON_JOB_NOT_LEASED" => Some(Self::JobNotLeased),
-            "ERROR_REASON_AUTHENTICATION_FAILED" => Some(Self::AuthenticationFailed),
-            "ERROR_REASON_ACCESS_DENIED" => Some(Self::AccessDenied),
-            "ERROR_REASON_TOPIC_READ_ONLY" => Some(Self::TopicReadOnly),
-            "ERROR_REASON_UNKNOWN_MIRROR" => Some(Self::UnknownMirror),
-            "ERROR_REASON_MIRROR_ALREADY_EXISTS" => Some(Self::MirrorAlreadyExists),
-            "ERROR_REASON_MIRROR_NOT_READY" => Some(Self::MirrorNotReady),
-            "ERROR_REASON_SOURCE_UNAVAILABLE" => Some(Self::SourceUnavailable),
-            _ => None,
-        }
-    }
-}
-/// How to reach the source. Only `bootstrap_servers` is ever returned.
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-#[prost(skip_debug)]
-pub struct MirrorSource {
-    /// `HOST:PORT` of the source's Kafka listeners.
-    #[prost(string, repeated, tag = "1")]
-    pub bootstrap_servers: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
-    #[prost(bool, tag = "2")]
-    pub tls: bool,
-    /// PEM. Empty: the CAs of the nodes' operating system.
-    #[prost(string, tag = "3")]
-    pub tls_ca: ::prost::alloc::string::String,
-    /// PEM. Optional, for mutual TLS.
-    #[prost(string, tag = "4")]
-    pub tls_certificate: ::prost::alloc::string::String,
-    #[prost(string, tag = "5")]
-    pub tls_key: ::prost::alloc::string::String,
-    /// `PLAIN`, `SCRAM-SHA-256`, `SCRAM-SHA-512` or `OAUTHBEARER`. Empty: no login.
-    #[prost(string, tag = "6")]
-    pub sasl_mechanism: ::prost::alloc::string::String,
-    /// With `OAUTHBEARER`, the client ID and secret.
-    #[prost(string, tag = "7")]
-    pub sasl_username: ::prost::alloc::string::String,
-    #[prost(string, tag = "8")]
-    pub sasl_password: ::prost::alloc::string::String,
-    /// With `OAUTHBEARER`, the endpoint for the client credentials grant, and an optional scope.
-    #[prost(string, tag = "9")]
-    pub oauth_token_url: ::prost::alloc::string::String,
-    #[prost(string, tag = "10")]
-    pub oauth_scope: ::prost::alloc::string::String,
-}
-/// Patterns are regular expressions that must match the whole name.
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct MirrorOptions {
-    /// Empty: all topics except internal ones.
-    #[prost(string, repeated, tag = "1")]
-    pub topics: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
-    #[prost(string, repeated, tag = "2")]
-    pub exclude_topics: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
-    /// The consumer groups and share groups whose offsets are copied. Empty: all.
-    #[prost(string, repeated, tag = "3")]
-    pub groups: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
-    #[prost(string, repeated, tag = "4")]
-    pub exclude_groups: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
-    /// The limit for each node. 0 means no limit.
-    #[prost(uint64, tag = "5")]
-    pub bytes_per_second: u64,
-    /// Copies the source's ACLs, and removes copied ones that the source no longer has.
-    #[prost(bool, tag = "6")]
-    pub acls: bool,
-    /// Deletes records here when the source has deleted them.
-    #[prost(bool, tag = "7")]
-    pub follow_deletes: bool,
-}
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct CreateMirrorRequest {
-    #[prost(string, tag = "1")]
-    pub name: ::prost::alloc::string::String,
-    #[prost(message, optional, tag = "2")]
-    pub source: ::core::option::Option<MirrorSource>,
-    #[prost(message, optional, tag = "3")]
-    pub options: ::core::option::Option<MirrorOptions>,
-    /// Only checks the source.
-    #[prost(bool, tag = "4")]
-    pub validate_only: bool,
-    /// For swapping roles: existing topics that the source mirrors from this cluster, by their 16-byte
-    /// IDs here. They become read-only, and are copied after `AlterMirrorRequest.reversed`.
-    #[prost(bytes = "bytes", repeated, tag = "5")]
-    pub adopt_topic_ids: ::prost::alloc::vec::Vec<::prost::bytes::Bytes>,
-}
-#[derive(Clone, PartialEq, ::prost::Message)]
-pub struct CreateMirrorResponse {
-    #[prost(message, optional, tag = "1")]
-    pub header: ::core::option::Option<ResponseHeader>,
-    #[prost(message, optional, tag = "2")]
-    pub check: ::core::option::Option<MirrorCheck>,
-}
-/// What a mirror would copy, and what is in its way.
-#[derive(Clone, PartialEq, ::prost::Message)]
-pub struct MirrorCheck {
-    #[prost(string, tag = "1")]
-    pub source_cluster_id: ::prost::alloc::string::String,
-    #[prost(message, repeated, tag = "2")]
-    pub topics: ::prost::alloc::vec::Vec<CheckedTopic>,
-    /// The number of groups whose offsets would be copied.
-    #[prost(uint32, tag = "3")]
-    pub groups: u32,
-    /// Users of the source that do not exist here. Passwords cannot be copied.
-    #[prost(string, repeated, tag = "4")]
-    pub missing_users: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
-    /// What would not be copied, a sentence each.
-    #[prost(string, repeated, tag = "5")]
-    pub problems: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
-    /// What would differ, or could not be checked, a sentence each.
-    #[prost(string, repeated, tag = "6")]
-    pub warnings: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
-    /// Disk space for all replicas, and free space of all nodes, in bytes. Absent if unknown.
-    #[prost(uint64, optional, tag = "7")]
-    pub required_bytes: ::core::option::Option<u64>,
-    #[prost(uint64, optional, tag = "8")]
-    pub free_bytes: ::core::option::Option<u64>,
-}
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct CheckedTopic {
-    #[prost(string, tag = "1")]
-    pub name: ::prost::alloc::string::String,
-    #[prost(uint32, tag = "2")]
-    pub partitions: u32,
-    /// Size of one replica at the source. Absent if unknown.
-    #[prost(uint64, optional, tag = "3")]
-    pub bytes: ::core::option::Option<u64>,
-}
-#[derive(Clone, PartialEq, ::prost::Message)]
-pub struct AlterMirrorRequest {
-    #[prost(string, tag = "1")]
-    pub name: ::prost::alloc::string::String,
-    /// Replaces the addresses and all credentials. It must be the same cluster.
-    #[prost(message, optional, tag = "2")]
-    pub source: ::core::option::Option<MirrorSource>,
-    /// Replaces all options. Topics that are already mirrored stay mirrored.
-    #[prost(message, optional, tag = "3")]
-    pub options: ::core::option::Option<MirrorOptions>,
-    #[prost(bool, optional, tag = "4")]
-    pub paused: ::core::option::Option<bool>,
-    /// Restarts the stopped partitions of these topics, without the records that are missing.
-    #[prost(string, repeated, tag = "5")]
-    pub accept_loss: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
-    /// Starts copying adopted topics, which the source has promoted.
-    #[prost(message, repeated, tag = "6")]
-    pub reversed: ::prost::alloc::vec::Vec<ReversedTopic>,
-}
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct ReversedTopic {
-    #[prost(string, tag = "1")]
-    pub name: ::prost::alloc::string::String,
-    /// The source's `MirrorTopic.promoted_epochs`.
-    #[prost(uint32, repeated, tag = "2")]
-    pub promoted_epochs: ::prost::alloc::vec::Vec<u32>,
-}
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct AlterMirrorResponse {
-    #[prost(message, optional, tag = "1")]
-    pub header: ::core::option::Option<ResponseHeader>,
-}
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct DescribeMirrorsRequest {
-    /// Empty: all mirrors.
-    #[prost(string, tag = "1")]
-    pub name: ::prost::alloc::string::String,
-    /// Lists every partition, not only those with an error.
-    #[prost(bool, tag = "2")]
-    pub all_partitions: bool,
-}
-#[derive(Clone, PartialEq, ::prost::Message)]
-pub struct DescribeMirrorsResponse {
-    #[prost(message, optional, tag = "1")]
-    pub header: ::core::option::Option<ResponseHeader>,
-    #[prost(message, repeated, tag = "2")]
-    pub mirrors: ::prost::alloc::vec::Vec<Mirror>,
-}
-#[derive(Clone, PartialEq, ::prost::Message)]
-pub struct Mirror {
-    #[prost(string, tag = "1")]
-    pub name: ::prost::alloc::string::String,
-    #[prost(string, repeated, tag = "2")]
-    pub bootstrap_servers: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
-    /// Such as `SASL_SSL (SCRAM-SHA-256)`.
-    #[prost(string, tag = "3")]
-    pub security: ::prost::alloc::string::String,
-    #[prost(string, tag = "4")]
-    pub source_cluster_id: ::prost::alloc::string::String,
-    #[prost(message, optional, tag = "5")]
-    pub options: ::core::option::Option<MirrorOptions>,
-    #[prost(enumeration = "MirrorState", tag = "6")]
-    pub state: i32,
-    #[prost(message, repeated, tag = "7")]
-    pub topics: ::prost::alloc::vec::Vec<MirrorTopic>,
-    /// Why topics, options, offsets or ACLs are not being copied, a sentence each.
-    #[prost(string, repeated, tag = "8")]
-    pub problems: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
-    #[prost(message, optional, tag = "9")]
-    pub lag: ::core::option::Option<MirrorLag>,
-    #[prost(uint64, tag = "10")]
-    pub bytes_per_second: u64,
-    /// Estimated time to catch up. Absent if the lag is unknown or not shrinking.
-    #[prost(uint64, optional, tag = "11")]
-    pub remaining_ms: ::core::option::Option<u64>,
-    /// Age of the copied group offsets. Absent if the active controller has not copied any yet.
-    #[prost(uint64, optional, tag = "12")]
-    pub offsets_age_ms: ::core::option::Option<u64>,
-}
-/// Both are absent if any partition's is unknown.
-#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct MirrorLag {
-    /// Offsets that the source had at the last contact, and that are not committed here.
-    #[prost(uint64, optional, tag = "1")]
-    pub records: ::core::option::Option<u64>,
-    /// Time since everything that the source had committed was also committed here.
-    #[prost(uint64, optional, tag = "2")]
-    pub ms: ::core::option::Option<u64>,
-}
-#[derive(Clone, PartialEq, ::prost::Message)]
-pub struct MirrorTopic {
-    #[prost(string, tag = "1")]
-    pub name: ::prost::alloc::string::String,
-    /// 16 bytes. All zero if the source has no topic IDs.
-    #[prost(bytes = "bytes", tag = "2")]
-    pub source_topic_id: ::prost::bytes::Bytes,
-    #[prost(enumeration = "MirrorState", tag = "3")]
-    pub state: i32,
-    #[prost(uint32, tag = "4")]
-    pub partition_count: u32,
-    #[prost(message, optional, tag = "5")]
-    pub lag: ::core::option::Option<MirrorLag>,
-    /// The number of offsets that the partitions have here.
-    #[prost(uint64, tag = "6")]
-    pub records: u64,
-    #[prost(message, repeated, tag = "7")]
-    pub partitions: ::prost::alloc::vec::Vec<MirrorPartition>,
-    /// After promotion: for each partition, the last leader epoch in which it was copied.
-    #[prost(uint32, repeated, tag = "8")]
-    pub promoted_epochs: ::prost::alloc::vec::Vec<u32>,
-}
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct MirrorPartition {
-    #[prost(uint32, tag = "1")]
-    pub partition: u32,
-    #[prost(enumeration = "MirrorState", tag = "2")]
-    pub state: i32,
-    /// The high watermarks here and, at the last contact, at the source. Absent if unknown.
-    #[prost(uint64, optional, tag = "3")]
-    pub end_offset: ::core::option::Option<u64>,
-    #[prost(uint64, optional, tag = "4")]
-    pub source_end_offset: ::core::option::Option<u64>,
-    #[prost(message, optional, tag = "5")]
-    pub lag: ::core::option::Option<MirrorLag>,
-    /// Why it is stopped or retrying.
-    #[prost(string, tag = "6")]
-    pub error: ::prost::alloc::string::String,
-}
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct PromoteMirrorRequest {
-    #[prost(string, tag = "1")]
-    pub name: ::prost::alloc::string::String,
-    /// Empty: all topics. The mirror then stops looking for new ones.
-    #[prost(string, repeated, tag = "2")]
-    pub topics: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
-    /// Promotes immediately, without contacting the source.
-    #[prost(bool, tag = "3")]
-    pub force: bool,
-}
-#[derive(Clone, PartialEq, ::prost::Message)]
-pub struct PromoteMirrorResponse {
-    #[prost(message, optional, tag = "1")]
-    pub header: ::core::option::Option<ResponseHeader>,
-    /// The topics that this call promoted, with all partitions, as they were just before.
-    #[prost(message, repeated, tag = "2")]
-    pub topics: ::prost::alloc::vec::Vec<MirrorTopic>,
-    /// What may be missing or needs attention, a sentence each.
-    #[prost(string, repeated, tag = "3")]
-    pub warnings: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
-}
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct DeleteMirrorRequest {
-    #[prost(string, tag = "1")]
-    pub name: ::prost::alloc::string::String,
-}
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct DeleteMirrorResponse {
-    #[prost(message, optional, tag = "1")]
-    pub header: ::core::option::Option<ResponseHeader>,
-}
-/// In increasing order of precedence: a topic has the last state of its partitions, and a mirror that
-/// of its topics.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
-#[repr(i32)]
-pub enum MirrorState {
-    Unspecified = 0,
-    Promoted = 1,
-    Copying = 2,
-    Paused = 3,
-    /// Adopted, and waiting for the source's promotion.
-    Waiting = 4,
-    /// The last attempt failed, and is repeated.
-    Retrying = 5,
-    /// Copying cannot continue without an operator.
-    Stopped = 6,
-}
-impl MirrorState {
-    /// String value of the enum field names used in the ProtoBuf definition.
-    ///
-    /// The values are not transformed in any way and thus are considered stable
-    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
-    pub fn as_str_name(&self) -> &'static str {
-        match self {
-            Self::Unspecified => "MIRROR_STATE_UNSPECIFIED",
-            Self::Promoted => "MIRROR_STATE_PROMOTED",
-            Self::Copying => "MIRROR_STATE_COPYING",
-            Self::Paused => "MIRROR_STATE_PAUSED",
-            Self::Waiting => "MIRROR_STATE_WAITING",
-            Self::Retrying => "MIRROR_STATE_RETRYING",
-            Self::Stopped => "MIRROR_STATE_STOPPED",
-        }
-    }
-    /// Creates an enum from field names used in the ProtoBuf definition.
-    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
-        match value {
-            "MIRROR_STATE_UNSPECIFIED" => Some(Self::Unspecified),
-            "MIRROR_STATE_PROMOTED" => Some(Self::Promoted),
-            "MIRROR_STATE_COPYING" => Some(Self::Copying),
-            "MIRROR_STATE_PAUSED" => Some(Self::Paused),
-            "MIRROR_STATE_WAITING" => Some(Self::Waiting),
-            "MIRROR_STATE_RETRYING" => Some(Self::Retrying),
-            "MIRROR_STATE_STOPPED" => Some(Self::Stopped),
-            _ => None,
-        }
-    }
-}
-/// Generated client implementations.
-pub mod mirror_service_client {
-    #![allow(
-        unused_variables,
-        dead_code,
-        missing_docs,
-        clippy::wildcard_imports,
-        clippy::let_unit_value,
-    )]
-    use tonic::codegen::*;
-    use tonic::codegen::http::Uri;
-    /// Copies topics from another cluster that speaks Kafka's protocol, with the same offsets. A mirrored
-    /// topic rejects writes with `TOPIC_READ_ONLY` until it is promoted. Any node serves these calls.
-    /// Repeating one changes nothing more.
-    #[derive(Debug, Clone)]
-    pub struct MirrorServiceClient<T> {
-        inner: tonic::client::Grpc<T>,
-    }
-    impl MirrorServiceClient<tonic::transport::Channel> {
-        /// Attempt to create a new client by connecting to a given endpoint.
-        pub async fn connect<D>(dst: D) -> Result<Self, tonic::transport::Error>
-        where
-            D: TryInto<tonic::transport::Endpoint>,
-            D::Error: Into<StdError>,
-        {
-            let conn = tonic::transport::Endpoint::new(dst)?.connect().await?;
-            Ok(Self::new(conn))
-        }
-    }
-    impl<T> MirrorServiceClient<T>
-    where
-        T: tonic::client::GrpcService<tonic::body::Body>,
-        T::Error: Into<StdError>,
-        T::ResponseBody: Body<Data = Bytes> + std::marker::Send + 'static,
-        <T::ResponseBody as Body>::Error: Into<StdError> + std::marker::Send,
-    {
-        pub fn new(inner: T) -> Self {
-            let inner = tonic::client::Grpc::new(inner);
-            Self { inner }
-        }
-        pub fn with_origin(inner: T, origin: Uri) -> Self {
-            let inner = tonic::client::Grpc::with_origin(inner, origin);
-            Self { inner }
-        }
-        pub fn with_interceptor<F>(
-            inner: T,
-            interceptor: F,
-        ) -> MirrorServiceClient<InterceptedService<T, F>>
-        where
-            F: tonic::service::Interceptor,
-            T::ResponseBody: Default,
-            T: tonic::codegen::Service<
-                http::Request<tonic::body::Body>,
-                Response = http::Response<
-                    <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
-                >,
-            >,
-            <T as tonic::codegen::Service<
-                http::Request<tonic::body::Body>,
-            >>::Error: Into<StdError> + std::marker::Send + std::marker::Sync,
-        {
-            MirrorServiceClient::new(InterceptedService::new(inner, interceptor))
-        }
-        /// Compress requests with the given encoding.
-        ///
-        /// This requires the server to support it otherwise it might respond with an
-        /// error.
-        #[must_use]
-        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
-            self.inner = self.inner.send_compressed(encoding);
-            self
-        }
-        /// Enable decompressing responses.
-        #[must_use]
-        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
-            self.inner = self.inner.accept_compressed(encoding);
-            self
-        }
-        /// Limits the maximum size of a decoded message.
-        ///
-        /// Default: `4MB`
-        #[must_use]
-        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
-            self.inner = self.inner.max_decoding_message_size(limit);
-            self
-        }
-        /// Limits the maximum size of an encoded message.
-        ///
-        /// Default: `usize::MAX`
-        #[must_use]
-        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
-            self.inner = self.inner.max_encoding_message_size(limit);
-            self
-        }
-        /// Checks the source and starts copying. Fails with `SOURCE_UNAVAILABLE` if it cannot log in.
-        pub async fn create_mirror(
-            &mut self,
-            request: impl tonic::IntoRequest<super::CreateMirrorRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::CreateMirrorResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/ottla.v1.MirrorService/CreateMirror",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("ottla.v1.MirrorService", "CreateMirror"));
-            self.inner.unary(req, path, codec).await
-        }
-        pub async fn alter_mirror(
-            &mut self,
-            request: impl tonic::IntoRequest<super::AlterMirrorRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::AlterMirrorResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/ottla.v1.MirrorService/AlterMirror",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("ottla.v1.MirrorService", "AlterMirror"));
-            self.inner.unary(req, path, codec).await
-        }
-        pub async fn describe_mirrors(
-            &mut self,
-            request: impl tonic::IntoRequest<super::DescribeMirrorsRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::DescribeMirrorsResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/ottla.v1.MirrorService/DescribeMirrors",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("ottla.v1.MirrorService", "DescribeMirrors"));
-            self.inner.unary(req, path, codec).await
-        }
-        /// Stops copying and makes topics writable. Unless forced, it waits until the call's deadline for
-        /// the copy to complete, and fails with `MIRROR_NOT_READY` if anything may be missing.
-        pub async fn promote_mirror(
-            &mut self,
-            request: impl tonic::IntoRequest<super::PromoteMirrorRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::PromoteMirrorResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/ottla.v1.MirrorService/PromoteMirror",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("ottla.v1.MirrorService", "PromoteMirror"));
-            self.inner.unary(req, path, codec).await
-        }
-        /// Deletes a mirror and its credentials. Its topics must have been promoted or deleted.
-        pub async fn delete_mirror(
-            &mut self,
-            request: impl tonic::IntoRequest<super::DeleteMirrorRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::DeleteMirrorResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/ottla.v1.MirrorService/DeleteMirror",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("ottla.v1.MirrorService", "DeleteMirror"));
-            self.inner.unary(req, path, codec).await
-        }
-    }
-}
-/// Generated server implementations.
-pub mod mirror_service_server {
-    #![allow(
-        unused_variables,
-        dead_code,
-        missing_docs,
-        clippy::wildcard_imports,
-        clippy::let_unit_value,
-    )]
-    use tonic::codegen::*;
-    /// Generated trait containing gRPC methods that should be implemented for use with MirrorServiceServer.
-    #[async_trait]
-    pub trait MirrorService: std::marker::Send + std::marker::Sync + 'static {
-        /// Checks the source and starts copying. Fails with `SOURCE_UNAVAILABLE` if it cannot log in.
-        async fn create_mirror(
-            &self,
-            request: tonic::Request<super::CreateMirrorRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::CreateMirrorResponse>,
-            tonic::Status,
-        >;
-        async fn alter_mirror(
-            &self,
-            request: tonic::Request<super::AlterMirrorRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::AlterMirrorResponse>,
-            tonic::Status,
-        >;
-        async fn describe_mirrors(
-            &self,
-            request: tonic::Request<super::DescribeMirrorsRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::DescribeMirrorsResponse>,
-            tonic::Status,
-        >;
-        /// Stops copying and makes topics writable. Unless forced, it waits until the call's deadline for
-        /// the copy to complete, and fails with `MIRROR_NOT_READY` if anything may be missing.
-        async fn promote_mirror(
-            &self,
-            request: tonic::Request<super::PromoteMirrorRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::PromoteMirrorResponse>,
-            tonic::Status,
-        >;
-        /// Deletes a mirror and its credentials. Its topics must have been promoted or deleted.
-        async fn delete_mirror(
-            &self,
-            request: tonic::Request<super::DeleteMirrorRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::DeleteMirrorResponse>,
-            tonic::Status,
-        >;
-    }
-    /// Copies topics from another cluster that speaks Kafka's protocol, with the same offsets. A mirrored
-    /// topic rejects writes with `TOPIC_READ_ONLY` until it is promoted. Any node serves these calls.
-    /// Repeating one changes nothing more.
-    #[derive(Debug)]
-    pub struct MirrorServiceServer<T> {
-        inner: Arc<T>,
-        accept_compression_encodings: EnabledCompressionEncodings,
-        send_compression_encodings: EnabledCompressionEncodings,
-        max_decoding_message_size: Option<usize>,
-        max_encoding_message_size: Option<usize>,
-    }
-    impl<T> MirrorServiceServer<T> {
-        pub fn new(inner: T) -> Self {
-            Self::from_arc(Arc::new(inner))
-        }
-        pub fn from_arc(inner: Arc<T>) -> Self {
-            Self {
-                inner,
-                accept_compression_encodings: Default::default(),
-                send_compression_encodings: Default::default(),
-                max_decoding_message_size: None,
-                max_encoding_message_size: None,
-            }
-        }
-        pub fn with_interceptor<F>(
-            inner: T,
-            interceptor: F,
-        ) -> InterceptedService<Self, F>
-        where
-            F: tonic::service::Interceptor,
-        {
-            InterceptedService::new(Self::new(inner), interceptor)
-        }
-        /// Enable decompressing requests with the given encoding.
-        #[must_use]
-        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
-            self.accept_compression_encodings.enable(encoding);
-            self
-        }
-        /// Compress responses with the given encoding, if the client supports it.
-        #[must_use]
-        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
-            self.send_compression_encodings.enable(encoding);
-            self
-        }
-        /// Limits the maximum size of a decoded message.
-        ///
-        /// Default: `4MB`
-        #[must_use]
-        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
-            self.max_decoding_message_size = Some(limit);
-            self
-        }
-        /// Limits the maximum size of an encoded message.
-        ///
-        /// Default: `usize::MAX`
-        #[must_use]
-        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
-            self.max_encoding_message_size = Some(limit);
-            self
-        }
-    }
-    impl<T, B> tonic::codegen::Service<http::Request<B>> for MirrorServiceServer<T>
-    where
-        T: MirrorService,
-        B: Body + std::marker::Send + 'static,
-        B::Error: Into<StdError> + std::marker::Send + 'static,
-    {
-        type Response = http::Response<tonic::body::Body>;
-        type Error = std::convert::Infallible;
-        type Future = BoxFuture<Self::Response, Self::Error>;
-        fn poll_ready(
-            &mut self,
-            _cx: &mut Context<'_>,
-        ) -> Poll<std::result::Result<(), Self::Error>> {
-            Poll::Ready(Ok(()))
-        }
-        fn call(&mut self, req: http::Request<B>) -> Self::Future {
-            match req.uri().path() {
-                "/ottla.v1.MirrorService/CreateMirror" => {
-                    #[allow(non_camel_case_types)]
-                    struct CreateMirrorSvc<T: MirrorService>(pub Arc<T>);
-                    impl<
-                        T: MirrorService,
-                    > tonic::server::UnaryService<super::CreateMirrorRequest>
-                    for CreateMirrorSvc<T> {
-                        type Response = super::CreateMirrorResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::CreateMirrorRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as MirrorService>::create_mirror(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = CreateMirrorSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
-                }
-                "/ottla.v1.MirrorService/AlterMirror" => {
-                    #[allow(non_camel_case_types)]
-                    struct AlterMirrorSvc<T: MirrorService>(pub Arc<T>);
-                    impl<
-                        T: MirrorService,
-                    > tonic::server::UnaryService<super::AlterMirrorRequest>
-                    for AlterMirrorSvc<T> {
-                        type Response = super::AlterMirrorResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::AlterMirrorRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as MirrorService>::alter_mirror(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = AlterMirrorSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
-                }
-                "/ottla.v1.MirrorService/DescribeMirrors" => {
-                    #[allow(non_camel_case_types)]
-                    struct DescribeMirrorsSvc<T: MirrorService>(pub Arc<T>);
-                    impl<
-                        T: MirrorService,
-                    > tonic::server::UnaryService<super::DescribeMirrorsRequest>
-                    for DescribeMirrorsSvc<T> {
-                        type Response = super::DescribeMirrorsResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::DescribeMirrorsRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as MirrorService>::describe_mirrors(&inner, request)
-                                    .await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = DescribeMirrorsSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
-                }
-                "/ottla.v1.MirrorService/PromoteMirror" => {
-                    #[allow(non_camel_case_types)]
-                    struct PromoteMirrorSvc<T: MirrorService>(pub Arc<T>);
-                    impl<
-                        T: MirrorService,
-                    > tonic::server::UnaryService<super::PromoteMirrorRequest>
-                    for PromoteMirrorSvc<T> {
-                        type Response = super::PromoteMirrorResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::PromoteMirrorRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as MirrorService>::promote_mirror(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = PromoteMirrorSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
-                }
-                "/ottla.v1.MirrorService/DeleteMirror" => {
-                    #[allow(non_camel_case_types)]
-                    struct DeleteMirrorSvc<T: MirrorService>(pub Arc<T>);
-                    impl<
-                        T: MirrorService,
-                    > tonic::server::UnaryService<super::DeleteMirrorRequest>
-                    for DeleteMirrorSvc<T> {
-                        type Response = super::DeleteMirrorResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::DeleteMirrorRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as MirrorService>::delete_mirror(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = DeleteMirrorSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
-                }
-                _ => {
-                    Box::pin(async move {
-                        let mut response = http::Response::new(
-                            tonic::body::Body::default(),
-                        );
-                        let headers = response.headers_mut();
-                        headers
-                            .insert(
-                                tonic::Status::GRPC_STATUS,
-                                (tonic::Code::Unimplemented as i32).into(),
-                            );
-                        headers
-                            .insert(
-                                http::header::CONTENT_TYPE,
-                                tonic::metadata::GRPC_CONTENT_TYPE,
-                            );
-                        Ok(response)
-                    })
-                }
-            }
-        }
-    }
-    impl<T> Clone for MirrorServiceServer<T> {
-        fn clone(&self) -> Self {
-            let inner = self.inner.clone();
-            Self {
-                inner,
-                accept_compression_encodings: self.accept_compression_encodings,
-                send_compression_encodings: self.send_compression_encodings,
-                max_decoding_message_size: self.max_decoding_message_size,
-                max_encoding_message_size: self.max_encoding_message_size,
-            }
-        }
-    }
-    /// Generated gRPC service name
-    pub const SERVICE_NAME: &str = "ottla.v1.MirrorService";
-    impl<T> tonic::server::NamedService for MirrorServiceServer<T> {
-        const NAME: &'static str = SERVICE_NAME;
-    }
-}
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct GetMetadataRequest {
     /// Empty means every topic. Unknown topics are omitted from the response.
@@ -6057,676 +7888,75 @@ pub mod topic_service_server {
         const NAME: &'static str = SERVICE_NAME;
     }
 }
-#[derive(Clone, PartialEq, ::prost::Message)]
-pub struct WorkRequest {
-    /// Required in the first message.
-    #[prost(message, optional, tag = "1")]
-    pub start: ::core::option::Option<WorkStart>,
-    /// Allows this many more jobs. The node sends none without credit.
-    #[prost(uint32, tag = "2")]
-    pub add_credit: u32,
-    #[prost(message, repeated, tag = "3")]
-    pub settlements: ::prost::alloc::vec::Vec<Settlement>,
-}
-#[derive(Eq, Hash)]
-#[derive(Clone, PartialEq, ::prost::Message)]
-pub struct WorkStart {
-    #[prost(string, tag = "1")]
-    pub group: ::prost::alloc::string::String,
-    /// The topics need not exist yet. Empty: the group's topics, or else the topic with its name.
-    #[prost(string, repeated, tag = "2")]
-    pub topics: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
-    /// Creates the group as a temporary queue with these bindings, unless it already is one. It starts
-    /// at the end of its topics, keeps no dead letters, and is deleted after a minute without workers.
-    #[prost(message, repeated, tag = "3")]
-    pub temporary: ::prost::alloc::vec::Vec<TopicBindings>,
-}
-/// The records of a topic that are jobs.
-#[derive(Eq, Hash)]
-#[derive(Clone, PartialEq, ::prost::Message)]
-pub struct TopicBindings {
-    #[prost(string, tag = "1")]
-    pub topic: ::prost::alloc::string::String,
-    /// A record is a job if it matches at least one.
-    #[prost(message, repeated, tag = "2")]
-    pub filters: ::prost::alloc::vec::Vec<RecordFilter>,
-    /// Replaced filters that still apply to unread records, oldest first.
-    #[prost(message, repeated, tag = "3")]
-    pub earlier: ::prost::alloc::vec::Vec<EarlierBindings>,
-}
-#[derive(Eq, Hash)]
-#[derive(Clone, PartialEq, ::prost::Message)]
-pub struct EarlierBindings {
-    #[prost(message, repeated, tag = "1")]
-    pub filters: ::prost::alloc::vec::Vec<RecordFilter>,
-    /// For each partition, the offset at which the next filters take over.
-    #[prost(uint64, repeated, tag = "2")]
-    pub until: ::prost::alloc::vec::Vec<u64>,
-}
-/// Topic, partition, offset, `deliveries` and `lease_id` identify a lease across streams and nodes.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct Settlement {
-    /// Chosen by the caller and echoed in the response.
-    #[prost(uint64, tag = "1")]
-    pub correlation_id: u64,
-    #[prost(string, tag = "2")]
-    pub topic: ::prost::alloc::string::String,
-    #[prost(uint32, tag = "3")]
-    pub partition: u32,
-    #[prost(uint64, tag = "4")]
-    pub offset: u64,
-    /// Copied from the job.
-    #[prost(uint32, tag = "5")]
-    pub deliveries: u32,
-    #[prost(enumeration = "Verdict", tag = "6")]
-    pub verdict: i32,
-    /// The delay for `VERDICT_RELEASE` and `VERDICT_RETURN`. Absent: a released job waits for the
-    /// group's backoff, which doubles with each delivery.
-    #[prost(uint64, optional, tag = "7")]
-    pub pause_ms: ::core::option::Option<u64>,
-    /// A human-readable failure reason, stored in the dead letter.
-    #[prost(string, tag = "8")]
-    pub cause: ::prost::alloc::string::String,
-    /// Copied from the job. 0 means the lease that this stream delivered or, if it delivered none, any
-    /// lease with these `deliveries`.
-    #[prost(fixed32, tag = "9")]
-    pub lease_id: u32,
-}
-#[derive(Clone, PartialEq, ::prost::Message)]
-pub struct WorkResponse {
-    #[prost(message, optional, tag = "1")]
-    pub header: ::core::option::Option<ResponseHeader>,
-    #[prost(message, repeated, tag = "2")]
-    pub jobs: ::prost::alloc::vec::Vec<SharedJob>,
-    #[prost(message, repeated, tag = "3")]
-    pub settled: ::prost::alloc::vec::Vec<Settled>,
-    /// The lease duration in milliseconds; `VERDICT_EXTEND` renews it. Set in the first response and
-    /// on change; otherwise 0.
-    #[prost(uint32, tag = "4")]
-    pub lease_ms: u32,
-    /// The group's coordinator. Connecting to it saves a network hop per job.
-    #[prost(message, optional, tag = "5")]
-    pub coordinator: ::core::option::Option<Endpoint>,
-    /// The worker's topics. Set in the first response.
-    #[prost(string, repeated, tag = "6")]
-    pub topics: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
-}
-#[derive(Clone, PartialEq, ::prost::Message)]
-pub struct SharedJob {
+pub struct VerifyBucketRequest {
     #[prost(string, tag = "1")]
     pub topic: ::prost::alloc::string::String,
     #[prost(uint32, tag = "2")]
     pub partition: u32,
-    /// The delivery count, including this delivery.
-    #[prost(uint32, tag = "3")]
-    pub deliveries: u32,
-    #[prost(message, optional, tag = "4")]
-    pub record: ::core::option::Option<ConsumedRecord>,
-    /// Distinguishes leases with the same offset and `deliveries`: after `VERDICT_RETURN`, or after
-    /// the topic or the group was re-created.
-    #[prost(fixed32, tag = "5")]
-    pub lease_id: u32,
-}
-#[derive(Clone, PartialEq, ::prost::Message)]
-pub struct Settled {
-    #[prost(uint64, tag = "1")]
-    pub correlation_id: u64,
-    /// Absent: the settlement succeeded and is final. `JOB_NOT_LEASED`: the lease has ended.
-    #[prost(message, optional, tag = "2")]
-    pub error: ::core::option::Option<Error>,
-}
-/// An absent option keeps its current value or its default.
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct ShareGroupOptions {
-    /// How long a worker holds a job unless it extends the lease. Default: 30,000 ms.
-    #[prost(uint32, optional, tag = "1")]
-    pub lease_ms: ::core::option::Option<u32>,
-    /// A job becomes a dead letter after this many failed deliveries. Default: 5, or 84 with push,
-    /// which takes about three days.
-    #[prost(uint32, optional, tag = "2")]
-    pub max_deliveries: ::core::option::Option<u32>,
-    /// The initial retry backoff, doubled with each delivery. Default: 1,000 ms.
-    #[prost(uint32, optional, tag = "3")]
-    pub first_pause_ms: ::core::option::Option<u32>,
-    /// The maximum retry backoff. Default: 3,600,000 ms.
-    #[prost(uint32, optional, tag = "4")]
-    pub longest_pause_ms: ::core::option::Option<u32>,
-    /// Processes jobs with the same key one at a time, in order. Default: false.
-    #[prost(bool, optional, tag = "5")]
-    pub ordered: ::core::option::Option<bool>,
-    /// Delivers jobs of higher priority first. Default: false.
-    #[prost(bool, optional, tag = "6")]
-    pub priorities: ::core::option::Option<bool>,
-    /// Skips a job if one with the same `ottla-job-id` was sent to its partition within this window.
-    /// Default: 0 ms (off).
-    #[prost(uint32, optional, tag = "7")]
-    pub repeat_window_ms: ::core::option::Option<u32>,
-    /// The topic for dead letters; empty drops them. Default: the job's topic plus `-dead`.
-    #[prost(string, optional, tag = "8")]
-    pub dead_letter_topic: ::core::option::Option<::prost::alloc::string::String>,
-    /// Starts at the end of each topic, skipping existing records. Default: false.
-    #[prost(bool, optional, tag = "9")]
-    pub begins_at_end: ::core::option::Option<bool>,
-    /// Protects unfinished jobs from retention up to this age, in milliseconds. Default: 366 days.
-    #[prost(uint64, optional, tag = "10")]
-    pub keep_ms: ::core::option::Option<u64>,
-    /// A job becomes a dead letter this long after it is due, unless it is leased. Default: 0 (never).
-    #[prost(uint64, optional, tag = "11")]
-    pub ttl_ms: ::core::option::Option<u64>,
-    /// The maximum number of waiting jobs, at most 1,000,000. Default: 0 (no limit).
-    #[prost(uint32, optional, tag = "12")]
-    pub max_length: ::core::option::Option<u32>,
-    /// What happens at `max_length`.
-    #[prost(enumeration = "Overflow", optional, tag = "13")]
-    pub overflow: ::core::option::Option<i32>,
-    /// Deletes the group after this long without workers or leases. Default: 0 (never).
-    #[prost(uint64, optional, tag = "14")]
-    pub idle_timeout_ms: ::core::option::Option<u64>,
-    /// One level of priority outweighs this much waiting time. Default: 60,000 ms.
-    #[prost(uint32, optional, tag = "15")]
-    pub priority_step_ms: ::core::option::Option<u32>,
-}
-#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct ListShareGroupsRequest {}
-#[derive(Clone, PartialEq, ::prost::Message)]
-pub struct ListShareGroupsResponse {
-    #[prost(message, optional, tag = "1")]
-    pub header: ::core::option::Option<ResponseHeader>,
-    #[prost(message, repeated, tag = "2")]
-    pub groups: ::prost::alloc::vec::Vec<ListedShareGroup>,
-}
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct ListedShareGroup {
-    #[prost(string, tag = "1")]
-    pub group: ::prost::alloc::string::String,
-    #[prost(uint32, tag = "2")]
-    pub workers: u32,
-    /// Jobs read so far that are waiting for a worker or for an earlier job with the same key.
+    /// 0, or the previous response's `resume_offset`.
     #[prost(uint64, tag = "3")]
-    pub ready: u64,
-    /// Jobs leased to workers.
-    #[prost(uint64, tag = "4")]
-    pub leased: u64,
-    /// Jobs that are delayed or waiting for a retry.
-    #[prost(uint64, tag = "5")]
-    pub later: u64,
-    /// Jobs whose dead letters have yet to be written.
-    #[prost(uint64, tag = "6")]
-    pub dead: u64,
-    /// Records not yet read. Bindings may exclude some of them.
-    #[prost(uint64, tag = "7")]
-    pub unread: u64,
-    /// When the next job was sent, in milliseconds since the Unix epoch. Absent if none is waiting.
-    #[prost(int64, optional, tag = "8")]
-    pub oldest_ms: ::core::option::Option<i64>,
-    /// Total dead letters since the group was created.
-    #[prost(uint64, tag = "9")]
-    pub dead_letters: u64,
-    /// Total records that matched no binding.
-    #[prost(uint64, tag = "10")]
-    pub skipped: u64,
-    /// Those of them whose value a binding could not parse as a JSON object.
-    #[prost(uint64, tag = "11")]
-    pub unparsable: u64,
-    /// Total offsets that were deleted from the log before they were done.
-    #[prost(uint64, tag = "12")]
-    pub lost: u64,
-    /// The group has reached `max_length`, and rejects writes.
-    #[prost(bool, tag = "13")]
-    pub full: bool,
-    /// Why dead letters cannot be written, or jobs cannot be pushed.
-    #[prost(string, repeated, tag = "14")]
+    pub offset: u64,
+    /// Downloads and checks every record batch. Otherwise only manifests and indexes are read.
+    #[prost(bool, tag = "4")]
+    pub deep: bool,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct VerifyBucketResponse {
+    #[prost(message, optional, tag = "1")]
+    pub header: ::core::option::Option<ResponseHeader>,
+    /// The objects that were checked, and their size.
+    #[prost(uint64, tag = "2")]
+    pub objects: u64,
+    #[prost(uint64, tag = "3")]
+    pub bytes: u64,
+    /// One for each missing or corrupt object.
+    #[prost(string, repeated, tag = "4")]
     pub problems: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
-}
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct DescribeShareGroupRequest {
-    #[prost(string, tag = "1")]
-    pub group: ::prost::alloc::string::String,
-}
-#[derive(Clone, PartialEq, ::prost::Message)]
-pub struct DescribeShareGroupResponse {
-    #[prost(message, optional, tag = "1")]
-    pub header: ::core::option::Option<ResponseHeader>,
-    #[prost(message, optional, tag = "2")]
-    pub group: ::core::option::Option<ListedShareGroup>,
-    /// The effective options. `dead_letter_topic` is absent if it has its default.
-    #[prost(message, optional, tag = "3")]
-    pub options: ::core::option::Option<ShareGroupOptions>,
-    #[prost(message, repeated, tag = "4")]
-    pub partitions: ::prost::alloc::vec::Vec<SharePartition>,
-    #[prost(message, repeated, tag = "5")]
-    pub workers: ::prost::alloc::vec::Vec<ShareWorker>,
-    #[prost(uint64, tag = "6")]
-    pub coordinator_id: u64,
-    /// All records of the other topics are jobs.
-    #[prost(message, repeated, tag = "7")]
-    pub bindings: ::prost::alloc::vec::Vec<TopicBindings>,
-    /// Without secrets.
-    #[prost(message, optional, tag = "8")]
-    pub push: ::core::option::Option<Push>,
-}
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct SharePartition {
-    #[prost(string, tag = "1")]
-    pub topic: ::prost::alloc::string::String,
-    #[prost(uint32, tag = "2")]
-    pub partition: u32,
-    /// All jobs below this offset are done.
-    #[prost(uint64, tag = "3")]
-    pub start: u64,
-    /// Offset of the next record to read.
-    #[prost(uint64, tag = "4")]
-    pub next: u64,
-    #[prost(uint64, tag = "5")]
-    pub ready: u64,
-    #[prost(uint64, tag = "6")]
-    pub leased: u64,
-    #[prost(uint64, tag = "7")]
-    pub later: u64,
-    #[prost(uint64, tag = "8")]
-    pub dead: u64,
-    #[prost(uint64, tag = "9")]
-    pub unread: u64,
-    /// Offset of the next job to deliver, if one is waiting.
-    #[prost(uint64, optional, tag = "10")]
-    pub first_ready: ::core::option::Option<u64>,
-    /// Cancelled jobs at or above `next`. They are not counted in `unread`.
-    #[prost(uint64, tag = "11")]
-    pub cancelled: u64,
-}
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct ShareWorker {
-    #[prost(string, tag = "1")]
-    pub member_id: ::prost::alloc::string::String,
-    #[prost(string, tag = "2")]
-    pub client_id: ::prost::alloc::string::String,
-    /// The worker's IP address.
-    #[prost(string, tag = "3")]
-    pub host: ::prost::alloc::string::String,
-    /// The topics that it subscribes to.
-    #[prost(string, repeated, tag = "4")]
-    pub topics: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
-}
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct AlterShareGroupRequest {
-    #[prost(string, tag = "1")]
-    pub group: ::prost::alloc::string::String,
-    #[prost(message, optional, tag = "2")]
-    pub options: ::core::option::Option<ShareGroupOptions>,
-    /// Resets absent options to their defaults.
-    #[prost(bool, tag = "3")]
-    pub replace: bool,
-    /// Subscribes the group to these topics without a worker. Their records are then counted as jobs,
-    /// can be cancelled, and are protected from retention.
-    #[prost(string, repeated, tag = "4")]
-    pub topics: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
-    /// Keeps an abandoned attempt from taking effect after its retry. Send 0 first: the call fails
-    /// with `INVALID_UPDATE_VERSION` and changes nothing. Repeat it with the `fencing_token` from that
-    /// error's metadata, as often as the error occurs. Absent: the call is not fenced.
-    #[prost(fixed64, optional, tag = "5")]
-    pub fencing_token: ::core::option::Option<u64>,
-}
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct AlterShareGroupResponse {
-    #[prost(message, optional, tag = "1")]
-    pub header: ::core::option::Option<ResponseHeader>,
-}
-#[derive(Clone, PartialEq, ::prost::Message)]
-pub struct BindShareGroupRequest {
-    #[prost(string, tag = "1")]
-    pub group: ::prost::alloc::string::String,
-    #[prost(string, tag = "2")]
-    pub topic: ::prost::alloc::string::String,
-    #[prost(message, repeated, tag = "3")]
-    pub add: ::prost::alloc::vec::Vec<RecordFilter>,
-    /// Filters that are not bound are ignored. A topic without filters has no jobs.
-    #[prost(message, repeated, tag = "4")]
-    pub remove: ::prost::alloc::vec::Vec<RecordFilter>,
-    /// Removes all filters first.
-    #[prost(bool, tag = "5")]
-    pub replace: bool,
-    /// As in `AlterShareGroupRequest`.
-    #[prost(fixed64, optional, tag = "6")]
-    pub fencing_token: ::core::option::Option<u64>,
-}
-#[derive(Clone, PartialEq, ::prost::Message)]
-pub struct BindShareGroupResponse {
-    #[prost(message, optional, tag = "1")]
-    pub header: ::core::option::Option<ResponseHeader>,
-    /// The topic's filters after the change.
-    #[prost(message, repeated, tag = "2")]
-    pub filters: ::prost::alloc::vec::Vec<RecordFilter>,
-}
-/// Where a group's jobs are sent, as Standard Webhooks. An absent field keeps its current value.
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-#[prost(skip_debug)]
-pub struct Push {
-    /// An `http` or `https` URL that `push_allow` permits.
-    #[prost(string, optional, tag = "1")]
-    pub url: ::core::option::Option<::prost::alloc::string::String>,
-    /// One signing secret, or two during a rotation: `whsec_` and 24 to 64 bytes in base64.
-    #[prost(string, repeated, tag = "2")]
-    pub secrets: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
-    /// Also set when the receiver responds with 410.
-    #[prost(bool, optional, tag = "3")]
-    pub paused: ::core::option::Option<bool>,
-    /// The maximum number of requests in flight, from 1 to 256. Default: 16.
-    #[prost(uint32, optional, tag = "4")]
-    pub max_concurrency: ::core::option::Option<u32>,
-    /// The CAs of the receiver, in PEM. Default: those of the system.
-    #[prost(string, optional, tag = "5")]
-    pub ca: ::core::option::Option<::prost::alloc::string::String>,
-}
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct AlterPushRequest {
-    #[prost(string, tag = "1")]
-    pub group: ::prost::alloc::string::String,
-    /// Absent: stops pushing, and deletes the secrets.
-    #[prost(message, optional, tag = "2")]
-    pub push: ::core::option::Option<Push>,
-    /// As in `AlterShareGroupRequest`.
-    #[prost(fixed64, optional, tag = "3")]
-    pub fencing_token: ::core::option::Option<u64>,
-}
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct AlterPushResponse {
-    #[prost(message, optional, tag = "1")]
-    pub header: ::core::option::Option<ResponseHeader>,
-}
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct ListJobsRequest {
-    #[prost(string, tag = "1")]
-    pub group: ::prost::alloc::string::String,
-    #[prost(string, tag = "2")]
-    pub topic: ::prost::alloc::string::String,
-    #[prost(uint32, tag = "3")]
-    pub partition: u32,
-    /// 0, or `resume_offset` from the previous response.
-    #[prost(uint64, tag = "4")]
-    pub offset: u64,
-}
-#[derive(Clone, PartialEq, ::prost::Message)]
-pub struct ListJobsResponse {
-    #[prost(message, optional, tag = "1")]
-    pub header: ::core::option::Option<ResponseHeader>,
-    #[prost(message, optional, tag = "2")]
-    pub jobs: ::core::option::Option<PartitionJobs>,
-    /// Absent: the list is complete.
-    #[prost(uint64, optional, tag = "3")]
+    /// Absent: the partition is complete.
+    #[prost(uint64, optional, tag = "5")]
     pub resume_offset: ::core::option::Option<u64>,
-    #[prost(bytes = "bytes", tag = "4")]
-    pub topic_id: ::prost::bytes::Bytes,
-}
-#[derive(Clone, PartialEq, ::prost::Message)]
-pub struct PartitionJobs {
-    /// Offset of the next record to read. Earlier jobs that are not listed are done.
-    #[prost(uint64, tag = "1")]
-    pub next: u64,
-    /// Sorted by offset.
-    #[prost(message, repeated, tag = "2")]
-    pub jobs: ::prost::alloc::vec::Vec<ListedJob>,
-    /// The ids within `repeat_window_ms`.
-    #[prost(message, repeated, tag = "3")]
-    pub ids: ::prost::alloc::vec::Vec<ListedJobId>,
-}
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct ListedJob {
-    #[prost(uint64, tag = "1")]
-    pub offset: u64,
-    #[prost(enumeration = "JobState", tag = "2")]
-    pub state: i32,
-    #[prost(uint32, tag = "3")]
-    pub deliveries: u32,
-    /// With `JOB_STATE_SCHEDULED`, in milliseconds since the Unix epoch.
-    #[prost(uint64, tag = "4")]
-    pub due_ms: u64,
-    /// 0: never.
-    #[prost(uint64, tag = "5")]
-    pub expires_ms: u64,
-    /// With `JOB_STATE_DEAD`.
-    #[prost(string, tag = "6")]
-    pub cause: ::prost::alloc::string::String,
-    /// The hash of the record's key, or 0.
-    #[prost(fixed64, tag = "7")]
-    pub key_hash: u64,
-    /// Jobs with a lower rank are delivered first.
-    #[prost(uint64, tag = "8")]
-    pub rank: u64,
-}
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct ListedJobId {
-    #[prost(uint64, tag = "1")]
-    pub offset: u64,
-    /// 16 bytes.
-    #[prost(bytes = "bytes", tag = "2")]
-    pub hash: ::prost::bytes::Bytes,
-    #[prost(uint64, tag = "3")]
-    pub sent_ms: u64,
-}
-/// Send the options and bindings first, and then the jobs of each partition in offset order.
-#[derive(Clone, PartialEq, ::prost::Message)]
-pub struct RestoreShareGroupRequest {
-    #[prost(string, tag = "1")]
-    pub group: ::prost::alloc::string::String,
-    /// If set, replaces all options.
-    #[prost(message, optional, tag = "2")]
-    pub options: ::core::option::Option<ShareGroupOptions>,
-    #[prost(message, repeated, tag = "3")]
-    pub bindings: ::prost::alloc::vec::Vec<TopicBindings>,
-    #[prost(string, tag = "4")]
-    pub topic: ::prost::alloc::string::String,
-    #[prost(uint32, tag = "5")]
-    pub partition: u32,
-    /// If set, replaces the partition's jobs.
-    #[prost(message, optional, tag = "6")]
-    pub jobs: ::core::option::Option<PartitionJobs>,
-    /// Adds `jobs` to those of the previous request instead.
-    #[prost(bool, tag = "7")]
-    pub append: bool,
-    /// As in `AlterShareGroupRequest`.
-    #[prost(fixed64, optional, tag = "8")]
-    pub fencing_token: ::core::option::Option<u64>,
-}
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct RestoreShareGroupResponse {
-    #[prost(message, optional, tag = "1")]
-    pub header: ::core::option::Option<ResponseHeader>,
-}
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct CancelJobsRequest {
-    #[prost(string, tag = "1")]
-    pub group: ::prost::alloc::string::String,
-    #[prost(string, tag = "2")]
-    pub topic: ::prost::alloc::string::String,
-    /// Set both to cancel one job, or neither to cancel all current jobs of the topic.
-    #[prost(uint32, optional, tag = "3")]
-    pub partition: ::core::option::Option<u32>,
-    #[prost(uint64, optional, tag = "4")]
-    pub offset: ::core::option::Option<u64>,
-    /// As in `AlterShareGroupRequest`.
-    #[prost(fixed64, optional, tag = "5")]
-    pub fencing_token: ::core::option::Option<u64>,
-    /// A random number. A retry with the same one also counts the jobs that earlier attempts cancelled.
-    #[prost(fixed64, tag = "6")]
-    pub request_id: u64,
-}
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct CancelJobsResponse {
-    #[prost(message, optional, tag = "1")]
-    pub header: ::core::option::Option<ResponseHeader>,
-    /// The number of jobs cancelled. Finished and leased jobs are skipped.
-    #[prost(uint64, tag = "2")]
-    pub cancelled: u64,
-}
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct RedriveDeadLettersRequest {
-    #[prost(string, tag = "1")]
-    pub group: ::prost::alloc::string::String,
-    /// The dead-letter topic.
-    #[prost(string, tag = "2")]
-    pub topic: ::prost::alloc::string::String,
-    /// Redrives only letters whose cause contains this single-line text. The others can follow later.
-    #[prost(string, tag = "3")]
-    pub cause: ::prost::alloc::string::String,
-    /// From the previous response. Absent in the first call.
-    #[prost(message, optional, tag = "4")]
-    pub cursor: ::core::option::Option<RedriveCursor>,
-}
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct RedriveDeadLettersResponse {
-    #[prost(message, optional, tag = "1")]
-    pub header: ::core::option::Option<ResponseHeader>,
-    /// Letters that this call sent.
-    #[prost(uint64, tag = "2")]
-    pub sent: u64,
-    /// Absent: the redrive is complete.
-    #[prost(message, optional, tag = "3")]
-    pub cursor: ::core::option::Option<RedriveCursor>,
-    /// An error message for each letter that its topic rejected. The next redrive retries them.
-    #[prost(string, repeated, tag = "4")]
-    pub skipped: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct RedriveCursor {
-    /// The partition of the dead-letter topic to continue with.
-    #[prost(uint32, tag = "1")]
-    pub partition: u32,
-    /// Its end when the redrive reached it. Jobs that fail again land beyond it, so the redrive ends.
-    #[prost(uint64, optional, tag = "2")]
-    pub end_offset: ::core::option::Option<u64>,
+pub struct RestoreClusterRequest {
+    /// Only reports what would be restored.
+    #[prost(bool, tag = "1")]
+    pub validate_only: bool,
+    /// Proceeds even if the bucket's cluster was running a moment ago.
+    #[prost(bool, tag = "2")]
+    pub force: bool,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct DeleteShareGroupRequest {
-    #[prost(string, tag = "1")]
-    pub group: ::prost::alloc::string::String,
-    /// As in `AlterShareGroupRequest`.
-    #[prost(fixed64, optional, tag = "2")]
-    pub fencing_token: ::core::option::Option<u64>,
-}
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct DeleteShareGroupResponse {
+pub struct RestoreClusterResponse {
     #[prost(message, optional, tag = "1")]
     pub header: ::core::option::Option<ResponseHeader>,
-}
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
-#[repr(i32)]
-pub enum Verdict {
-    /// Defaults to `VERDICT_ACCEPT`.
-    Unspecified = 0,
-    /// The job is done.
-    Accept = 1,
-    /// Retries the job after a backoff.
-    Release = 2,
-    /// The job failed permanently, and becomes a dead letter.
-    Reject = 3,
-    /// Renews the lease.
-    Extend = 4,
-    /// Returns an unstarted job, or postpones it by `pause_ms`. The delivery does not count.
-    Return = 5,
-}
-impl Verdict {
-    /// String value of the enum field names used in the ProtoBuf definition.
-    ///
-    /// The values are not transformed in any way and thus are considered stable
-    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
-    pub fn as_str_name(&self) -> &'static str {
-        match self {
-            Self::Unspecified => "VERDICT_UNSPECIFIED",
-            Self::Accept => "VERDICT_ACCEPT",
-            Self::Release => "VERDICT_RELEASE",
-            Self::Reject => "VERDICT_REJECT",
-            Self::Extend => "VERDICT_EXTEND",
-            Self::Return => "VERDICT_RETURN",
-        }
-    }
-    /// Creates an enum from field names used in the ProtoBuf definition.
-    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
-        match value {
-            "VERDICT_UNSPECIFIED" => Some(Self::Unspecified),
-            "VERDICT_ACCEPT" => Some(Self::Accept),
-            "VERDICT_RELEASE" => Some(Self::Release),
-            "VERDICT_REJECT" => Some(Self::Reject),
-            "VERDICT_EXTEND" => Some(Self::Extend),
-            "VERDICT_RETURN" => Some(Self::Return),
-            _ => None,
-        }
-    }
-}
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
-#[repr(i32)]
-pub enum Overflow {
-    /// Defaults to `OVERFLOW_REJECT`.
-    Unspecified = 0,
-    /// All writes to the group's topics fail with `OVERLOADED`. Needs Alter on these topics.
-    Reject = 1,
-    /// The oldest waiting jobs become dead letters.
-    DeadLetter = 2,
-}
-impl Overflow {
-    /// String value of the enum field names used in the ProtoBuf definition.
-    ///
-    /// The values are not transformed in any way and thus are considered stable
-    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
-    pub fn as_str_name(&self) -> &'static str {
-        match self {
-            Self::Unspecified => "OVERFLOW_UNSPECIFIED",
-            Self::Reject => "OVERFLOW_REJECT",
-            Self::DeadLetter => "OVERFLOW_DEAD_LETTER",
-        }
-    }
-    /// Creates an enum from field names used in the ProtoBuf definition.
-    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
-        match value {
-            "OVERFLOW_UNSPECIFIED" => Some(Self::Unspecified),
-            "OVERFLOW_REJECT" => Some(Self::Reject),
-            "OVERFLOW_DEAD_LETTER" => Some(Self::DeadLetter),
-            _ => None,
-        }
-    }
-}
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
-#[repr(i32)]
-pub enum JobState {
-    Unspecified = 0,
-    Waiting = 1,
-    Scheduled = 2,
-    /// Restored as waiting.
-    Leased = 3,
-    /// Its dead letter is not written yet.
-    Dead = 4,
-    /// Cancelled before it was read.
-    Cancelled = 5,
-}
-impl JobState {
-    /// String value of the enum field names used in the ProtoBuf definition.
-    ///
-    /// The values are not transformed in any way and thus are considered stable
-    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
-    pub fn as_str_name(&self) -> &'static str {
-        match self {
-            Self::Unspecified => "JOB_STATE_UNSPECIFIED",
-            Self::Waiting => "JOB_STATE_WAITING",
-            Self::Scheduled => "JOB_STATE_SCHEDULED",
-            Self::Leased => "JOB_STATE_LEASED",
-            Self::Dead => "JOB_STATE_DEAD",
-            Self::Cancelled => "JOB_STATE_CANCELLED",
-        }
-    }
-    /// Creates an enum from field names used in the ProtoBuf definition.
-    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
-        match value {
-            "JOB_STATE_UNSPECIFIED" => Some(Self::Unspecified),
-            "JOB_STATE_WAITING" => Some(Self::Waiting),
-            "JOB_STATE_SCHEDULED" => Some(Self::Scheduled),
-            "JOB_STATE_LEASED" => Some(Self::Leased),
-            "JOB_STATE_DEAD" => Some(Self::Dead),
-            "JOB_STATE_CANCELLED" => Some(Self::Cancelled),
-            _ => None,
-        }
-    }
+    /// The ID of the lost cluster.
+    #[prost(string, tag = "2")]
+    pub source_cluster_id: ::prost::alloc::string::String,
+    /// When it last stored its metadata, in milliseconds since the Unix epoch.
+    #[prost(int64, tag = "3")]
+    pub catalog_time_ms: i64,
+    #[prost(uint32, tag = "4")]
+    pub topics: u32,
+    #[prost(uint64, tag = "5")]
+    pub record_bytes: u64,
+    #[prost(uint32, tag = "6")]
+    pub users: u32,
+    #[prost(uint32, tag = "7")]
+    pub acls: u32,
+    #[prost(uint32, tag = "8")]
+    pub groups: u32,
+    #[prost(uint32, tag = "9")]
+    pub queues: u32,
+    /// What the bucket does not have, or this cluster did not accept.
+    #[prost(string, repeated, tag = "10")]
+    pub not_restored: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// Partitions of compacted topics that are still being downloaded.
+    #[prost(uint32, tag = "11")]
+    pub pending_partitions: u32,
 }
 /// Generated client implementations.
-pub mod share_group_service_client {
+pub mod bucket_service_client {
     #![allow(
         unused_variables,
         dead_code,
@@ -6736,22 +7966,13 @@ pub mod share_group_service_client {
     )]
     use tonic::codegen::*;
     use tonic::codegen::http::Uri;
-    /// Share groups: workers lease individual records as jobs, and settle each one (KIP-932). Any node
-    /// accepts calls and forwards them to the group's coordinator.
-    ///
-    /// Record headers that control a job:
-    ///
-    /// * `ottla-deliver-at`: the earliest delivery time, in milliseconds since the Unix epoch.
-    /// * `ottla-expires-at`: the job becomes a dead letter if it is not leased at this time.
-    /// * `ottla-priority`: 0 to 9. Higher goes first, if the group enables `priorities`.
-    /// * `ottla-job-id`: duplicates within the group's `repeat_window_ms` are skipped.
-    ///
-    /// A job with a malformed time or priority becomes a dead letter.
+    /// The object store behind tiered topics. Any node serves these calls, with its own credentials and
+    /// keys. `LogService.DescribeLogs` reports sizes and upload lag.
     #[derive(Debug, Clone)]
-    pub struct ShareGroupServiceClient<T> {
+    pub struct BucketServiceClient<T> {
         inner: tonic::client::Grpc<T>,
     }
-    impl ShareGroupServiceClient<tonic::transport::Channel> {
+    impl BucketServiceClient<tonic::transport::Channel> {
         /// Attempt to create a new client by connecting to a given endpoint.
         pub async fn connect<D>(dst: D) -> Result<Self, tonic::transport::Error>
         where
@@ -6762,7 +7983,7 @@ pub mod share_group_service_client {
             Ok(Self::new(conn))
         }
     }
-    impl<T> ShareGroupServiceClient<T>
+    impl<T> BucketServiceClient<T>
     where
         T: tonic::client::GrpcService<tonic::body::Body>,
         T::Error: Into<StdError>,
@@ -6780,7 +8001,7 @@ pub mod share_group_service_client {
         pub fn with_interceptor<F>(
             inner: T,
             interceptor: F,
-        ) -> ShareGroupServiceClient<InterceptedService<T, F>>
+        ) -> BucketServiceClient<InterceptedService<T, F>>
         where
             F: tonic::service::Interceptor,
             T::ResponseBody: Default,
@@ -6794,7 +8015,7 @@ pub mod share_group_service_client {
                 http::Request<tonic::body::Body>,
             >>::Error: Into<StdError> + std::marker::Send + std::marker::Sync,
         {
-            ShareGroupServiceClient::new(InterceptedService::new(inner, interceptor))
+            BucketServiceClient::new(InterceptedService::new(inner, interceptor))
         }
         /// Compress requests with the given encoding.
         ///
@@ -6827,13 +8048,12 @@ pub mod share_group_service_client {
             self.inner = self.inner.max_encoding_message_size(limit);
             self
         }
-        /// Streams jobs, limited by the caller's credit, and accepts settlements. When the stream ends,
-        /// unsettled jobs go to other workers, unless the node stopped or the caller's token expired.
-        pub async fn work(
+        /// Checks some of a partition's objects.
+        pub async fn verify_bucket(
             &mut self,
-            request: impl tonic::IntoStreamingRequest<Message = super::WorkRequest>,
+            request: impl tonic::IntoRequest<super::VerifyBucketRequest>,
         ) -> std::result::Result<
-            tonic::Response<tonic::codec::Streaming<super::WorkResponse>>,
+            tonic::Response<super::VerifyBucketResponse>,
             tonic::Status,
         > {
             self.inner
@@ -6846,45 +8066,20 @@ pub mod share_group_service_client {
                 })?;
             let codec = tonic_prost::ProstCodec::default();
             let path = http::uri::PathAndQuery::from_static(
-                "/ottla.v1.ShareGroupService/Work",
-            );
-            let mut req = request.into_streaming_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("ottla.v1.ShareGroupService", "Work"));
-            self.inner.streaming(req, path, codec).await
-        }
-        /// Lists the share groups that this node coordinates. Call every node for a full list.
-        pub async fn list_share_groups(
-            &mut self,
-            request: impl tonic::IntoRequest<super::ListShareGroupsRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::ListShareGroupsResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/ottla.v1.ShareGroupService/ListShareGroups",
+                "/ottla.v1.BucketService/VerifyBucket",
             );
             let mut req = request.into_request();
             req.extensions_mut()
-                .insert(
-                    GrpcMethod::new("ottla.v1.ShareGroupService", "ListShareGroups"),
-                );
+                .insert(GrpcMethod::new("ottla.v1.BucketService", "VerifyBucket"));
             self.inner.unary(req, path, codec).await
         }
-        pub async fn describe_share_group(
+        /// Restores a lost cluster from its bucket into this one, which must have no other topics. Repeat
+        /// the call until `pending_partitions` is 0.
+        pub async fn restore_cluster(
             &mut self,
-            request: impl tonic::IntoRequest<super::DescribeShareGroupRequest>,
+            request: impl tonic::IntoRequest<super::RestoreClusterRequest>,
         ) -> std::result::Result<
-            tonic::Response<super::DescribeShareGroupResponse>,
+            tonic::Response<super::RestoreClusterResponse>,
             tonic::Status,
         > {
             self.inner
@@ -6897,234 +8092,17 @@ pub mod share_group_service_client {
                 })?;
             let codec = tonic_prost::ProstCodec::default();
             let path = http::uri::PathAndQuery::from_static(
-                "/ottla.v1.ShareGroupService/DescribeShareGroup",
+                "/ottla.v1.BucketService/RestoreCluster",
             );
             let mut req = request.into_request();
             req.extensions_mut()
-                .insert(
-                    GrpcMethod::new("ottla.v1.ShareGroupService", "DescribeShareGroup"),
-                );
-            self.inner.unary(req, path, codec).await
-        }
-        /// Sets a group's options, creating the group if necessary.
-        pub async fn alter_share_group(
-            &mut self,
-            request: impl tonic::IntoRequest<super::AlterShareGroupRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::AlterShareGroupResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/ottla.v1.ShareGroupService/AlterShareGroup",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(
-                    GrpcMethod::new("ottla.v1.ShareGroupService", "AlterShareGroup"),
-                );
-            self.inner.unary(req, path, codec).await
-        }
-        /// Changes which records of a topic are a group's jobs, creating the group if necessary. The change
-        /// applies to records that are written afterwards or, if the topic is new to the group, to all.
-        pub async fn bind_share_group(
-            &mut self,
-            request: impl tonic::IntoRequest<super::BindShareGroupRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::BindShareGroupResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/ottla.v1.ShareGroupService/BindShareGroup",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("ottla.v1.ShareGroupService", "BindShareGroup"));
-            self.inner.unary(req, path, codec).await
-        }
-        /// Makes the group's coordinator send its jobs to a URL, with the caller's permissions.
-        pub async fn alter_push(
-            &mut self,
-            request: impl tonic::IntoRequest<super::AlterPushRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::AlterPushResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/ottla.v1.ShareGroupService/AlterPush",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("ottla.v1.ShareGroupService", "AlterPush"));
-            self.inner.unary(req, path, codec).await
-        }
-        /// Lists the unfinished jobs that the group has read in one partition, without their records.
-        pub async fn list_jobs(
-            &mut self,
-            request: impl tonic::IntoRequest<super::ListJobsRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::ListJobsResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/ottla.v1.ShareGroupService/ListJobs",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("ottla.v1.ShareGroupService", "ListJobs"));
-            self.inner.unary(req, path, codec).await
-        }
-        /// Restores a group that has no workers from the results of `DescribeShareGroup` and `ListJobs`.
-        pub async fn restore_share_group(
-            &mut self,
-            request: impl tonic::IntoRequest<super::RestoreShareGroupRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::RestoreShareGroupResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/ottla.v1.ShareGroupService/RestoreShareGroup",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(
-                    GrpcMethod::new("ottla.v1.ShareGroupService", "RestoreShareGroup"),
-                );
-            self.inner.unary(req, path, codec).await
-        }
-        /// Cancels one job, or all jobs of a topic. Leased jobs are not cancelled.
-        pub async fn cancel_jobs(
-            &mut self,
-            request: impl tonic::IntoRequest<super::CancelJobsRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::CancelJobsResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/ottla.v1.ShareGroupService/CancelJobs",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("ottla.v1.ShareGroupService", "CancelJobs"));
-            self.inner.unary(req, path, codec).await
-        }
-        /// Sends a group's dead letters back to the group's own topics. A call works for about a second:
-        /// repeat it with the returned cursor until there is none. Progress is committed with each letter
-        /// in the consumer group `<group>-redrive`, and only that group's coordinator accepts the call;
-        /// other nodes return `NOT_COORDINATOR`. A failed call can be repeated without duplicates.
-        ///
-        /// Needs Describe on the group, Read on `<group>-redrive` and on the dead-letter topic, and Write
-        /// on the topics that letters return to.
-        pub async fn redrive_dead_letters(
-            &mut self,
-            request: impl tonic::IntoRequest<super::RedriveDeadLettersRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::RedriveDeadLettersResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/ottla.v1.ShareGroupService/RedriveDeadLetters",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(
-                    GrpcMethod::new("ottla.v1.ShareGroupService", "RedriveDeadLetters"),
-                );
-            self.inner.unary(req, path, codec).await
-        }
-        /// Deletes a group that has no workers, and its progress.
-        pub async fn delete_share_group(
-            &mut self,
-            request: impl tonic::IntoRequest<super::DeleteShareGroupRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::DeleteShareGroupResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/ottla.v1.ShareGroupService/DeleteShareGroup",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(
-                    GrpcMethod::new("ottla.v1.ShareGroupService", "DeleteShareGroup"),
-                );
+                .insert(GrpcMethod::new("ottla.v1.BucketService", "RestoreCluster"));
             self.inner.unary(req, path, codec).await
         }
     }
 }
 /// Generated server implementations.
-pub mod share_group_service_server {
+pub mod bucket_service_server {
     #![allow(
         unused_variables,
         dead_code,
@@ -7133,128 +8111,38 @@ pub mod share_group_service_server {
         clippy::let_unit_value,
     )]
     use tonic::codegen::*;
-    /// Generated trait containing gRPC methods that should be implemented for use with ShareGroupServiceServer.
+    /// Generated trait containing gRPC methods that should be implemented for use with BucketServiceServer.
     #[async_trait]
-    pub trait ShareGroupService: std::marker::Send + std::marker::Sync + 'static {
-        /// Server streaming response type for the Work method.
-        type WorkStream: tonic::codegen::tokio_stream::Stream<
-                Item = std::result::Result<super::WorkResponse, tonic::Status>,
-            >
-            + std::marker::Send
-            + 'static;
-        /// Streams jobs, limited by the caller's credit, and accepts settlements. When the stream ends,
-        /// unsettled jobs go to other workers, unless the node stopped or the caller's token expired.
-        async fn work(
+    pub trait BucketService: std::marker::Send + std::marker::Sync + 'static {
+        /// Checks some of a partition's objects.
+        async fn verify_bucket(
             &self,
-            request: tonic::Request<tonic::Streaming<super::WorkRequest>>,
-        ) -> std::result::Result<tonic::Response<Self::WorkStream>, tonic::Status>;
-        /// Lists the share groups that this node coordinates. Call every node for a full list.
-        async fn list_share_groups(
-            &self,
-            request: tonic::Request<super::ListShareGroupsRequest>,
+            request: tonic::Request<super::VerifyBucketRequest>,
         ) -> std::result::Result<
-            tonic::Response<super::ListShareGroupsResponse>,
+            tonic::Response<super::VerifyBucketResponse>,
             tonic::Status,
         >;
-        async fn describe_share_group(
+        /// Restores a lost cluster from its bucket into this one, which must have no other topics. Repeat
+        /// the call until `pending_partitions` is 0.
+        async fn restore_cluster(
             &self,
-            request: tonic::Request<super::DescribeShareGroupRequest>,
+            request: tonic::Request<super::RestoreClusterRequest>,
         ) -> std::result::Result<
-            tonic::Response<super::DescribeShareGroupResponse>,
-            tonic::Status,
-        >;
-        /// Sets a group's options, creating the group if necessary.
-        async fn alter_share_group(
-            &self,
-            request: tonic::Request<super::AlterShareGroupRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::AlterShareGroupResponse>,
-            tonic::Status,
-        >;
-        /// Changes which records of a topic are a group's jobs, creating the group if necessary. The change
-        /// applies to records that are written afterwards or, if the topic is new to the group, to all.
-        async fn bind_share_group(
-            &self,
-            request: tonic::Request<super::BindShareGroupRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::BindShareGroupResponse>,
-            tonic::Status,
-        >;
-        /// Makes the group's coordinator send its jobs to a URL, with the caller's permissions.
-        async fn alter_push(
-            &self,
-            request: tonic::Request<super::AlterPushRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::AlterPushResponse>,
-            tonic::Status,
-        >;
-        /// Lists the unfinished jobs that the group has read in one partition, without their records.
-        async fn list_jobs(
-            &self,
-            request: tonic::Request<super::ListJobsRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::ListJobsResponse>,
-            tonic::Status,
-        >;
-        /// Restores a group that has no workers from the results of `DescribeShareGroup` and `ListJobs`.
-        async fn restore_share_group(
-            &self,
-            request: tonic::Request<super::RestoreShareGroupRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::RestoreShareGroupResponse>,
-            tonic::Status,
-        >;
-        /// Cancels one job, or all jobs of a topic. Leased jobs are not cancelled.
-        async fn cancel_jobs(
-            &self,
-            request: tonic::Request<super::CancelJobsRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::CancelJobsResponse>,
-            tonic::Status,
-        >;
-        /// Sends a group's dead letters back to the group's own topics. A call works for about a second:
-        /// repeat it with the returned cursor until there is none. Progress is committed with each letter
-        /// in the consumer group `<group>-redrive`, and only that group's coordinator accepts the call;
-        /// other nodes return `NOT_COORDINATOR`. A failed call can be repeated without duplicates.
-        ///
-        /// Needs Describe on the group, Read on `<group>-redrive` and on the dead-letter topic, and Write
-        /// on the topics that letters return to.
-        async fn redrive_dead_letters(
-            &self,
-            request: tonic::Request<super::RedriveDeadLettersRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::RedriveDeadLettersResponse>,
-            tonic::Status,
-        >;
-        /// Deletes a group that has no workers, and its progress.
-        async fn delete_share_group(
-            &self,
-            request: tonic::Request<super::DeleteShareGroupRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::DeleteShareGroupResponse>,
+            tonic::Response<super::RestoreClusterResponse>,
             tonic::Status,
         >;
     }
-    /// Share groups: workers lease individual records as jobs, and settle each one (KIP-932). Any node
-    /// accepts calls and forwards them to the group's coordinator.
-    ///
-    /// Record headers that control a job:
-    ///
-    /// * `ottla-deliver-at`: the earliest delivery time, in milliseconds since the Unix epoch.
-    /// * `ottla-expires-at`: the job becomes a dead letter if it is not leased at this time.
-    /// * `ottla-priority`: 0 to 9. Higher goes first, if the group enables `priorities`.
-    /// * `ottla-job-id`: duplicates within the group's `repeat_window_ms` are skipped.
-    ///
-    /// A job with a malformed time or priority becomes a dead letter.
+    /// The object store behind tiered topics. Any node serves these calls, with its own credentials and
+    /// keys. `LogService.DescribeLogs` reports sizes and upload lag.
     #[derive(Debug)]
-    pub struct ShareGroupServiceServer<T> {
+    pub struct BucketServiceServer<T> {
         inner: Arc<T>,
         accept_compression_encodings: EnabledCompressionEncodings,
         send_compression_encodings: EnabledCompressionEncodings,
         max_decoding_message_size: Option<usize>,
         max_encoding_message_size: Option<usize>,
     }
-    impl<T> ShareGroupServiceServer<T> {
+    impl<T> BucketServiceServer<T> {
         pub fn new(inner: T) -> Self {
             Self::from_arc(Arc::new(inner))
         }
@@ -7305,9 +8193,9 @@ pub mod share_group_service_server {
             self
         }
     }
-    impl<T, B> tonic::codegen::Service<http::Request<B>> for ShareGroupServiceServer<T>
+    impl<T, B> tonic::codegen::Service<http::Request<B>> for BucketServiceServer<T>
     where
-        T: ShareGroupService,
+        T: BucketService,
         B: Body + std::marker::Send + 'static,
         B::Error: Into<StdError> + std::marker::Send + 'static,
     {
@@ -7322,72 +8210,25 @@ pub mod share_group_service_server {
         }
         fn call(&mut self, req: http::Request<B>) -> Self::Future {
             match req.uri().path() {
-                "/ottla.v1.ShareGroupService/Work" => {
+                "/ottla.v1.BucketService/VerifyBucket" => {
                     #[allow(non_camel_case_types)]
-                    struct WorkSvc<T: ShareGroupService>(pub Arc<T>);
+                    struct VerifyBucketSvc<T: BucketService>(pub Arc<T>);
                     impl<
-                        T: ShareGroupService,
-                    > tonic::server::StreamingService<super::WorkRequest>
-                    for WorkSvc<T> {
-                        type Response = super::WorkResponse;
-                        type ResponseStream = T::WorkStream;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::ResponseStream>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<tonic::Streaming<super::WorkRequest>>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as ShareGroupService>::work(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = WorkSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.streaming(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
-                }
-                "/ottla.v1.ShareGroupService/ListShareGroups" => {
-                    #[allow(non_camel_case_types)]
-                    struct ListShareGroupsSvc<T: ShareGroupService>(pub Arc<T>);
-                    impl<
-                        T: ShareGroupService,
-                    > tonic::server::UnaryService<super::ListShareGroupsRequest>
-                    for ListShareGroupsSvc<T> {
-                        type Response = super::ListShareGroupsResponse;
+                        T: BucketService,
+                    > tonic::server::UnaryService<super::VerifyBucketRequest>
+                    for VerifyBucketSvc<T> {
+                        type Response = super::VerifyBucketResponse;
                         type Future = BoxFuture<
                             tonic::Response<Self::Response>,
                             tonic::Status,
                         >;
                         fn call(
                             &mut self,
-                            request: tonic::Request<super::ListShareGroupsRequest>,
+                            request: tonic::Request<super::VerifyBucketRequest>,
                         ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
                             let fut = async move {
-                                <T as ShareGroupService>::list_share_groups(&inner, request)
-                                    .await
+                                <T as BucketService>::verify_bucket(&inner, request).await
                             };
                             Box::pin(fut)
                         }
@@ -7398,7 +8239,7 @@ pub mod share_group_service_server {
                     let max_encoding_message_size = self.max_encoding_message_size;
                     let inner = self.inner.clone();
                     let fut = async move {
-                        let method = ListShareGroupsSvc(inner);
+                        let method = VerifyBucketSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
@@ -7414,29 +8255,25 @@ pub mod share_group_service_server {
                     };
                     Box::pin(fut)
                 }
-                "/ottla.v1.ShareGroupService/DescribeShareGroup" => {
+                "/ottla.v1.BucketService/RestoreCluster" => {
                     #[allow(non_camel_case_types)]
-                    struct DescribeShareGroupSvc<T: ShareGroupService>(pub Arc<T>);
+                    struct RestoreClusterSvc<T: BucketService>(pub Arc<T>);
                     impl<
-                        T: ShareGroupService,
-                    > tonic::server::UnaryService<super::DescribeShareGroupRequest>
-                    for DescribeShareGroupSvc<T> {
-                        type Response = super::DescribeShareGroupResponse;
+                        T: BucketService,
+                    > tonic::server::UnaryService<super::RestoreClusterRequest>
+                    for RestoreClusterSvc<T> {
+                        type Response = super::RestoreClusterResponse;
                         type Future = BoxFuture<
                             tonic::Response<Self::Response>,
                             tonic::Status,
                         >;
                         fn call(
                             &mut self,
-                            request: tonic::Request<super::DescribeShareGroupRequest>,
+                            request: tonic::Request<super::RestoreClusterRequest>,
                         ) -> Self::Future {
                             let inner = Arc::clone(&self.0);
                             let fut = async move {
-                                <T as ShareGroupService>::describe_share_group(
-                                        &inner,
-                                        request,
-                                    )
-                                    .await
+                                <T as BucketService>::restore_cluster(&inner, request).await
                             };
                             Box::pin(fut)
                         }
@@ -7447,381 +8284,7 @@ pub mod share_group_service_server {
                     let max_encoding_message_size = self.max_encoding_message_size;
                     let inner = self.inner.clone();
                     let fut = async move {
-                        let method = DescribeShareGroupSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
-                }
-                "/ottla.v1.ShareGroupService/AlterShareGroup" => {
-                    #[allow(non_camel_case_types)]
-                    struct AlterShareGroupSvc<T: ShareGroupService>(pub Arc<T>);
-                    impl<
-                        T: ShareGroupService,
-                    > tonic::server::UnaryService<super::AlterShareGroupRequest>
-                    for AlterShareGroupSvc<T> {
-                        type Response = super::AlterShareGroupResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::AlterShareGroupRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as ShareGroupService>::alter_share_group(&inner, request)
-                                    .await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = AlterShareGroupSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
-                }
-                "/ottla.v1.ShareGroupService/BindShareGroup" => {
-                    #[allow(non_camel_case_types)]
-                    struct BindShareGroupSvc<T: ShareGroupService>(pub Arc<T>);
-                    impl<
-                        T: ShareGroupService,
-                    > tonic::server::UnaryService<super::BindShareGroupRequest>
-                    for BindShareGroupSvc<T> {
-                        type Response = super::BindShareGroupResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::BindShareGroupRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as ShareGroupService>::bind_share_group(&inner, request)
-                                    .await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = BindShareGroupSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
-                }
-                "/ottla.v1.ShareGroupService/AlterPush" => {
-                    #[allow(non_camel_case_types)]
-                    struct AlterPushSvc<T: ShareGroupService>(pub Arc<T>);
-                    impl<
-                        T: ShareGroupService,
-                    > tonic::server::UnaryService<super::AlterPushRequest>
-                    for AlterPushSvc<T> {
-                        type Response = super::AlterPushResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::AlterPushRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as ShareGroupService>::alter_push(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = AlterPushSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
-                }
-                "/ottla.v1.ShareGroupService/ListJobs" => {
-                    #[allow(non_camel_case_types)]
-                    struct ListJobsSvc<T: ShareGroupService>(pub Arc<T>);
-                    impl<
-                        T: ShareGroupService,
-                    > tonic::server::UnaryService<super::ListJobsRequest>
-                    for ListJobsSvc<T> {
-                        type Response = super::ListJobsResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::ListJobsRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as ShareGroupService>::list_jobs(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = ListJobsSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
-                }
-                "/ottla.v1.ShareGroupService/RestoreShareGroup" => {
-                    #[allow(non_camel_case_types)]
-                    struct RestoreShareGroupSvc<T: ShareGroupService>(pub Arc<T>);
-                    impl<
-                        T: ShareGroupService,
-                    > tonic::server::UnaryService<super::RestoreShareGroupRequest>
-                    for RestoreShareGroupSvc<T> {
-                        type Response = super::RestoreShareGroupResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::RestoreShareGroupRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as ShareGroupService>::restore_share_group(
-                                        &inner,
-                                        request,
-                                    )
-                                    .await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = RestoreShareGroupSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
-                }
-                "/ottla.v1.ShareGroupService/CancelJobs" => {
-                    #[allow(non_camel_case_types)]
-                    struct CancelJobsSvc<T: ShareGroupService>(pub Arc<T>);
-                    impl<
-                        T: ShareGroupService,
-                    > tonic::server::UnaryService<super::CancelJobsRequest>
-                    for CancelJobsSvc<T> {
-                        type Response = super::CancelJobsResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::CancelJobsRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as ShareGroupService>::cancel_jobs(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = CancelJobsSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
-                }
-                "/ottla.v1.ShareGroupService/RedriveDeadLetters" => {
-                    #[allow(non_camel_case_types)]
-                    struct RedriveDeadLettersSvc<T: ShareGroupService>(pub Arc<T>);
-                    impl<
-                        T: ShareGroupService,
-                    > tonic::server::UnaryService<super::RedriveDeadLettersRequest>
-                    for RedriveDeadLettersSvc<T> {
-                        type Response = super::RedriveDeadLettersResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::RedriveDeadLettersRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as ShareGroupService>::redrive_dead_letters(
-                                        &inner,
-                                        request,
-                                    )
-                                    .await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = RedriveDeadLettersSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
-                }
-                "/ottla.v1.ShareGroupService/DeleteShareGroup" => {
-                    #[allow(non_camel_case_types)]
-                    struct DeleteShareGroupSvc<T: ShareGroupService>(pub Arc<T>);
-                    impl<
-                        T: ShareGroupService,
-                    > tonic::server::UnaryService<super::DeleteShareGroupRequest>
-                    for DeleteShareGroupSvc<T> {
-                        type Response = super::DeleteShareGroupResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::DeleteShareGroupRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as ShareGroupService>::delete_share_group(
-                                        &inner,
-                                        request,
-                                    )
-                                    .await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = DeleteShareGroupSvc(inner);
+                        let method = RestoreClusterSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
@@ -7859,7 +8322,7 @@ pub mod share_group_service_server {
             }
         }
     }
-    impl<T> Clone for ShareGroupServiceServer<T> {
+    impl<T> Clone for BucketServiceServer<T> {
         fn clone(&self) -> Self {
             let inner = self.inner.clone();
             Self {
@@ -7872,8 +8335,8 @@ pub mod share_group_service_server {
         }
     }
     /// Generated gRPC service name
-    pub const SERVICE_NAME: &str = "ottla.v1.ShareGroupService";
-    impl<T> tonic::server::NamedService for ShareGroupServiceServer<T> {
+    pub const SERVICE_NAME: &str = "ottla.v1.BucketService";
+    impl<T> tonic::server::NamedService for BucketServiceServer<T> {
         const NAME: &'static str = SERVICE_NAME;
     }
 }
@@ -9395,6 +9858,9 @@ pub struct ListOffsetsRequest {
     /// With `READ_COMMITTED`, the lookup ends at the last stable offset.
     #[prost(enumeration = "IsolationLevel", tag = "6")]
     pub isolation: i32,
+    /// As in `FetchRequest`.
+    #[prost(bytes = "bytes", tag = "7")]
+    pub topic_id: ::prost::bytes::Bytes,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ListOffsetsResponse {
@@ -9448,6 +9914,33 @@ pub struct PartitionLog {
     /// The number of offsets from `since_ms` to the high watermark. Absent if the lookup failed.
     #[prost(uint64, optional, tag = "6")]
     pub records_since: ::core::option::Option<u64>,
+    /// Set for topics with `remote.storage.enable`.
+    #[prost(message, optional, tag = "7")]
+    pub tiering: ::core::option::Option<PartitionTiering>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct PartitionTiering {
+    /// Earlier records are read from the bucket.
+    #[prost(uint64, tag = "1")]
+    pub local_start_offset: u64,
+    /// The offset after the last uploaded record.
+    #[prost(uint64, tag = "2")]
+    pub remote_end_offset: u64,
+    #[prost(uint64, tag = "3")]
+    pub remote_bytes: u64,
+    #[prost(uint64, tag = "4")]
+    pub remote_objects: u64,
+    /// The size of the records that are not uploaded yet, and how long the oldest has waited.
+    #[prost(uint64, tag = "5")]
+    pub upload_lag_bytes: u64,
+    #[prost(uint64, tag = "6")]
+    pub upload_lag_ms: u64,
+    /// Why the last attempt failed. Empty if it succeeded.
+    #[prost(string, tag = "7")]
+    pub error: ::prost::alloc::string::String,
+    /// The master key that protects the records. Empty without encryption.
+    #[prost(string, tag = "8")]
+    pub key_id: ::prost::alloc::string::String,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct DeleteRecordsRequest {

@@ -135,6 +135,7 @@ impl Replica {
             partition_epoch: leader.map_or(local.view.partition_epoch, Leader::partition_epoch),
             leader: local.view.leader,
             log_start: local.log.start,
+            local_start: local.log.start,
             log_end: local.log.end,
             synced: local.log.synced.min(local.log.end),
             high_watermark: local.watermark,

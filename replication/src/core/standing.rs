@@ -30,7 +30,8 @@ pub(super) fn judge(
         (Some(last), Some(known)) if known.epoch < last || known.end < log.end => {
             Standing::Diverging { epoch: Some(known.epoch), end: known.end }
         }
-        // The leader has no epoch that old, so the logs share nothing above its start.
+        // The leader has no epoch that old, so nothing confirms any of the follower's records.
+        (Some(_), None) if log.end > log.start => Standing::OutOfRange,
         (Some(_), None) if log.end > start => Standing::Diverging { epoch: None, end: start },
         _ if log.end > end => Standing::OutOfRange,
         _ => Standing::Prefix,

@@ -258,8 +258,10 @@ pub struct ReplicaStatus {
     pub partition_epoch: PartitionEpoch,
     /// The leader, if there is one.
     pub leader: Option<NodeId>,
-    /// The first offset.
+    /// The first offset that clients can read.
     pub log_start: Offset,
+    /// The first offset on this replica's disk. Earlier records may be in the bucket.
+    pub local_start: Offset,
     /// One past the last offset.
     pub log_end: Offset,
     /// Everything below is on stable storage.
@@ -272,4 +274,12 @@ pub struct ReplicaStatus {
     /// Leader only: new records will be committed. The ISR has its minimum size, and every
     /// member follows in this epoch.
     pub can_commit: bool,
+}
+
+impl ReplicaStatus {
+    /// Whether the record at this offset is only in the bucket.
+    #[must_use]
+    pub fn is_remote(&self, offset: Offset) -> bool {
+        (self.log_start..self.local_start).contains(&offset)
+    }
 }

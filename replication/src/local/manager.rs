@@ -85,6 +85,7 @@ async fn apply(
     let delta = Delta::between(before, after);
     let mut touched = waiting;
     touched.extend(delta.partitions.iter().map(|change| change.key));
+    touched.extend(delta.remote_logs.iter().map(|change| change.key));
     for change in &delta.offline_replicas {
         let lists = [&change.before, &change.after];
         touched.extend(lists.into_iter().flatten().flat_map(|list| list.iter().copied()));
@@ -169,16 +170,18 @@ fn settle(context: &Arc<Context>, image: &Image, id: PartitionId, start: Option<
     let journaled = view.durability == Durability::Disk
         && image.feature_level >= FeatureLevel::JOURNAL
         && context.limits().journal_bytes > 0;
-    let mirrored = image.mirrors.following(id.topic).is_some();
+    let mirrored =
+        image.mirrors.following(id.topic).is_some() || image.remote.restoring.contains(&id);
+    let remote = image.offloaded(id).cloned();
     let config = LogConfig { journaled, mirrored, ..log_config(&topic.config) };
     if let Some(known) = context.partition(id) {
         known.configure(config);
         known.set_adding(partition.adding());
-        known.set_view(view);
+        known.set_view(view, remote);
         return;
     }
     let start = start.expect("a place was asked for each that was not here");
-    let started = Partition::start(context, id, view, config, start);
+    let started = Partition::start(context, id, (view, remote), config, start);
     started.set_adding(partition.adding());
     context.partitions.write().insert(id, started);
 }

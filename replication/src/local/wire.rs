@@ -100,6 +100,7 @@ pub(crate) fn refused(id: PartitionId, of: SessionRef, refusal: FollowRefusal) -
         leader_epoch: of.leader_epoch.0,
         reason: reason.into(),
         log_start_offset: log_start,
+        ..Default::default()
     }
 }
 

@@ -25,14 +25,17 @@ impl Replicas {
     ) -> Result<ListedOffset, ApiError> {
         let (target, mut status) = self.leading(topic, partition, deadline).await?;
         let log = target.log().ok_or_else(|| self.context.not_leader(target.id))?;
+        let listed = |offset, timestamp_ms, high_watermark, status: &ReplicaStatus| ListedOffset {
+            offset,
+            timestamp_ms,
+            high_watermark,
+            leader_epoch: status.leader_epoch,
+            log_bytes: log.size_bytes(),
+            local_start: status.local_start.max(status.log_start),
+            remote_end: target.remote().and_then(|remote| remote.manifest.map(|_| remote.end)),
+        };
         if position == OffsetPosition::Earliest {
-            return Ok(ListedOffset {
-                offset: status.log_start,
-                timestamp_ms: None,
-                high_watermark: None,
-                leader_epoch: status.leader_epoch,
-                log_bytes: log.size_bytes(),
-            });
+            return Ok(listed(status.log_start, None, None, &status));
         }
         if !status.watermark_is_current {
             status = self.current_watermark(&target, &status, deadline).await?;
@@ -47,13 +50,16 @@ impl Replicas {
         let found = match position {
             OffsetPosition::Latest => None,
             _ => {
-                self.read(&target, look).await?.ok_or_else(|| self.context.not_leader(target.id))?
+                let local = self.read(&target, look).await?;
+                let local = local.ok_or_else(|| self.context.not_leader(target.id))?;
+                Box::pin(self.find_remote(&target, position, local)).await?
             }
         };
         // The result is only valid if this node still led at that time. A newer leader may
         // have more records.
         self.still_leads(target.id, status.leader_epoch).await?;
-        Ok(listed(found, up_to, &status, log.size_bytes()))
+        let (offset, timestamp_ms) = found.unzip();
+        Ok(listed(offset.unwrap_or(up_to), timestamp_ms, Some(status.high_watermark), &status))
     }
 
     /// Where the records of a leader epoch end, or of the last one below it that has any
@@ -115,20 +121,5 @@ fn timestamp_from(
             Err(LogError::OutOfRange { start, .. }) if start > from => {}
             found => return found,
         }
-    }
-}
-
-fn listed(
-    found: Option<(Offset, i64)>,
-    end: Offset,
-    status: &ReplicaStatus,
-    log_bytes: u64,
-) -> ListedOffset {
-    ListedOffset {
-        offset: found.map_or(end, |(offset, _)| offset),
-        timestamp_ms: found.map(|(_, timestamp)| timestamp),
-        high_watermark: Some(status.high_watermark),
-        leader_epoch: status.leader_epoch,
-        log_bytes,
     }
 }

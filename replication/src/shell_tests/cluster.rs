@@ -303,6 +303,7 @@ impl Node {
         let vfs: Arc<dyn Vfs> =
             if machine.real_logs { Arc::new(RealVfs) } else { Arc::new(machine.vfs.clone()) };
         let replicas = Replicas::start(ReplicasOptions {
+            remote: None,
             tracer: ottla_trace::Tracer::default(),
             node_id,
             cluster_id: CLUSTER.to_owned(),

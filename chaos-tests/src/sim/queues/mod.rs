@@ -42,7 +42,8 @@ pub(super) fn simulate(seed: u64, options: Options, dir: TempDir) -> anyhow::Res
     };
     let windows =
         (0..options.windows).map(|_| application::window(&mut rng, plan.nodes, 1)).collect();
-    let cluster = Cluster::new(seed, plan.nodes, super::plan::lag_ms(seed), Links::PLAIN, dir)?;
+    let cluster =
+        Cluster::new(seed, plan.nodes, super::plan::lag_ms(seed), Links::PLAIN, None, dir)?;
     application::simulate(seed, cluster, windows, async move |shared| {
         Ok(format!("{plan:?}, {}", workload::run(shared, plan, rng).await?))
     })

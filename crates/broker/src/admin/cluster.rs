@@ -40,7 +40,10 @@ impl Operation for v1::GetClusterInfoRequest {
             data_directories: broker.replicas.disks().iter().map(directory).collect(),
             feature_level: image.feature_level.0.into(),
             open_ports: broker.settings.open_ports.clone(),
-            warnings: (broker.settings.warnings)(&image),
+            warnings: (broker.settings.warnings)(&image)
+                .into_iter()
+                .chain(broker.tier.iter().flat_map(|tier| tier.problems()))
+                .collect(),
             produced_bytes: broker.metrics.produced_bytes.load(Relaxed),
             fetched_bytes: broker.metrics.fetched_bytes.load(Relaxed),
             stuck_coordinators: broker.stuck_coordinators(),

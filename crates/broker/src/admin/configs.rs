@@ -8,7 +8,7 @@ use crate::{Broker, Topic};
 use ottla_metadata::controller::Precondition;
 use ottla_metadata::image::Image;
 use ottla_metadata::records::{
-    ConfigResource, FeatureLevel, OptionEntry, TopicSource, ignored_option,
+    ConfigResource, FeatureLevel, OptionEntry, TopicSource, is_discardable, is_kafka_option,
 };
 use ottla_proto::v1::{self, ConfigSource, ErrorReason};
 use ottla_proto::{ApiError, NodeId};
@@ -64,6 +64,7 @@ impl Operation for v1::AlterTopicConfigRequest {
     type Response = v1::AlterTopicConfigResponse;
 
     async fn execute(mut self, call: Call<'_>) -> Result<Self::Response, ApiError> {
+        call.broker.check_tiering(&self.set)?;
         discard_unstorable(call, &mut self.set, &mut self.unset).await?;
         call.broker.metadata.administer(self, call.deadline).await
     }
@@ -73,6 +74,7 @@ impl Operation for v1::AlterConfigRequest {
     type Response = v1::AlterConfigResponse;
 
     async fn execute(mut self, call: Call<'_>) -> Result<Self::Response, ApiError> {
+        call.broker.check_tiering(&self.set)?;
         discard_unstorable(call, &mut self.set, &mut self.unset).await?;
         call.broker.metadata.administer(self, call.deadline).await
     }
@@ -87,14 +89,14 @@ pub(super) async fn discard_unstorable(
 ) -> Result<(), ApiError> {
     let metadata = &call.broker.metadata;
     if metadata.image().feature_level >= FeatureLevel::KAFKA_OPTIONS
-        || set.keys().chain(unset.iter()).all(|name| ignored_option(name).is_none())
+        || set.keys().chain(unset.iter()).all(|name| !is_kafka_option(name))
     {
         return Ok(());
     }
     // This node may not have seen the upgrade yet.
     if metadata.current_image(call.deadline).await?.feature_level < FeatureLevel::KAFKA_OPTIONS {
-        set.retain(|name, value| !ignored_option(name).is_some_and(|it| it.is_discardable(value)));
-        unset.retain(|name| ignored_option(name).is_none());
+        set.retain(|name, value| !is_discardable(name, value));
+        unset.retain(|name| !is_kafka_option(name));
     }
     Ok(())
 }

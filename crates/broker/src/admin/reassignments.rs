@@ -96,7 +96,7 @@ async fn progress(broker: &Broker, id: PartitionId, adding: &[NodeId]) -> Vec<v1
             .iter()
             .find(|(follower, _)| follower == node)
             .and_then(|(_, end)| *end),
-        leader_start_offset: leader.log_start,
+        leader_start_offset: leader.local_start,
         leader_end_offset: leader.log_end,
     };
     adding.iter().filter(|node| **node != broker.node_id).map(progress).collect()

@@ -24,6 +24,7 @@ impl Operation for v1::CreateTopicRequest {
 
     async fn execute(mut self, call: Call<'_>) -> Result<Self::Response, ApiError> {
         let Call { broker, deadline, .. } = call;
+        broker.check_tiering(&self.configs)?;
         discard_unstorable(call, &mut self.configs, &mut Vec::new()).await?;
         if self.partitions == 0 && self.assignments.is_empty() {
             self.partitions = (broker.settings.num_partitions)(&broker.metadata.image());

@@ -31,6 +31,7 @@ impl Operation for v1::DescribeLogsRequest {
                 high_watermark: led.end,
                 log_bytes: led.log_bytes,
                 records_since: None,
+                tiering: broker.tier.as_ref().and_then(|tier| tier.describe(&image, led.id)),
             })
         });
         let deadline = deadline.min(Instant::now() + LOOKUPS_TIMEOUT);

@@ -16,13 +16,15 @@ use crate::metrics::RequestKind;
 use crate::operation::{Call, Operation};
 use crate::quotas::Quota;
 use bytes::Bytes;
+use futures::future::OptionFuture;
 use ottla_access::Operation::Read;
 use ottla_proto::v1::{self, ErrorReason};
 use ottla_proto::{ApiError, LeaderEpoch, MAX_FETCH_BYTES, NodeId, Offset};
 use ottla_replication::{Isolation, ReplicaStatus};
 use std::collections::BTreeMap;
 use std::time::Duration;
-use tokio::time::{Instant, timeout_at};
+use tokio::sync::watch;
+use tokio::time::{Instant, sleep_until, timeout_at};
 
 /// Shortest delay of an empty response to a client over its quota, so that it cannot spin.
 const MIN_THROTTLE: Duration = Duration::from_millis(100);
@@ -66,8 +68,10 @@ pub struct FetchedPartition {
     /// Where the client will continue.
     next: Offset,
     leader_epoch: LeaderEpoch,
-    /// Whether it was not read, because of a redirect or the byte limit.
+    /// Whether it was not read, because of a redirect, a download or the byte limit.
     is_skipped: bool,
+    /// Whether its records are still on their way from the bucket.
+    is_downloading: bool,
     _reservation: Option<Reservation>,
 }
 
@@ -112,6 +116,7 @@ impl Operation for FetchMany<'_> {
         // One batch is always returned, whatever its size.
         let limit = quota.limit_read(max_bytes.min(MAX_FETCH_BYTES)).max(1);
         let (mut results, mut bytes) = (Results::new(), 0);
+        let mut downloads = call.broker.replicas.downloads();
         loop {
             let (pending, mut is_complete) = (session.take_pending(), false);
             for &slot in &pending {
@@ -126,7 +131,7 @@ impl Operation for FetchMany<'_> {
                     Err(error) => call.broker.metrics.failed(RequestKind::Fetch, error),
                 }
                 // If a limit cut the read short, waiting would only read the same records again.
-                is_complete |= !result.as_ref().is_ok_and(FetchedPartition::is_at_end);
+                is_complete |= !result.as_ref().is_ok_and(|it| it.is_at_end() || it.is_downloading);
                 results.insert(slot, result);
             }
             if is_complete
@@ -135,13 +140,23 @@ impl Operation for FetchMany<'_> {
             {
                 break;
             }
+            let mut is_downloading = false;
             for slot in pending {
-                if let Some(Ok(fetched)) = results.get(&slot) {
-                    session.watch(call.broker, slot, fetched.state());
+                match results.get(&slot) {
+                    Some(Ok(fetched)) if fetched.is_downloading => {
+                        is_downloading = true;
+                        session.read_again(slot, false);
+                    }
+                    Some(Ok(fetched)) => session.watch(call.broker, slot, fetched.state()),
+                    Some(Err(_)) | None => {}
                 }
             }
-            if timeout_at(call.deadline, session.changed()).await.is_err() {
-                break;
+            let downloaded = OptionFuture::from(downloads.as_mut().map(watch::Receiver::changed));
+            tokio::select! {
+                biased;
+                () = session.changed() => {}
+                _ = downloaded, if is_downloading => {}
+                () = sleep_until(call.deadline) => break,
             }
         }
         let partitions = Some(report(call.broker, session, results));
@@ -205,6 +220,11 @@ async fn read_partition(
     let mut params =
         FetchParams { max_bytes: requested.max_bytes.clamp(1, left), from, ..requested.clone() };
     loop {
+        // A slow bucket must not delay the other partitions of the request.
+        if let Some(status) = awaits_download(broker, &params) {
+            let skipped = FetchedPartition::skipped(status, requested.offset);
+            return Ok(FetchedPartition { is_downloading: true, ..skipped });
+        }
         let ClientRead { fetched, next, reservation } =
             read(broker, context, &params, Instant::now() + BUDGET_TIMEOUT).await?;
         check_epoch(partition.leader_epoch, fetched.leader_epoch)?;
@@ -232,9 +252,16 @@ async fn read_partition(
             leader_epoch: fetched.leader_epoch,
             preferred_replica: None,
             is_skipped: false,
+            is_downloading: false,
             _reservation: reservation,
         });
     }
+}
+
+fn awaits_download(broker: &Broker, params: &FetchParams) -> Option<ReplicaStatus> {
+    broker.tier.as_ref()?;
+    let id = broker.catalog().partition_id(&params.topic, params.partition)?;
+    broker.replicas.awaits_download(id, params.offset, params.max_bytes)
 }
 
 /// Returns the status of this node's replica, if it may serve the read. Committed offsets stay

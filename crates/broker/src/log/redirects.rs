@@ -37,7 +37,7 @@ impl Redirects {
         let id = catalog.partition_id(&params.topic, params.partition)?;
         let status = *broker.replicas.status(id)?.leading()?;
         check_epoch(*leader_epoch, status.leader_epoch).ok()?;
-        if !(status.log_start..=status.high_watermark).contains(&params.offset) {
+        if !(status.local_start..=status.high_watermark).contains(&params.offset) {
             return None;
         }
         let is_in_rack = |node: NodeId| {

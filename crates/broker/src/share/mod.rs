@@ -44,7 +44,11 @@ pub(crate) struct Shares {
     pub(crate) full: full::FullTopics,
 }
 
-fn partition_of(image: &Image, topic: &str, index: u32) -> Result<PartitionId, ApiError> {
+pub(crate) fn partition_of(
+    image: &Image,
+    topic: &str,
+    index: u32,
+) -> Result<PartitionId, ApiError> {
     let unknown = || ApiError::new(R::UnknownTopic, format!("topic {topic:?} does not exist"));
     let topic = image.topic_by_name(topic).ok_or_else(unknown)?;
     if index >= topic.partitions {

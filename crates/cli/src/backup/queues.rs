@@ -6,18 +6,17 @@ use anyhow::Context as _;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
-use ottla_client::v1::{self, ErrorReason, JobState, RestoreShareGroupRequest as Request};
+use ottla_client::v1::{self, ErrorReason, RestoreShareGroupRequest as Request};
 use ottla_client::{Admin, ClientError};
+use ottla_proto::queue_export::QueueExport;
 use prost::Message as _;
 use std::collections::BTreeSet;
 
-/// A queue, as the requests that restore it. The first has the options and bindings, and each of
-/// the others has jobs of one partition.
 #[derive(Debug)]
 pub(super) struct Queue {
     pub(super) name: String,
     pub(super) has_push: bool,
-    requests: Vec<Request>,
+    pub(super) export: QueueExport,
     /// The topics that were exported. Not stored in the backup.
     topic_ids: BTreeSet<(String, Bytes)>,
 }
@@ -38,40 +37,21 @@ impl Queue {
         topics: &BTreeSet<&str>,
     ) -> Result<Self, ClientError> {
         let found = admin.describe_share_group(name).await?;
-        let (mut pages, mut topic_ids) = (Vec::new(), BTreeSet::new());
-        let request = Request { group: name.to_owned(), ..Request::default() };
+        let (mut export, mut topic_ids) = (QueueExport::new(name, &found), BTreeSet::new());
         for one in found.partitions.iter().filter(|one| topics.contains(&*one.topic)) {
-            let (topic, partition) = (one.topic.clone(), one.partition);
-            let (mut listed, mut next, mut resume) = (Vec::new(), None, Some(0));
+            let (topic, partition) = (&one.topic, one.partition);
+            let (mut pages, mut resume) = (Vec::new(), Some(0));
             while let Some(offset) = resume {
-                let page = v1::ListJobsRequest {
-                    group: name.to_owned(),
-                    topic: topic.clone(),
-                    partition,
-                    offset,
-                };
+                let group = name.to_owned();
+                let page = v1::ListJobsRequest { group, topic: topic.clone(), partition, offset };
                 let page = admin.list_jobs(page).await?;
-                let jobs = page.jobs.unwrap_or_default();
                 resume = page.resume_offset;
-                // The queue reads on meanwhile. The page that covers its position fixes it.
-                next = next.or(resume.is_none_or(|end| end > jobs.next).then_some(jobs.next));
-                topic_ids.insert((topic.clone(), page.topic_id));
-                listed.push(jobs);
+                topic_ids.insert((topic.clone(), page.topic_id.clone()));
+                pages.push(page);
             }
-            pages.extend(listed.into_iter().enumerate().map(|(index, jobs)| {
-                let jobs = Some(v1::PartitionJobs { next: next.unwrap_or(0), ..jobs });
-                Request {
-                    topic: topic.clone(),
-                    partition,
-                    jobs,
-                    append: index > 0,
-                    ..request.clone()
-                }
-            }));
+            export.add_jobs(topic, partition, pages);
         }
-        let first = Request { options: found.options, bindings: found.bindings, ..request };
-        let requests = [first].into_iter().chain(pages).collect();
-        Ok(Self { name: name.to_owned(), has_push: found.push.is_some(), requests, topic_ids })
+        Ok(Self { name: name.to_owned(), has_push: found.push.is_some(), export, topic_ids })
     }
 
     /// Whether a topic was re-created after the export.
@@ -82,18 +62,8 @@ impl Queue {
         self.topic_ids.iter().any(has_other_id)
     }
 
-    /// Renames topics, and drops those without a new name. Returns whether any is left.
-    pub(super) fn select(&mut self, rename: impl Fn(&str) -> Option<String>) -> bool {
-        let keep = |topic: &mut String| rename(topic).map(|name| *topic = name).is_some();
-        self.requests.retain_mut(|request| {
-            request.bindings.retain_mut(|bindings| keep(&mut bindings.topic));
-            request.jobs.is_none() || keep(&mut request.topic)
-        });
-        self.requests.iter().any(|request| request.jobs.is_some())
-    }
-
     pub(super) fn to_entry(&self) -> QueueEntry {
-        let requests = self.requests.iter().map(|one| STANDARD.encode(one.encode_to_vec()));
+        let requests = self.export.0.iter().map(|one| STANDARD.encode(one.encode_to_vec()));
         QueueEntry {
             queue: self.name.clone(),
             has_push: self.has_push,
@@ -111,43 +81,18 @@ impl Queue {
         };
         let requests = entry.requests.iter().map(decode).collect::<Result<_, _>>();
         let requests = requests.with_context(|| format!("queue {name} in the manifest"))?;
-        Ok(Self { name, has_push: entry.has_push, requests, topic_ids: BTreeSet::new() })
-    }
-
-    /// Replaces each offset with that of the same record, and drops jobs without a record.
-    /// `map` returns the number of restored records before an offset.
-    pub(super) fn map_offsets(&mut self, mut map: impl FnMut(&str, u32, u64) -> u64) {
-        for Request { bindings, topic, partition, jobs, .. } in &mut self.requests {
-            for v1::TopicBindings { topic, earlier, .. } in bindings {
-                for (partition, until) in
-                    earlier.iter_mut().flat_map(|one| (0..).zip(&mut one.until))
-                {
-                    *until = map(topic, partition, *until);
-                }
-            }
-            let Some(page) = jobs else { continue };
-            let next = page.next;
-            page.next = map(topic, *partition, next);
-            let mut exists = |offset: &mut u64| {
-                let after = map(topic, *partition, offset.saturating_add(1));
-                *offset = map(topic, *partition, *offset);
-                after > *offset
-            };
-            page.jobs.retain_mut(|job| {
-                (job.offset < next) != (job.state() == JobState::Cancelled)
-                    && exists(&mut job.offset)
-            });
-            page.ids.retain_mut(|id| id.offset < next && exists(&mut id.offset));
-        }
+        Ok(Self {
+            name,
+            has_push: entry.has_push,
+            export: QueueExport(requests),
+            topic_ids: BTreeSet::new(),
+        })
     }
 
     /// The offsets that [`Self::translate`] needs.
     pub(super) fn offsets(&self) -> Vec<(String, u32, u64)> {
         let mut offsets = Vec::new();
-        let requests = self.requests.clone();
-        let mut copy =
-            Self { name: String::new(), has_push: false, requests, topic_ids: BTreeSet::new() };
-        copy.map_offsets(|topic, partition, offset| {
+        self.export.clone().map_offsets(|topic, partition, offset| {
             offsets.push((topic.to_owned(), partition, offset));
             offset
         });
@@ -155,30 +100,16 @@ impl Queue {
     }
 
     pub(super) fn translate(&mut self, checked: &Checked) {
-        self.map_offsets(|topic, partition, offset| {
+        self.export.map_offsets(|topic, partition, offset| {
             checked.offset(topic, partition, offset).unwrap_or(0)
         });
     }
 
     /// Can be repeated after a failure.
     pub(super) async fn restore(&self, admin: &Admin) -> Result<(), ClientError> {
-        let Some((first, pages)) = self.requests.split_first() else { return Ok(()) };
-        // Until every partition has its position, these options would act on finished jobs.
-        let inert = |options| v1::ShareGroupOptions {
-            ttl_ms: None,
-            max_length: None,
-            idle_timeout_ms: None,
-            ..options
-        };
-        admin
-            .restore_share_group(Request {
-                options: first.options.clone().map(inert),
-                ..first.clone()
-            })
-            .await?;
-        for page in pages {
-            admin.restore_share_group(page.clone()).await?;
+        for request in self.export.restore_sequence() {
+            admin.restore_share_group(request).await?;
         }
-        admin.restore_share_group(Request { bindings: Vec::new(), ..first.clone() }).await
+        Ok(())
     }
 }

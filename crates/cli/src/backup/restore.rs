@@ -264,7 +264,7 @@ fn chosen(
     let rename = |old: &str| {
         Some(args.new_name.as_ref().unwrap_or(names.iter().find(|name| *name == old)?).clone())
     };
-    queues.retain_mut(|queue| queue.select(rename));
+    queues.retain_mut(|queue| queue.export.select(rename));
     let mut topics = manifest.topics.clone();
     topics.retain(|topic| names.contains(&topic.name));
     for topic in &mut topics {

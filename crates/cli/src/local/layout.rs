@@ -7,6 +7,7 @@
 //! DIR/certs/             with --secure: ca.pem, and what the nodes show
 //! DIR/admin.password     with --secure
 //! DIR/profiles.toml      with --secure: how commands log in
+//! DIR/bucket/            the object store of tiered topics
 //! DIR/node-1/ottla.toml  configuration, written at every start
 //! DIR/node-1/ottla.log   what the node has logged, all runs
 //! DIR/node-1/data/       the node's data directory
@@ -205,6 +206,7 @@ impl Layout {
             http_listen: String,
             kafka_listen: String,
             rest_listen: String,
+            remote_storage_url: String,
             auto_create_topics: bool,
             dev: bool,
             shutdown_timeout_ms: u64,
@@ -229,6 +231,7 @@ impl Layout {
             http_listen: node.http(),
             kafka_listen: node.kafka(),
             rest_listen: node.rest(),
+            remote_storage_url: format!("file://{}", self.dir.join("bucket").display()),
             auto_create_topics: true,
             dev: true,
             shutdown_timeout_ms: SHUTDOWN_TIMEOUT_MS,

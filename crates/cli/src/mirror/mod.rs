@@ -10,7 +10,7 @@ mod source;
 
 use crate::connection::Connection;
 use clap::Subcommand;
-use ottla_cli::output::printable;
+use ottla_cli::output::{printable, section};
 use ottla_client::v1;
 use serde_json::json;
 use std::process::ExitCode;
@@ -123,16 +123,6 @@ impl Named {
         let text = || format!("{done} mirror {}", printable(&self.name));
         self.connection.format.print(text, || json!({ done: self.name }))
     }
-}
-
-/// Formats a titled list, or nothing if it is empty. Items may quote the source, so they are
-/// escaped.
-fn section(title: &str, items: &[String]) -> String {
-    if items.is_empty() {
-        return String::new();
-    }
-    let lines: Vec<_> = items.iter().map(|item| printable(item)).collect();
-    format!("\n\n{title}:\n  {}", lines.join("\n  "))
 }
 
 #[cfg(test)]

@@ -36,8 +36,8 @@ fn options_without_effect_are_reported() {
     let described = text(dev.ok(&["topic", "describe", "tuned"], b""));
     assert!(described.contains("true (no effect)"), "{described}");
     assert!(!described.contains("segment.index.bytes"), "{described}");
-    let tiered = ["topic", "alter", "tuned", "--config", "remote.storage.enable=true"];
-    refused(&dev.run(&tiered, b""), "there is no tiered storage");
+    let lacking = ["topic", "alter", "tuned", "--config", "max.decompressed.message.bytes=9999"];
+    refused(&dev.run(&lacking, b""), "no limit of their own");
 }
 
 #[test]

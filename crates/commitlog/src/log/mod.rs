@@ -50,6 +50,7 @@ mod roll;
 pub(crate) mod segment;
 pub(crate) mod snapshots;
 mod sync;
+mod tiering;
 mod times;
 mod truncate;
 mod txn_index;

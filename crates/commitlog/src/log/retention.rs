@@ -10,7 +10,7 @@
 //! run.
 
 use super::{Held, Log, Slot};
-use crate::{LogConfig, LogError};
+use crate::{LogError, Retention};
 use ottla_proto::Offset;
 
 /// Most segments deleted by one call. Removing a large file can take milliseconds, and appends
@@ -87,12 +87,27 @@ impl Log {
         if !config.cleanup.delete {
             return Ok(Retained::default());
         }
+        let retention = Retention { ms: config.retention_ms, bytes: config.retention_bytes };
+        self.retain_by(retention, now_ms, up_to, held)
+    }
+
+    /// The same, with other limits than those of the log's configuration.
+    ///
+    /// # Errors
+    /// As [`retain`](Self::retain).
+    pub fn retain_by(
+        &self,
+        retention: Retention,
+        now_ms: i64,
+        up_to: Offset,
+        held: Option<&Held>,
+    ) -> Result<Retained, LogError> {
         let (slots, end, generation) = {
             let state = self.state.read();
             state.check_online()?;
             (state.slots.clone(), state.end, state.generation)
         };
-        let plan = self.plan(&config, now_ms, &slots, (end, up_to), held)?;
+        let plan = self.plan(retention, now_ms, &slots, (end, up_to), held)?;
         let mut done = Retained {
             future_timestamp_ms: plan.future_timestamp_ms,
             more: plan.segments == MAX_SEGMENTS_PER_CALL,
@@ -129,7 +144,7 @@ impl Log {
 
     fn plan(
         &self,
-        config: &LogConfig,
+        retention: Retention,
         now_ms: i64,
         slots: &[Slot],
         (end, up_to): (Offset, Offset),
@@ -138,7 +153,8 @@ impl Log {
         let mut plan =
             Plan { start: 0, segments: 0, active: false, bytes: 0, future_timestamp_ms: None };
         let total: u64 = slots.iter().map(|slot| slot.size).sum();
-        let mut excess = config.retention_bytes.map(|keep| total.saturating_sub(keep));
+        let interval = self.config().index_interval_bytes;
+        let mut excess = retention.bytes.map(|keep| total.saturating_sub(keep));
         for (index, slot) in slots.iter().enumerate().take(MAX_SEGMENTS_PER_CALL) {
             let next = slots.get(index + 1).map(|next| next.segment.base);
             let ends_at = next.unwrap_or(end);
@@ -146,12 +162,8 @@ impl Log {
                 break;
             }
             let too_much = excess.is_some_and(|excess| slot.size <= excess);
-            let newest = slot.segment.largest_timestamp(
-                self.vfs(),
-                slot.size,
-                config.index_interval_bytes,
-            )?;
-            let too_old = config.retention_ms.is_some_and(|keep| expired(newest, now_ms, keep));
+            let newest = slot.segment.largest_timestamp(self.vfs(), slot.size, interval)?;
+            let too_old = retention.ms.is_some_and(|keep| expired(newest, now_ms, keep));
             let is_needed = held.is_some_and(|held| {
                 ends_at > held.from && !expired(newest, now_ms, held.longest_ms)
             });

@@ -2,7 +2,7 @@
 
 use super::epochs::Epochs;
 use super::segment::{Segment, remove_files};
-use super::{Log, MAX_OFFSET, Slot, Unsynced, Writer};
+use super::{Log, MAX_OFFSET, Slot, Unsynced, Writer, snapshots};
 use crate::LogError;
 use crate::producers::Producers;
 use ottla_proto::Offset;
@@ -111,6 +111,15 @@ impl Log {
     /// `OutOfRange` above [`MAX_OFFSET`]; `DiskFull` (the log is as it was, or empty at its
     /// old start), `Io` (offline now), `Offline`.
     pub fn reset_to(&self, start: Offset) -> Result<(), LogError> {
+        self.reset_with(start, &[])
+    }
+
+    /// The same, with the producers of another replica's [`Log::producers_at_start`]. They are
+    /// ignored if they do not fit `start`, as when that is within a batch.
+    ///
+    /// # Errors
+    /// As [`reset_to`](Self::reset_to).
+    pub fn reset_with(&self, start: Offset, producers: &[u8]) -> Result<(), LogError> {
         let mut writer = self.writer.lock();
         self.leave_journal()?;
         let _gate = self.gate.lock();
@@ -137,7 +146,7 @@ impl Log {
             self.clear_producers(&first)?;
             self.state.write().epochs = Epochs::default();
         }
-        let moved = self.move_to(start);
+        let moved = self.move_to(start, Producers::decode(producers, start).ok());
         if matches!(moved, Err(LogError::DiskFull { .. })) {
             // Best effort: otherwise the next change or the next start does it.
             let epochs = self.state.read().epochs.clone();
@@ -149,7 +158,7 @@ impl Log {
 
     /// Continues at `start`, which is at or beyond the log end, or the log is empty. Once
     /// `start` is recorded, the old contents are obsolete.
-    fn move_to(&self, start: Offset) -> Result<(), LogError> {
+    fn move_to(&self, start: Offset, producers: Option<Producers>) -> Result<(), LogError> {
         let reused = {
             let state = self.state.read();
             let active = state.active();
@@ -170,7 +179,8 @@ impl Log {
                 Slot { segment: Arc::new(segment), size: 0 }
             }
         };
-        if let Err(error) = self.write_start(start) {
+        let stored = producers.as_ref().map_or(Ok(()), |it| self.store_producers(start, it));
+        if let Err(error) = stored.and_then(|()| self.write_start(start)) {
             if created {
                 self.remove_segment(start)?;
                 self.sync_dir()?;
@@ -183,7 +193,8 @@ impl Log {
             (state.start, state.end, state.synced) = (start, start, start);
             state.unsynced = Unsynced::default();
             state.epochs = Epochs::default();
-            state.producers = Producers::default();
+            state.snapshot = producers.as_ref().map(|_| start).or(state.snapshot);
+            state.producers = producers.unwrap_or_default();
             state.generation += 1;
             kept
         };
@@ -191,6 +202,17 @@ impl Log {
         for gone in old.iter().filter(|gone| gone.segment.base != start) {
             self.remove_segment(gone.segment.base)?;
         }
+        self.sync_dir()
+    }
+
+    /// Unlike other snapshots, this one cannot be rebuilt from the log, so a failure is an error.
+    fn store_producers(&self, start: Offset, producers: &Producers) -> Result<(), LogError> {
+        snapshots::write_durably(self.vfs(), &self.dir, start, &producers.encode(start)).map_err(
+            |error| {
+                let path = snapshots::snapshot_path(&self.dir, start);
+                self.offline_unless_full(LogError::io("write", &path, error))
+            },
+        )?;
         self.sync_dir()
     }
 

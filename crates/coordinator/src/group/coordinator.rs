@@ -3,6 +3,7 @@
 use super::classic::{self, ClassicError};
 use super::consumer::{
     Commit, Committer, Group, GroupId, GroupOptions, Heartbeat, HeartbeatAnswer, InTransaction,
+    OffsetRecord,
 };
 use super::error::CoordinatorError;
 use super::node_members::NodeMembers;
@@ -13,7 +14,7 @@ use ottla_metadata::image::Image;
 use ottla_proto::v1::ErrorReason as R;
 use ottla_proto::{ApiError, GROUPS_TOPIC, Offset, PartitionId};
 use ottla_replication::Replicas;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use tokio::time::Instant;
 
@@ -209,6 +210,18 @@ impl GroupCoordinator {
     /// Returns all committed offsets, without confirming leadership.
     pub async fn offsets(&self) -> Vec<(GroupId, PartitionId, Offset)> {
         self.collect(|shard| shard.groups.committed().collect()).await
+    }
+
+    /// Returns the committed offsets of one partition's groups, or fails if it is not loaded here.
+    pub async fn offsets_in(
+        &self,
+        id: PartitionId,
+    ) -> Result<Vec<(GroupId, BTreeMap<PartitionId, OffsetRecord>)>, ApiError> {
+        let read = self.runtime.call(id, |shard, batch, reply| {
+            let groups = shard.groups.iter().map(|(id, group)| (id.clone(), group.offsets.clone()));
+            batch.respond(reply, Ok(groups.collect()));
+        });
+        read.await
     }
 
     /// Joins a classic group, and waits for its next generation.

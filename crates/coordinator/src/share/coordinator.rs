@@ -70,6 +70,17 @@ impl ShareCoordinator {
         all
     }
 
+    /// Describes the groups of one partition, or fails if it is not loaded here.
+    ///
+    /// # Errors
+    /// Another node coordinates it.
+    pub async fn list_partition(
+        &self,
+        id: ottla_proto::PartitionId,
+    ) -> Result<Vec<DescribeShareGroupResponse>, ApiError> {
+        self.runtime.call(id, |shard, batch, reply| batch.respond(reply, Ok(shard.list()))).await
+    }
+
     /// Runs a handler that may keep its reply for a later batch.
     pub(super) async fn call<Q: Send + 'static, T: Send + 'static>(
         &self,

@@ -98,6 +98,8 @@ fn expectation(reason: R) -> (&'static str, Handling) {
         }
         R::OffsetMetadataTooLarge => ("OffsetCommit TxnOffsetCommit", Fatal),
         R::TopicReadOnly => ("Produce", Report),
+        R::RemoteStorageUnavailable => ("Fetch ListOffsets", Retry),
+        R::RemoteObjectCorrupt => ("Fetch", Report),
         R::JobNotLeased => ("ShareFetch ShareAcknowledge", Report),
         // Of the cluster; other resources are below.
         R::AccessDenied => ("InitProducerId", Fatal),

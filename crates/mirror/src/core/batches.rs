@@ -1,7 +1,7 @@
 //! Turns the batches of a `read_committed` fetch into batches for the local log.
 
-use ottla_commitlog::MAX_OFFSET;
 use ottla_commitlog::format::{BatchHeader, FormatError, ValidBatch};
+use ottla_commitlog::{AbortedTxn, MAX_OFFSET};
 use ottla_kafka::messages::AbortedTransaction;
 use ottla_proto::Offset;
 use std::collections::BTreeSet;
@@ -64,6 +64,36 @@ struct Output {
     gap_end: Offset,
     gap_timestamp_ms: i64,
     limit: Offset,
+}
+
+/// Converts stored batches of this cluster for a log that ends at `position`. Transactions become
+/// plain records or placeholders. The result may end before `records` do.
+///
+/// # Errors
+/// The first batch cannot be converted.
+pub fn committed_batches(
+    position: Offset,
+    records: &[u8],
+    aborted: &[AbortedTxn],
+) -> Result<Vec<ValidBatch>, String> {
+    let listed = |it: &AbortedTxn| AbortedTransaction {
+        producer_id: it.producer_id,
+        first_offset: it.first_offset.cast_signed(),
+    };
+    let conversion = Conversion {
+        position,
+        fetch_offset: position,
+        source_end: MAX_OFFSET,
+        records,
+        aborted: &aborted.iter().map(listed).collect::<Vec<_>>(),
+        skips_unsupported: false,
+    };
+    match conversion.run() {
+        Converted { batches, obstacle, .. } if batches.is_empty() => {
+            Err(format!("cannot continue at offset {position}: {obstacle:?}"))
+        }
+        converted => Ok(converted.batches),
+    }
 }
 
 impl Conversion<'_> {

@@ -144,7 +144,13 @@ async fn commit<'a>(
     for offsets in offsets.chunks(OFFSETS_PER_COMMIT) {
         let (group, is_share_group, offsets) = (key.name.clone(), key.is_share, offsets.to_vec());
         match cluster
-            .commit(internal::MirroredOffsets { group, is_share_group, offsets, term })
+            .commit(internal::MirroredOffsets {
+                is_restore: false,
+                group,
+                is_share_group,
+                offsets,
+                term,
+            })
             .await
         {
             Ok(()) => {}

@@ -7,6 +7,7 @@ mod mirrors;
 mod parts;
 mod placement;
 mod property;
+mod remote;
 mod script;
 mod tell;
 mod world;

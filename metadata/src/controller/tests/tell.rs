@@ -116,6 +116,7 @@ impl Stage {
             MetadataRecord::AclAdded(r) => format!("from now on {}", r.acl),
             MetadataRecord::AclRemoved(r) => format!("no more: {}", r.acl),
             MetadataRecord::DecoyKeyDrawn(_) => "a secret was drawn".to_owned(),
+            MetadataRecord::RemoteChanged(r) => format!("{r:?}"),
             MetadataRecord::GroupConfigChanged(r) => format!("group {}: {:?}", r.group, r.config),
             MetadataRecord::MirrorChanged(r) => format!("mirror: {r:?}"),
             MetadataRecord::FeatureLevelFinalised(r) => format!("feature level {}", r.level),
@@ -126,7 +127,12 @@ impl Stage {
     pub(super) fn answer(&self, reply: &Result<Reply, ApiError>) -> String {
         match reply {
             Err(error) => failure(error),
-            Ok(Reply::Done | Reply::GroupConfigAltered | Reply::MirrorChanged) => "done".to_owned(),
+            Ok(
+                Reply::Done
+                | Reply::GroupConfigAltered
+                | Reply::MirrorChanged
+                | Reply::RemoteChanged,
+            ) => "done".to_owned(),
             Ok(Reply::Registered { broker_epoch, clean_restart }) => {
                 format!("epoch {broker_epoch}{}", if *clean_restart { ", clean" } else { "" })
             }

@@ -2,7 +2,7 @@
 //! the image needs. Every value is a metadata record.
 
 use crate::image::{Delta, Image};
-use crate::records::{ConfigResource, MetadataRecord, MirrorChanged};
+use crate::records::{ConfigResource, MetadataRecord, MirrorChanged, RemoteChanged};
 use imbl::ordmap::DiffItem;
 use imbl::ordset::DiffItem as AclChange;
 use ottla_access::{Acl, User};
@@ -27,6 +27,7 @@ const ACL: u8 = 12;
 const DECOY_KEY: u8 = 13;
 const MIRROR: u8 = 14;
 const GROUP_CONFIG: u8 = 15;
+const REMOTE: u8 = 16;
 
 fn broker_key(node: NodeId) -> Vec<u8> {
     [&[BROKER], &node.0.to_be_bytes()[..]].concat()
@@ -93,6 +94,17 @@ fn mirror_key(record: &MirrorChanged) -> (Vec<u8>, bool) {
     ([&[MIRROR], &key[..]].concat(), exists)
 }
 
+fn remote_log_key(id: PartitionId) -> Vec<u8> {
+    [&[REMOTE], &partition_key(id)[..]].concat()
+}
+
+fn remote_key(record: &RemoteChanged) -> Vec<u8> {
+    match record {
+        RemoteChanged::Claim(_) => vec![REMOTE],
+        RemoteChanged::Log { id, .. } => remote_log_key(*id),
+    }
+}
+
 /// The key for a record of `Image::to_records`. `None` for the end mark, whose content is in
 /// the head.
 fn key_of(record: &MetadataRecord) -> Option<Vec<u8>> {
@@ -113,6 +125,7 @@ fn key_of(record: &MetadataRecord) -> Option<Vec<u8>> {
         MetadataRecord::DecoyKeyDrawn(_) => Some(vec![DECOY_KEY]),
         MetadataRecord::MirrorChanged(record) => Some(mirror_key(record).0),
         MetadataRecord::GroupConfigChanged(record) => Some(group_config_key(&record.group)),
+        MetadataRecord::RemoteChanged(record) => Some(remote_key(record)),
         // The end mark, and records that never occur in a snapshot.
         MetadataRecord::SnapshotEnded(_)
         | MetadataRecord::BrokerFenced(_)
@@ -235,6 +248,11 @@ pub(crate) fn changes(before: &Image, after: &Image) -> BTreeMap<Vec<u8>, Option
     for record in after.mirrors.changes_since(&before.mirrors) {
         let (key, exists) = mirror_key(&record);
         writes.insert(key, exists.then(|| MetadataRecord::from(record).encode()));
+    }
+    let (records, deleted) = after.remote.changes_since(&before.remote);
+    writes.extend(deleted.into_iter().map(|id| (remote_log_key(id), None)));
+    for record in records {
+        writes.insert(remote_key(&record), Some(MetadataRecord::from(record).encode()));
     }
     // These values only increase.
     changed.next_producer_id = after.next_producer_id;

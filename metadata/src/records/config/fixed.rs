@@ -276,6 +276,66 @@ pub(super) const FIXED: &[NodeOption] = &[
         "The interval between the Raft leader's heartbeats.",
     ),
     fixed(
+        "remote_cache_bytes",
+        NodeValue::Number(8 << 20, MAX_NODE_MEMORY_BYTES),
+        NodeDefault::Number(128 << 20),
+        "The memory for records and indexes that were downloaded from the bucket.",
+    ),
+    fixed(
+        "remote_delete_delay_ms",
+        NodeValue::Number(1_000, MAX_LONG),
+        NodeDefault::Number(60 * 60 * 1_000),
+        "How long objects stay in the bucket after their records were deleted. They are removed \
+         within twice this time.",
+    ),
+    fixed(
+        "remote_encryption_keys",
+        NodeValue::Text,
+        NodeDefault::None,
+        "File with the master keys that encrypt objects: one per line, each 64 hexadecimal digits. \
+         The first encrypts, and all decrypt. It is reloaded when it changes. Default: no \
+         encryption.",
+    ),
+    fixed(
+        "remote_object_bytes",
+        NodeValue::Number(1024, 256 << 20),
+        NodeDefault::Number(32 << 20),
+        "The size at which a partition's new records are uploaded. Uploads use up to four times \
+         this much memory.",
+    ),
+    fixed(
+        "remote_storage_credentials",
+        NodeValue::Text,
+        NodeDefault::None,
+        "File that contains ACCESS_KEY_ID:SECRET_ACCESS_KEY, or `instance` for the role of the \
+         instance, task or pod. Default: the variables AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY.",
+    ),
+    fixed(
+        "remote_storage_endpoint",
+        NodeValue::Text,
+        NodeDefault::None,
+        "The URL of an S3-compatible server. Default: AWS.",
+    ),
+    fixed(
+        "remote_storage_region",
+        NodeValue::Text,
+        NodeDefault::Text("us-east-1"),
+        "The region of the bucket.",
+    ),
+    fixed(
+        "remote_storage_url",
+        NodeValue::Text,
+        NodeDefault::None,
+        "The bucket for tiered storage: s3://BUCKET/PREFIX, or file:///PATH for a directory that \
+         all nodes share. Must be the same on every node. Default: disabled.",
+    ),
+    fixed(
+        "remote_upload_interval_ms",
+        NodeValue::Number(100, MAX_LONG),
+        NodeDefault::Number(5 * 60 * 1_000),
+        "The longest time between two uploads of a partition that has new records.",
+    ),
+    fixed(
         "rest_listen",
         NodeValue::Listen,
         NodeDefault::None,

@@ -38,7 +38,8 @@ enum Values {
 }
 
 const FIXED_LEVEL: &str = "Has no effect: each codec has a fixed compression level.";
-const NO_TIERS: &str = "Has no effect: there is no tiered storage.";
+const UPLOADS: &str = "Has no effect: remote_object_bytes and remote_upload_interval_ms of the nodes \
+                       decide when records are uploaded.";
 const THROTTLED: &str = "Has no effect: reassignment_bytes_per_second throttles every replica that \
                          a reassignment adds.";
 
@@ -69,8 +70,6 @@ pub(super) const IGNORED_OPTIONS: &[IgnoredOption] = &[
     ),
     option("follower.replication.throttled.replicas", "", Values::Replicas, THROTTLED),
     option("leader.replication.throttled.replicas", "", Values::Replicas, THROTTLED),
-    option("local.retention.bytes", "-2", Values::Number(-2, i64::MAX), NO_TIERS),
-    option("local.retention.ms", "-2", Values::Number(-2, i64::MAX), NO_TIERS),
     option(
         "max.decompressed.message.bytes",
         "2147483639",
@@ -102,12 +101,8 @@ pub(super) const IGNORED_OPTIONS: &[IgnoredOption] = &[
     .only_default("set message.timestamp.before.max.ms and message.timestamp.after.max.ms instead")
     .removed(),
     option("preallocate", "false", Values::Flag, "Has no effect: it tunes Kafka's segment files."),
-    option("remote.copy.lag.bytes", "-1", Values::Number(-1, i64::MAX), NO_TIERS),
-    option("remote.copy.lag.ms", "0", Values::Number(-1, i64::MAX), NO_TIERS),
-    option("remote.log.copy.disable", "false", Values::Flag, NO_TIERS),
-    option("remote.log.delete.on.disable", "false", Values::Flag, NO_TIERS),
-    option("remote.storage.enable", "false", Values::Flag, NO_TIERS)
-        .only_default("there is no tiered storage"),
+    option("remote.copy.lag.bytes", "-1", Values::Number(-1, i64::MAX), UPLOADS),
+    option("remote.copy.lag.ms", "0", Values::Number(-1, i64::MAX), UPLOADS),
     option(
         "segment.index.bytes",
         "10485760",
@@ -139,8 +134,7 @@ impl IgnoredOption {
 
     /// Whether a cluster that cannot store the option yet accepts and discards a value. It does so
     /// for the default, and for the throttles that Kafka's reassignment tool sets.
-    #[must_use]
-    pub fn is_discardable(&self, text: &str) -> bool {
+    pub(super) fn is_discardable(&self, text: &str) -> bool {
         matches!(self.values, Values::Replicas)
             || self.normalize(text).is_ok_and(|value| value == self.default)
     }

@@ -149,10 +149,6 @@ fn values_are_normalized() {
 #[test]
 fn missing_behaviour_and_invalid_values_are_rejected() {
     let error = |name: &str, value: &str| TopicConfig::parse([(name, value)]).expect_err(name);
-    assert_eq!(
-        error("remote.storage.enable", "True").to_string(),
-        "remote.storage.enable can only be false: there is no tiered storage"
-    );
     for name in ["max.decompressed.message.bytes", "message.timestamp.difference.max.ms"] {
         assert!(matches!(error(name, "1000"), ConfigError::Unsupported { .. }), "{name}");
     }
@@ -181,7 +177,6 @@ fn only_defaults_and_throttles_are_discardable() {
     assert!(discardable("preallocate", "False"));
     assert!(discardable("leader.replication.throttled.replicas", "0:1"));
     assert!(!discardable("preallocate", "true"));
-    assert!(!discardable("remote.storage.enable", "true"));
 }
 
 #[test]

@@ -18,6 +18,7 @@ mod info;
 mod node;
 mod node_value;
 mod quotas;
+mod tiering;
 mod values;
 
 #[cfg(test)]
@@ -32,6 +33,7 @@ pub use info::OptionInfo;
 pub use node::{NodeOptions, node_option, node_options};
 pub use node_value::{MAX_NODE_MEMORY_BYTES, MAX_NODE_MS, NodeDefault, NodeOption, NodeValue};
 pub use quotas::{ClientQuotas, Quota};
+pub use tiering::{enables_tiering, is_discardable, is_kafka_option};
 pub use values::{CleanupPolicy, CompressionType, Durability, LogFilter, Ratio, TimestampType};
 
 use ottla_proto::{MAX_BATCH_BYTES, STANDARD_BATCH_BYTES};
@@ -39,6 +41,7 @@ use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Display;
 use std::sync::Arc;
+use tiering::INHERITED;
 use values::{A_WHOLE_NUMBER, OptionValue};
 
 /// Smallest `max.message.bytes`, in bytes. A batch has a header of 61 bytes, so a smaller
@@ -185,6 +188,12 @@ options! {
     flush_ms: u64 = "flush.ms", MAX_LONG, 0, MAX_LONG;
     /// The bytes of log per index entry.
     index_interval_bytes: u32 = "index.interval.bytes", 4096, 0, i32::MAX.unsigned_abs();
+    /// With tiered storage, uploaded segments are deleted from disk while the rest has at least this
+    /// size. -2 means retention.bytes, and -1 no limit.
+    local_retention_bytes: i64 = "local.retention.bytes", INHERITED, INHERITED, i64::MAX;
+    /// With tiered storage, the age at which uploaded segments are deleted from disk. -2 means
+    /// retention.ms, and -1 no limit.
+    local_retention_ms: i64 = "local.retention.ms", INHERITED, INHERITED, i64::MAX;
     /// The age at which records are compacted regardless of the dirty ratio. The largest value
     /// means no limit.
     max_compaction_lag_ms: u64 = "max.compaction.lag.ms", MAX_LONG, 1, MAX_LONG;
@@ -210,6 +219,12 @@ options! {
     /// replicas. The default of 2 tolerates one failure among three replicas, and keeps every
     /// acknowledged record on at least two disks.
     min_insync_replicas: u32 = "min.insync.replicas", 2, 1, u32::MAX;
+    /// Stops uploads. Records that are in the bucket stay readable.
+    remote_log_copy_disable: bool = "remote.log.copy.disable", false, false, true;
+    /// Allows turning tiered storage off, which deletes the topic's records from the bucket.
+    remote_log_delete_on_disable: bool = "remote.log.delete.on.disable", false, false, true;
+    /// Whether records are uploaded to the cluster's bucket.
+    remote_storage_enable: bool = "remote.storage.enable", false, false, true;
     /// The oldest segments are deleted while the rest of the partition has at least this size. -1
     /// means no limit.
     retention_bytes: i64 = "retention.bytes", UNLIMITED, UNLIMITED, i64::MAX;
@@ -252,7 +267,9 @@ impl TopicOptions {
     /// Whether a value is set that needs
     /// [`FeatureLevel::KAFKA_OPTIONS`](super::FeatureLevel::KAFKA_OPTIONS).
     pub(in crate::records) fn needs_kafka_options(&self) -> bool {
-        !self.ignored.is_empty() || self.cleanup_policy == Some(CleanupPolicy::Keep)
+        !self.ignored.is_empty()
+            || self.has_tiering_options()
+            || self.cleanup_policy == Some(CleanupPolicy::Keep)
     }
 }
 
@@ -324,7 +341,7 @@ impl TopicConfig {
                 expected: format!("at most max.compaction.lag.ms, which is {most}"),
             });
         }
-        Ok(())
+        self.check_local_retention()
     }
 
     /// The options that are set on the topic, in the form that [`parse`](Self::parse) reads.

@@ -1,9 +1,9 @@
 //! Keeps a connection to one leader: connects, replicates, and reconnects with backoff.
 
-use crate::core::Event;
+use crate::core::{Event, FollowRefusal};
 use crate::local::follow::pieces::Pieces;
 use crate::local::outbox::{Credit, Outbox};
-use crate::local::partition::{Incoming, Message};
+use crate::local::partition::{Incoming, Message, ResetPoint};
 use crate::local::{Context, wire};
 use ottla_commitlog::detach;
 use ottla_grpc::{Client, Messages};
@@ -225,8 +225,14 @@ fn message_of(
         }
         Response::Refused(refused) => {
             let of = wire::session_ref(refused.session, refused.leader_epoch);
-            let refusal = wire::refusal_from(&refused);
-            (refused.partition, Message::Event(Event::FollowRefused { of, refusal }))
+            let message = match wire::refusal_from(&refused) {
+                FollowRefusal::OutOfRange { log_start: start } => {
+                    let (producers, is_offloaded) = (refused.producers, refused.is_offloaded);
+                    Message::Reset(of, ResetPoint { start, producers, is_offloaded })
+                }
+                refusal => Message::Event(Event::FollowRefused { of, refusal }),
+            };
+            (refused.partition, message)
         }
     };
     Ok(wire::partition_id(key.as_ref()).map(|id| (id, message)))

@@ -81,7 +81,11 @@ fn due(context: &Context, partition: Arc<Partition>) -> Option<Due> {
         return None;
     }
     let now_ms = wall_clock_ms();
-    let limit = held(context, &partition).map_or(Ok(up_to), |held| log.first_held(now_ms, &held));
+    // A tombstone that is removed before its upload would leave its key alive in the bucket.
+    let (image, id) = (context.image(), partition.id);
+    let is_copied = image.topics.get(&id.topic).is_some_and(|topic| topic.uploads());
+    let up_to = if is_copied { up_to.min(image.remote.log(id).end) } else { up_to };
+    let limit = held(context, id).map_or(Ok(up_to), |held| log.first_held(now_ms, &held));
     let up_to = limit.map(|limit| limit.min(up_to));
     match up_to.and_then(|up_to| Ok((log.dirty(now_ms, up_to)?, up_to))) {
         Ok((dirt, up_to)) => dirt.due.then_some(Due { partition, log, dirt, up_to }),

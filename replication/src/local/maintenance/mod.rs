@@ -10,10 +10,12 @@ mod cleaner;
 use crate::local::Context;
 use crate::local::partition::{Message, Partition};
 use crate::options::Limits;
-use ottla_commitlog::{Held, Log, LogError};
+use ottla_commitlog::{Held, Log, LogError, Retention};
 use ottla_host::blocking;
 use ottla_host::wall_clock_ms;
-use ottla_proto::{GROUPS_TOPIC, Offset, SHARES_TOPIC, TRANSACTIONS_TOPIC};
+use ottla_metadata::image::Image;
+use ottla_metadata::records::Tiering;
+use ottla_proto::{GROUPS_TOPIC, Offset, PartitionId, SHARES_TOPIC, TRANSACTIONS_TOPIC};
 use std::ops::ControlFlow::{Break, Continue};
 use std::sync::Arc;
 use std::time::Duration;
@@ -96,17 +98,21 @@ async fn forget(partition: Arc<Partition>, log: Arc<Log>) {
     }
 }
 
-/// Applies `retention.ms` and `retention.bytes`.
+/// Applies `retention.ms` and `retention.bytes`, or their local counterparts.
 async fn retain(context: &Context, partition: Arc<Partition>, log: Arc<Log>) {
     let Some(up_to) = partition.committed() else { return };
-    if !log.config().cleanup.delete {
+    let eviction = eviction(&context.image(), partition.id);
+    if eviction.is_none() && !log.config().cleanup.delete {
         return;
     }
     let before = log.bounds().start;
-    let (held, stop) = (held(context, &partition), context.stop.clone());
+    let (held, stop) = (held(context, partition.id), context.stop.clone());
     let retained = blocking({
         let log = Arc::clone(&log);
-        move || retain_all(&log, up_to, held.as_ref(), &stop)
+        move || match eviction {
+            Some((retention, uploaded)) => evict(&log, retention, up_to.min(uploaded)),
+            None => retain_all(&log, up_to, held.as_ref(), &stop),
+        }
     })
     .await;
     let result = retained.map_err(|lost| lost.to_string());
@@ -120,16 +126,35 @@ async fn retain(context: &Context, partition: Arc<Partition>, log: Arc<Log>) {
     }
 }
 
+/// For a partition that continues in the bucket: how much stays on disk, and the end of what was
+/// uploaded. Both come from one image, because a short retention without its limit loses records.
+fn eviction(image: &Image, id: PartitionId) -> Option<(Retention, Offset)> {
+    let topic = image.topics.get(&id.topic).filter(|it| it.tiering() == Tiering::Offload)?;
+    let remote = image.remote.log(id);
+    (topic.uploads() || remote.manifest.is_some())
+        .then(|| (topic.config.local_retention(), remote.end))
+}
+
+/// Deletes uploaded segments. Queues do not hold them, because they can read the bucket.
+fn evict(log: &Log, retention: Retention, up_to: Offset) -> Result<Option<i64>, LogError> {
+    loop {
+        let done = log.retain_by(retention, wall_clock_ms(), up_to, None)?;
+        if !done.more {
+            return Ok(done.future_timestamp_ms);
+        }
+    }
+}
+
 /// The records of a partition that work queues need.
-fn held(context: &Context, partition: &Partition) -> Option<Held> {
+pub(crate) fn held(context: &Context, id: PartitionId) -> Option<Held> {
     let image = context.image();
     // The coordinators' own topics must be compacted even while a report is missing.
-    let name = &*image.topics.get(&partition.id.topic)?.name;
+    let name = &*image.topics.get(&id.topic)?.name;
     if [GROUPS_TOPIC, SHARES_TOPIC, TRANSACTIONS_TOPIC].contains(&name) {
         return None;
     }
     let coordinators = image.topic_by_name(SHARES_TOPIC).map_or(0, |it| it.partitions);
-    context.holds.read().of(partition.id, coordinators, context.clock.now())
+    context.holds.read().of(id, coordinators, context.clock.now())
 }
 
 /// Deletes old records. Returns a timestamp in the future if it prevents retention by time.

@@ -3,6 +3,7 @@
 //! and it never waits for anything but its next event.
 
 mod effects;
+mod reset;
 
 use crate::core::{
     Event, FollowRefusal, LogState, Replica, ReplicaConfig, ReplicaStatus, RoleKind, View,
@@ -23,6 +24,7 @@ use effects::Payload;
 use ottla_commitlog::format::batch_headers;
 use ottla_commitlog::{Log, LogError};
 use ottla_host::blocking;
+use ottla_metadata::records::RemoteLog;
 use ottla_proto::Offset;
 use std::pin::Pin;
 use std::sync::Arc;
@@ -49,6 +51,7 @@ pub(super) struct Actor {
     partition: Arc<Partition>,
     log: Arc<Log>,
     replica: Replica,
+    remote: Option<Arc<RemoteLog>>,
     ops: OpQueue,
     running: Option<Running>,
     commits: Arc<GroupCommit>,
@@ -80,7 +83,7 @@ impl Actor {
         partition: Arc<Partition>,
         log: Arc<Log>,
         commits: Arc<GroupCommit>,
-        view: View,
+        (view, remote): (View, Option<Arc<RemoteLog>>),
     ) -> Self {
         let config = ReplicaConfig { me: context.node_id, retry_backoff: millis(RETRY_BACKOFF) };
         let watermark = context.old_watermarks.get(&partition.id).copied().unwrap_or_default();
@@ -92,6 +95,7 @@ impl Actor {
             partition,
             log,
             replica,
+            remote,
             ops: OpQueue::default(),
             running: None,
             commits,
@@ -106,7 +110,7 @@ impl Actor {
             failure: None,
         };
         actor.apply(effects, None);
-        actor.publish_status(actor.published);
+        actor.publish_status(actor.status());
         actor
     }
 
@@ -123,7 +127,8 @@ impl Actor {
             // Before any message: its sender may have read newer metadata.
             if directives.has_changed().unwrap_or(false) {
                 match &*directives.borrow_and_update() {
-                    Directive::Run(view) => {
+                    Directive::Run(view, remote) => {
+                        self.remote.clone_from(remote);
                         let view = View::clone(view);
                         self.step(Event::Metadata(view));
                     }
@@ -209,6 +214,10 @@ impl Actor {
                 let local = epoch.and_then(|epoch| self.end_of_epoch(epoch));
                 self.step(Event::Diverging { of, epoch, end, local });
             }
+            Message::ResetPrepared { stage, peer, of, state } => {
+                self.send_reset(stage, peer, of, state);
+            }
+            Message::Reset(of, point) => self.on_reset(of, point),
             Message::Data(incoming) => {
                 let (of, base, watermark) = (incoming.of, incoming.base, incoming.watermark);
                 let Some(end) = end_of(&incoming.batches) else {
@@ -359,10 +368,18 @@ impl Actor {
         }
     }
 
+    /// The replica's status, with the log start that includes the bucket.
+    fn status(&self) -> ReplicaStatus {
+        let status = self.replica.status();
+        let Some(remote) = &self.remote else { return status };
+        let log_start = remote.log_start(status.local_start).min(status.high_watermark);
+        ReplicaStatus { log_start, ..status }
+    }
+
     /// Publishes the state to readers, and wakes the followers' sessions if there is something
     /// to send.
     fn publish(&mut self) {
-        let (status, before) = (self.replica.status(), self.published);
+        let (status, before) = (self.status(), self.published);
         let urgency_changed = self.partition.followers.publish(&self.replica);
         if status != before {
             self.publish_status(status);

@@ -14,7 +14,7 @@ pub(crate) use gate::Entry;
 
 use crate::ReplicaCounts;
 use crate::budget::Share;
-use crate::core::{Acks, Event, Follow, ReplicaStatus, RoleKind, SessionRef, View};
+use crate::core::{Acks, Event, Follow, Peer, ReplicaStatus, RoleKind, SessionRef, Stage, View};
 use crate::flow::Traffic;
 use crate::local::Context;
 use crate::local::offline_replicas::OfflineReports;
@@ -25,6 +25,7 @@ use gate::Gate;
 use ottla_commitlog::data_dir::Place;
 use ottla_commitlog::format::ValidBatch;
 use ottla_commitlog::{Log, LogConfig, LogError};
+use ottla_metadata::records::RemoteLog;
 use ottla_proto::{ApiError, LeaderEpoch, NodeId, Offset, PartitionId};
 use parking_lot::Mutex;
 use std::collections::{BTreeMap, BTreeSet};
@@ -89,7 +90,25 @@ pub(crate) enum Message {
         epoch: Option<LeaderEpoch>,
         end: Offset,
     },
+    /// Leader: the start offset and the producers that a follower's log restarts with.
+    ResetPrepared {
+        stage: Stage,
+        peer: Peer,
+        of: SessionRef,
+        state: Option<(Offset, Vec<u8>)>,
+    },
+    /// Follower: its log is outside the leader's.
+    Reset(SessionRef, ResetPoint),
     Event(Event),
+}
+
+/// Where a follower's log restarts.
+pub(crate) struct ResetPoint {
+    pub(crate) start: Offset,
+    /// For [`Log::reset_with`].
+    pub(crate) producers: Bytes,
+    /// Whether the records before it are in the bucket.
+    pub(crate) is_offloaded: bool,
 }
 
 pub(crate) struct ProduceRequest {
@@ -134,7 +153,8 @@ pub(crate) struct Incoming {
 /// What the manager wants a partition's task to do.
 #[derive(Clone)]
 enum Directive {
-    Run(Arc<View>),
+    /// With the remote log of the same metadata, if old records are read from the bucket.
+    Run(Arc<View>, Option<Arc<RemoteLog>>),
     /// End, with everything synced.
     Stop,
     /// End, and delete the log.
@@ -160,6 +180,8 @@ pub(crate) struct Partition {
     config: Mutex<LogConfig>,
     /// Replicas that a reassignment adds.
     adding: Mutex<Vec<NodeId>>,
+    /// That of the directive. Readers need it even after the directive has become `Stop`.
+    remote: Mutex<Option<Arc<RemoteLog>>>,
     followers: Followers,
     /// Number of the data directory that holds the log, if it can be used.
     directory: Option<usize>,
@@ -177,12 +199,13 @@ impl Partition {
     pub(crate) fn start(
         context: &Arc<Context>,
         id: PartitionId,
-        view: View,
+        (view, remote): (View, Option<Arc<RemoteLog>>),
         config: LogConfig,
         start: Start,
     ) -> Arc<Self> {
         let (mailbox, messages) = mpsc::channel(MAILBOX_MESSAGES);
-        let (directive, directives) = watch::channel(Directive::Run(Arc::new(view)));
+        let (directive, directives) =
+            watch::channel(Directive::Run(Arc::new(view), remote.clone()));
         let state = watch::Sender::new(LocalPartition::Opening);
         let directory = start.place.as_ref().ok().map(|place| place.directory);
         let (log, config) = (OnceLock::new(), Mutex::new(config));
@@ -195,6 +218,7 @@ impl Partition {
             log,
             config,
             adding: Mutex::default(),
+            remote: Mutex::new(remote),
             followers: Followers::default(),
             directory,
             node: context.node_id,
@@ -213,8 +237,14 @@ impl Partition {
         let _ = self.mailbox.send(message).await;
     }
 
-    pub(crate) fn set_view(&self, view: View) {
-        self.directive.send_replace(Directive::Run(Arc::new(view)));
+    pub(crate) fn set_view(&self, view: View, remote: Option<Arc<RemoteLog>>) {
+        self.remote.lock().clone_from(&remote);
+        self.directive.send_replace(Directive::Run(Arc::new(view), remote));
+    }
+
+    /// Its part in the bucket, if old records are read from there.
+    pub(crate) fn remote(&self) -> Option<Arc<RemoteLog>> {
+        self.remote.lock().clone()
     }
 
     /// Call before `set_view` of the same metadata image.
@@ -327,7 +357,7 @@ impl Partition {
     /// and it keeps leading.
     pub(crate) fn is_damaged(&self, found: &LogError) {
         let directive = self.directive.borrow().clone();
-        let Directive::Run(view) = directive else { return };
+        let Directive::Run(view, _) = directive else { return };
         let others = view.isr.iter().any(|member| *member != self.node);
         tracing::error!(partition = %self.id, %found, others, "this replica is damaged");
         if others {

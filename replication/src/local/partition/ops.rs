@@ -6,11 +6,13 @@ use crate::local::outbox::Credit;
 use crate::local::partition::fit::fit;
 use crate::local::partition::{Admission, is_full};
 use crate::local::{Context, small_appends};
+use crate::remote::continues;
 use bytes::Bytes;
 use futures::future::Either;
 use ottla_commitlog::format::{ValidBatch, batch_headers};
 use ottla_commitlog::{Log, LogError, Placement, ProducerRefusal};
 use ottla_host::{Blocking, wall_clock_ms};
+use ottla_metadata::records::RemoteLog;
 use ottla_proto::{LeaderEpoch, Offset};
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -37,9 +39,11 @@ pub(super) struct CopiedBatches {
 
 pub(super) enum Op {
     Inspect(Stage),
-    StartEpoch(Stage, LeaderEpoch),
+    /// With the remote log that the local one must continue.
+    StartEpoch(Stage, LeaderEpoch, Option<Arc<RemoteLog>>),
     Truncate(Stage, Offset),
-    Reset(Stage, Offset),
+    /// With the producers at the new start.
+    Reset(Stage, Offset, Bytes),
     RaiseStart(Stage, Offset),
     Write(Stage, LeaderEpoch, Vec<Write>),
     Copy(Stage, Vec<CopiedBatches>),
@@ -91,9 +95,9 @@ impl Op {
     fn stage(&self) -> Stage {
         match self {
             Self::Inspect(stage)
-            | Self::StartEpoch(stage, _)
+            | Self::StartEpoch(stage, ..)
             | Self::Truncate(stage, _)
-            | Self::Reset(stage, _)
+            | Self::Reset(stage, ..)
             | Self::RaiseStart(stage, _)
             | Self::Write(stage, ..)
             | Self::Copy(stage, _) => *stage,
@@ -117,7 +121,7 @@ impl Op {
 
     /// Whether no sync may run at the same time: what a sync reports must still be in the log.
     fn removes(&self) -> bool {
-        matches!(self, Self::Truncate(..) | Self::Reset(..))
+        matches!(self, Self::Truncate(..) | Self::Reset(..) | Self::StartEpoch(_, _, Some(_)))
     }
 }
 
@@ -217,15 +221,26 @@ fn carry_out(log: &Log, op: Op) -> Done {
         Op::Copy(stage, copies) => return copy(log, stage, copies),
         Op::RaiseStart(_, to) => return raise_start(log, to),
         Op::Inspect(stage) => (stage, Ok(())),
-        Op::StartEpoch(stage, epoch) => (stage, log.start_epoch(epoch)),
+        Op::StartEpoch(stage, epoch, ref remote) => (stage, lead(log, epoch, remote.as_deref())),
         Op::Truncate(stage, to) => (stage, log.truncate_to(to)),
-        Op::Reset(stage, start) => (stage, log.reset_to(start)),
+        Op::Reset(stage, start, ref producers) => (stage, log.reset_with(start, producers)),
     };
     match result {
         Ok(()) => Done::Settled { stage, log: inspect(log) },
         Err(error) if is_full(&error) => Done::Blocked(op),
         Err(error) => Done::Failed(error.to_string()),
     }
+}
+
+/// After a restore or an unclean election the local log may lack or contradict uploaded records.
+/// Readers may have seen those, so the bucket wins.
+fn lead(log: &Log, epoch: LeaderEpoch, remote: Option<&RemoteLog>) -> Result<(), LogError> {
+    if let Some(remote) = remote.filter(|remote| !continues(log, remote)) {
+        let (dir, start) = (log.dir().display(), remote.end);
+        tracing::info!(%dir, start, "log reset to the end of the records in the bucket");
+        log.reset_to(start)?;
+    }
+    log.start_epoch(epoch)
 }
 
 fn write(log: &Log, stage: Stage, epoch: LeaderEpoch, writes: Vec<Write>) -> Done {

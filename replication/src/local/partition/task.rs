@@ -38,7 +38,7 @@ pub(super) async fn run(
     if let Err(panic) = AssertUnwindSafe(work).catch_unwind().await {
         partition.broke(&context, &format!("its task panicked: {}", told(&*panic)));
         // The log may still have to be deleted. The sender lives in `partition`.
-        let _ = directives.wait_for(|wanted| !matches!(wanted, Directive::Run(_))).await;
+        let _ = directives.wait_for(|wanted| !matches!(wanted, Directive::Run(..))).await;
     }
     let delete = matches!(*directives.borrow(), Directive::Delete);
     if delete {
@@ -82,8 +82,8 @@ async fn take_part(
             let log = Arc::new(log);
             partition.opened(&log);
             let directive = directives.borrow_and_update().clone();
-            if let Directive::Run(view) = directive {
-                let view = View::clone(&view);
+            if let Directive::Run(view, remote) = directive {
+                let view = (View::clone(&view), remote);
                 let actor =
                     Actor::new(Arc::clone(context), Arc::clone(partition), log, commits, view);
                 actor.run(messages, directives).await;
@@ -94,7 +94,7 @@ async fn take_part(
             tokio::select! {
                 () = refuse_all(context, partition.id, messages) => {}
                 // The sender lives in `partition`.
-                _ = directives.wait_for(|wanted| !matches!(wanted, Directive::Run(_))) => {}
+                _ = directives.wait_for(|wanted| !matches!(wanted, Directive::Run(..))) => {}
             }
         }
     }
@@ -124,6 +124,8 @@ async fn refuse_all(context: &Context, id: PartitionId, mut messages: mpsc::Rece
             | Message::Diverging { .. }
             | Message::Event(_)
             | Message::StartRaised
+            | Message::ResetPrepared { .. }
+            | Message::Reset(..)
             | Message::Failed(_) => {}
         }
     }
@@ -167,7 +169,7 @@ async fn open(
         tokio::select! {
             () = context.stop.cancelled() => return None,
             // The partition was stopped or deleted.
-            _ = directives.wait_for(|wanted| !matches!(wanted, Directive::Run(_))) => {
+            _ = directives.wait_for(|wanted| !matches!(wanted, Directive::Run(..))) => {
                 return Some(Err(full));
             }
             () = tokio::time::sleep(ROOM_AGAIN) => {}

@@ -45,7 +45,7 @@ fn read(
                 .partition
                 .leading()
                 .is_some_and(|now| now.leader_epoch == status.leader_epoch && turn.next < start);
-            return if leads { Read::Gone { log_start: start } } else { Read::Ended };
+            return if leads { Read::Gone } else { Read::Ended };
         }
         Err(error) => {
             tracing::error!(partition = %turn.id, %error, "failed to read records for a follower");

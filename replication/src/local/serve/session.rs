@@ -3,12 +3,12 @@
 
 use crate::core::{FollowRefusal, SessionRef};
 use crate::flow::{Schedule, Traffic};
-use crate::local::partition::Partition;
+use crate::local::partition::{Partition, ResetPoint};
 use bytes::Bytes;
 
 use crate::local::{Clock, wire};
 use ottla_proto::internal::v1::replicate_response::Message as Body;
-use ottla_proto::internal::v1::{Append, Diverging, Hello, Watermark};
+use ottla_proto::internal::v1::{Append, Diverging, Hello, Refused, Watermark};
 use ottla_proto::{LeaderEpoch, NodeId, Offset, PartitionId};
 use parking_lot::Mutex;
 use std::collections::{BTreeMap, HashMap};
@@ -111,6 +111,15 @@ impl Session {
 
     pub(crate) fn refuse(&self, id: PartitionId, of: SessionRef, refusal: FollowRefusal) {
         self.answer(id, Body::Refused(wire::refused(id, of, refusal)));
+    }
+
+    /// Tells the follower to restart its log, unless it has started another session meanwhile.
+    pub(crate) fn reset(&self, id: PartitionId, of: SessionRef, point: ResetPoint) {
+        let ResetPoint { start: log_start, producers, is_offloaded } = point;
+        if !self.state.lock().served.contains_key(&id) {
+            let refused = wire::refused(id, of, FollowRefusal::OutOfRange { log_start });
+            self.answer(id, Body::Refused(Refused { producers, is_offloaded, ..refused }));
+        }
     }
 
     pub(crate) fn diverge(
@@ -305,7 +314,8 @@ impl Session {
             }
             // The partition's task will send what the follower has to know.
             Read::Ended => return None,
-            Read::Gone { log_start } => FollowRefusal::OutOfRange { log_start },
+            // The follower retries, and the partition's task then tells it where to restart.
+            Read::Gone => FollowRefusal::NotLeader,
             Read::Failed => FollowRefusal::Offline,
         };
         served.remove(&turn.id);
@@ -370,7 +380,7 @@ pub(super) enum Read {
     /// The leadership ended, so the partition is no longer served.
     Ended,
     /// The records that the follower needs next were deleted. The log starts above them.
-    Gone { log_start: Offset },
+    Gone,
     /// The disk failed, or a record is corrupt.
     Failed,
 }

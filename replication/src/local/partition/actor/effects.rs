@@ -1,9 +1,10 @@
 //! Carries out the effects of the replica's state machine.
 
-use crate::core::{Effect, SessionRef};
+use crate::core::{Effect, FollowRefusal, SessionRef};
 use crate::local::partition::Message;
 use crate::local::partition::actor::Actor;
 use crate::local::partition::ops::{CopiedBatches, Op, Write};
+use bytes::Bytes;
 use ottla_metadata::controller::IsrProposal;
 use ottla_proto::Offset;
 
@@ -11,6 +12,8 @@ use ottla_proto::Offset;
 pub(super) enum Payload {
     Write(Write),
     Copy(CopiedBatches),
+    /// The state that a reset log starts with.
+    Producers(Bytes),
 }
 
 impl Actor {
@@ -53,6 +56,9 @@ impl Actor {
                     session.diverge(id, of, epoch, end);
                 }
             }
+            Effect::Refuse { peer, of, refusal: FollowRefusal::OutOfRange { .. } } => {
+                self.prepare_reset(peer, of);
+            }
             Effect::Refuse { peer, of, refusal } => {
                 if let Some(session) = self.context.sessions.get(peer.stream) {
                     session.refuse(id, of, refusal);
@@ -82,7 +88,9 @@ impl Actor {
         let id = self.partition.id;
         match (effect, payload.take()) {
             (Effect::Inspect { stage }, _) => Some(Op::Inspect(stage)),
-            (Effect::StartEpoch { stage, epoch }, _) => Some(Op::StartEpoch(stage, epoch)),
+            (Effect::StartEpoch { stage, epoch }, _) => {
+                Some(Op::StartEpoch(stage, epoch, self.remote.clone()))
+            }
             (Effect::Truncate { stage, to }, _) => {
                 // Often this removes only an epoch without records.
                 if to < self.log.bounds().end {
@@ -94,9 +102,13 @@ impl Actor {
                 }
                 Some(Op::Truncate(stage, to))
             }
-            (Effect::Reset { stage, start }, _) => {
+            (Effect::Reset { stage, start }, payload) => {
                 tracing::info!(partition = %id, start, "log reset to the leader's start");
-                Some(Op::Reset(stage, start))
+                let producers = match payload {
+                    Some(Payload::Producers(producers)) => producers,
+                    _ => Bytes::new(),
+                };
+                Some(Op::Reset(stage, start, producers))
             }
             (Effect::RaiseStart { stage, to }, _) => Some(Op::RaiseStart(stage, to)),
             (Effect::Write { stage, epoch, .. }, Some(Payload::Write(write))) => {

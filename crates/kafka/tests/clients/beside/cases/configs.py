@@ -157,7 +157,7 @@ def tuned_topic(peer: Peer, version: int) -> None:
         ("preallocate", "yes"),
         ("segment.index.bytes", "3"),
         ("leader.replication.throttled.replicas", "all"),
-        ("remote.storage.enable", "true"),
+        ("remote.storage.enable", "maybe"),
     ]:
         configs = [{"Name": name, "ConfigOperation": SET, "Value": value}]
         changed = {"ResourceType": TOPIC, "ResourceName": topic, "Configs": configs}

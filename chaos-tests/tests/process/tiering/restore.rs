@@ -1,0 +1,104 @@
+//! A lost cluster is restored from its encrypted bucket.
+
+use super::settings::with_keys;
+use super::{TIERED, TOPIC, files, read, tiering, until_offloaded, value, write};
+use crate::queue_edges::{JOBS, next};
+use crate::queues::client;
+use anyhow::ensure;
+use ottla_chaos::process::{Cluster, wait_until};
+use ottla_client::ProducerRecord;
+use serde_json::json;
+
+const TABLE: &str = "table";
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_bucket_alone_restores_a_cluster() -> anyhow::Result<()> {
+    let dir = tempfile::tempdir()?;
+    let options = with_keys(dir.path(), "keys", "a")?;
+    let mut lost = Cluster::start_patient_with(1, &options).await?;
+    let old = client(&lost).await?;
+    let password = dir.path().join("password");
+    std::fs::write(&password, "a long password")?;
+    lost.ottla(&["user", "create", "alice", "--new-password-file", &password.to_string_lossy()])?;
+    lost.ottla(&["acl", "add", "alice", "read", "--topic", TOPIC])?;
+    lost.create_topic(TOPIC, 1, &TIERED).await?;
+    lost.create_topic(JOBS, 1, &TIERED).await?;
+    lost.create_topic(TABLE, 1, &[TIERED[0], TIERED[2], ("cleanup.policy", "compact")]).await?;
+    lost.create_topic("local", 1, &[("retention.ms", "12345678")]).await?;
+    write(&old, TOPIC, 0..20).await?;
+    old.admin().delete_records(TOPIC, 0, Some(2)).await?;
+    write(&old, JOBS, 0..4).await?;
+    write(&old, "local", 0..3).await?;
+    for number in 0..40 {
+        let record = ProducerRecord::value(value(number)).with_key((number % 2).to_string());
+        old.producer().send_and_wait(TABLE, record).await?;
+    }
+    for (topic, offset) in [(TOPIC, "7"), ("local", "3")] {
+        lost.ottla(&["group", "seek", "readers", topic, "--to", offset])?;
+    }
+    let mut jobs = old.work_queue(JOBS).open();
+    let (done, open) = (next(&mut jobs).await?, next(&mut jobs).await?);
+    let later = next(&mut jobs).await?;
+    tokio::try_join!(done.accept(), later.accept())?;
+    for topic in [TOPIC, JOBS] {
+        until_offloaded(&old, topic).await?;
+    }
+    wait_until("the table is copied", async || {
+        ensure!(tiering(&old, TABLE).await?.1.remote_end_offset == 40);
+        Ok(())
+    })
+    .await?;
+
+    let new = Cluster::start_patient_with(3, &options).await?;
+    let error = new.ottla(&["bucket", "restore"]).unwrap_err().to_string();
+    assert!(error.contains("may still be running"), "{error}");
+    // Each of these is written from the state after its predecessor was stored.
+    let bucket = dir.path().join("bucket");
+    for _ in 0..3 {
+        let newest = files(&bucket.join("catalogs"), "").pop();
+        wait_until("the next catalog is stored", async || {
+            ensure!(files(&bucket.join("catalogs"), "").pop() != newest);
+            Ok(())
+        })
+        .await?;
+    }
+    wait_until("the positions are stored", async || {
+        let report = new.ottla(&["bucket", "restore", "--dry-run"])?;
+        ensure!([&report["groups"], &report["queues"]] == [1, 1], "{report}");
+        Ok(())
+    })
+    .await?;
+    lost.node(1).kill()?;
+    drop((open, jobs));
+    let report = new.ottla(&["bucket", "restore", "--force"])?;
+    assert_eq!(report["not_restored"], json!(["the records of topic local, which was not tiered"]));
+    assert_eq!([&report["topics"], &report["users"]], [4, 1]);
+
+    let client = client(&new).await?;
+    write(&client, TOPIC, 20..25).await?;
+    until_offloaded(&client, TOPIC).await?;
+    assert!(read(&new, TOPIC)?.into_iter().eq(2..25));
+    let leader = new.leader(TOPIC, 0).await?;
+    assert_eq!(
+        crate::plain::fetch(&new, leader, TOPIC, 7).await?[0].value.as_deref(),
+        Some(value(7).as_bytes())
+    );
+    assert!(read(&new, TABLE)?.ends_with(&[38, 39]));
+    let written =
+        client.producer().send_and_wait(TABLE, ProducerRecord::value("0").with_key("0")).await?;
+    assert_eq!(written.offset, Some(40));
+    let offsets = client.admin().describe_group("readers").await?.offsets;
+    let mut offsets: Vec<_> = offsets.iter().map(|it| (&*it.topic, it.offset)).collect();
+    offsets.sort_unstable();
+    assert_eq!(offsets, [(TOPIC, 7), ("local", 0)], "lowered to the restored end");
+    let mut jobs = client.work_queue(JOBS).open();
+    for number in [1, 3] {
+        assert_eq!(next(&mut jobs).await?.value_str(), value(number));
+    }
+    assert!(new.ottla(&["topic", "describe", "local"])?.to_string().contains("12345678"));
+    assert!(new.ottla(&["acl", "list"])?.to_string().contains("alice"));
+    assert_eq!(new.ottla(&["bucket", "verify", "--deep"])?["problems"], json!([]));
+    let error = new.ottla(&["bucket", "restore"]).unwrap_err().to_string();
+    assert!(error.contains("already belongs to this cluster"), "{error}");
+    Ok(())
+}

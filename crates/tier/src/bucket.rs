@@ -1,0 +1,300 @@
+//! Reads and writes the bucket's objects: sealed, counted, and with named errors.
+
+use crate::cache::{Cache, Download, Value};
+use crate::core::cipher::{Cipher, Keyring, Unreadable};
+use crate::core::manifest::{Entry, Manifest};
+use crate::core::names::{self, Kind};
+use crate::core::object::{Block, Index};
+use crate::core::{decode, encode};
+use crate::store::{Listing, Response};
+use crate::{Result, Store};
+use bytes::Bytes;
+use futures::FutureExt as _;
+use ottla_host::blocking;
+use ottla_metadata::records::{ManifestSummary, ObjectId};
+use ottla_proto::v1::ErrorReason as R;
+use ottla_proto::{ApiError, PartitionId};
+use parking_lot::RwLock;
+use std::ops::Range;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::time::Duration;
+use tokio::sync::watch;
+
+/// The memory that is reserved for a manifest or a page until its size is known.
+const LIST_BYTES: usize = 64 * 1024;
+
+pub struct BucketOptions {
+    /// For messages.
+    pub url: String,
+    /// The file with the master keys.
+    pub keys: Option<PathBuf>,
+    pub cache_bytes: usize,
+    pub object_bytes: u64,
+    pub upload_interval: Duration,
+    pub delete_delay: Duration,
+}
+
+/// Totals since the node started.
+#[derive(Debug, Default)]
+pub struct Traffic {
+    pub uploaded_bytes: AtomicU64,
+    pub downloaded_bytes: AtomicU64,
+    pub puts: AtomicU64,
+    pub gets: AtomicU64,
+    pub lists: AtomicU64,
+    pub deletes: AtomicU64,
+    pub failures: AtomicU64,
+    /// Reads that found an object missing or damaged.
+    pub corrupt: AtomicU64,
+}
+
+pub struct Bucket {
+    pub(crate) options: BucketOptions,
+    store: Arc<dyn Store>,
+    keys: RwLock<Arc<Keyring>>,
+    blocks: Arc<Cache>,
+    /// Manifests, pages and indexes, which a scan of records must not evict.
+    lists: Arc<Cache>,
+    pub(crate) downloads: watch::Sender<()>,
+    pub traffic: Traffic,
+}
+
+pub(crate) fn unavailable(message: impl Into<String>) -> ApiError {
+    ApiError::new(R::RemoteStorageUnavailable, message)
+}
+
+fn read_keys(file: &Path) -> std::result::Result<Keyring, String> {
+    let text = std::fs::read(file).map_err(|it| it.to_string()).and_then(ottla_input::decode);
+    let keys = text.and_then(|text| Keyring::parse(&text));
+    keys.map_err(|error| format!("{}: {error}", file.display()))
+}
+
+impl Bucket {
+    /// Blocks.
+    ///
+    /// # Errors
+    /// The file with the keys is unreadable or invalid.
+    pub fn open(
+        store: Arc<dyn Store>,
+        options: BucketOptions,
+    ) -> std::result::Result<Self, String> {
+        let keys = options.keys.as_deref().map(read_keys).transpose()?.unwrap_or_default();
+        let (downloads, quarter) = (watch::Sender::new(()), options.cache_bytes / 4);
+        Ok(Self {
+            options,
+            store,
+            keys: RwLock::new(Arc::new(keys)),
+            blocks: Cache::new(3 * quarter, downloads.clone()),
+            lists: Cache::new(quarter, downloads.clone()),
+            downloads,
+            traffic: Traffic::default(),
+        })
+    }
+
+    pub(crate) fn keys(&self) -> Arc<Keyring> {
+        Arc::clone(&self.keys.read())
+    }
+
+    /// Keeps the previous keys if the file is invalid.
+    pub(crate) async fn reload_keys(&self) -> Result<()> {
+        let Some(file) = self.options.keys.clone() else { return Ok(()) };
+        let keys = blocking(move || read_keys(&file)).await.map_err(|lost| lost.to_string());
+        *self.keys.write() = Arc::new(keys.flatten().map_err(unavailable)?);
+        Ok(())
+    }
+
+    pub(crate) fn corrupt(&self, name: &str, reason: &str) -> ApiError {
+        self.traffic.corrupt.fetch_add(1, Relaxed);
+        let message = format!("object {}/{name} cannot be read: {reason}", self.options.url);
+        ApiError::new(R::RemoteObjectCorrupt, message).with("object", name)
+    }
+
+    async fn request<T>(&self, count: &AtomicU64, response: Response<'_, T>) -> Result<T> {
+        count.fetch_add(1, Relaxed);
+        response.await.map_err(|error| {
+            self.traffic.failures.fetch_add(1, Relaxed);
+            unavailable(format!("a request to {} failed: {error}", self.options.url))
+        })
+    }
+
+    pub(crate) async fn put(&self, name: &str, parts: Vec<Bytes>) -> Result<()> {
+        let bytes = parts.iter().map(|part| part.len() as u64).sum();
+        self.request(&self.traffic.puts, self.store.put(name, parts)).await?;
+        self.traffic.uploaded_bytes.fetch_add(bytes, Relaxed);
+        Ok(())
+    }
+
+    async fn get(&self, name: &str, range: Option<Range<u64>>) -> Result<Option<Bytes>> {
+        let found = self.request(&self.traffic.gets, self.store.get(name, range)).await?;
+        let bytes = found.as_ref().map_or(0, Bytes::len);
+        self.traffic.downloaded_bytes.fetch_add(bytes as u64, Relaxed);
+        Ok(found)
+    }
+
+    pub(crate) async fn list(&self, dir: &str) -> Result<Listing> {
+        self.request(&self.traffic.lists, self.store.list(dir)).await
+    }
+
+    pub(crate) async fn delete(&self, names: Vec<String>) -> Result<()> {
+        if names.is_empty() {
+            return Ok(());
+        }
+        self.request(&self.traffic.deletes, self.store.delete(names)).await
+    }
+
+    /// Returns the id of the master key that it used.
+    pub(crate) async fn put_document(&self, name: &str, body: Vec<u8>) -> Result<u64> {
+        let keys = self.keys();
+        self.put(name, keys.seal(name, rand::random(), body.into())).await?;
+        Ok(keys.active())
+    }
+
+    /// Returns the id of the document's master key, and its body.
+    pub(crate) async fn document(&self, name: &str) -> Result<Option<(u64, Bytes)>> {
+        let Some(bytes) = self.get(name, None).await? else { return Ok(None) };
+        self.keys().open(name, bytes).map(Some).map_err(|error| match error {
+            Unreadable::Corrupt(reason) => self.corrupt(name, &reason),
+            Unreadable::UnknownKey(id) => unavailable(format!(
+                "{}/{name} is encrypted with key {id:016x}, which is not in remote_encryption_keys",
+                self.options.url
+            )),
+        })
+    }
+
+    async fn part(&self, name: &str, range: Option<Range<u64>>, cipher: Cipher) -> Result<Bytes> {
+        let position = range.as_ref().map_or(0, |range| range.start);
+        let sealed =
+            self.get(name, range).await?.ok_or_else(|| self.corrupt(name, "it is missing"))?;
+        cipher.open((name, position), sealed).map_err(|reason| self.corrupt(name, &reason))
+    }
+
+    pub(crate) async fn load_manifest(
+        &self,
+        id: PartitionId,
+        of: ManifestSummary,
+    ) -> Result<Manifest> {
+        let name = names::object(id, of.id, Kind::Manifest);
+        let body = match self.document(&name).await? {
+            Some((key_id, body)) if key_id == of.key_id => decode(&body),
+            Some(_) => Err("it was replaced".to_owned()),
+            None => Err("it is missing".to_owned()),
+        };
+        body.map_err(|reason| self.corrupt(&name, &reason))
+    }
+
+    pub(crate) async fn load_page(&self, id: PartitionId, page: Entry) -> Result<Vec<Entry>> {
+        let name = names::object(id, page.id, Kind::Page);
+        decode(&self.part(&name, None, page.cipher).await?).map_err(|it| self.corrupt(&name, &it))
+    }
+
+    pub(crate) async fn load_index(&self, id: PartitionId, entry: Entry) -> Result<Index> {
+        let name = names::object(id, entry.id, Kind::Records);
+        let bytes =
+            self.part(&name, Some(entry.index_position..entry.span.bytes), entry.cipher).await?;
+        decode(&bytes).map_err(|reason| self.corrupt(&name, &reason))
+    }
+
+    pub(crate) async fn load_block(
+        &self,
+        id: PartitionId,
+        entry: Entry,
+        block: Block,
+    ) -> Result<Bytes> {
+        let range = block.position..block.position + block.span.bytes;
+        self.part(&names::object(id, entry.id, Kind::Records), Some(range), entry.cipher).await
+    }
+
+    /// Returns the id of the master key that it used.
+    pub(crate) async fn put_manifest(
+        &self,
+        id: PartitionId,
+        at: ObjectId,
+        it: &Manifest,
+    ) -> Result<u64> {
+        let name = names::object(id, at, Kind::Manifest);
+        let key_id = self.put_document(&name, encode(it)).await?;
+        self.lists.insert(&(name, 0), Arc::new(it.clone()), manifest_bytes(it));
+        Ok(key_id)
+    }
+
+    /// The part with which [`Cache`] loads a `T`.
+    fn download<T: Send + Sync + 'static, F: Future<Output = Result<T>> + Send + 'static>(
+        self: &Arc<Self>,
+        load: impl Fn(Arc<Self>) -> F,
+        size: fn(&T) -> usize,
+    ) -> impl Fn() -> Download {
+        move || {
+            let sized = move |value: T| (size(&value), Arc::new(value) as Value);
+            load(Arc::clone(self)).map(move |it| it.map(sized).map(|(size, it)| (it, size))).boxed()
+        }
+    }
+
+    pub(crate) async fn manifest(
+        self: &Arc<Self>,
+        id: PartitionId,
+        summary: ManifestSummary,
+    ) -> Result<Arc<Manifest>> {
+        let load = move |it: Arc<Self>| async move { it.load_manifest(id, summary).await };
+        let key = (names::object(id, summary.id, Kind::Manifest), 0);
+        self.lists.get(key, LIST_BYTES, self.download(load, manifest_bytes)).await.map(typed)
+    }
+
+    pub(crate) async fn page(
+        self: &Arc<Self>,
+        id: PartitionId,
+        page: Entry,
+    ) -> Result<Arc<Vec<Entry>>> {
+        let load = move |it: Arc<Self>| async move { it.load_page(id, page).await };
+        let download = self.download(load, |entries| size_of_val(&entries[..]));
+        let key = (names::object(id, page.id, Kind::Page), 0);
+        self.lists.get(key, LIST_BYTES, download).await.map(typed)
+    }
+
+    pub(crate) async fn index(
+        self: &Arc<Self>,
+        id: PartitionId,
+        entry: Entry,
+    ) -> Result<Arc<Index>> {
+        let load = move |it: Arc<Self>| async move { it.load_index(id, entry).await };
+        let key = (names::object(id, entry.id, Kind::Records), entry.index_position);
+        let bytes = entry.span.bytes.saturating_sub(entry.index_position) as usize;
+        self.lists.get(key, bytes, self.download(load, Index::memory)).await.map(typed)
+    }
+
+    pub(crate) async fn block(
+        self: &Arc<Self>,
+        id: PartitionId,
+        entry: Entry,
+        block: Block,
+    ) -> Result<Bytes> {
+        let (key, download) = self.block_download(id, entry, block);
+        let found = self.blocks.get(key, block.span.bytes as usize, download).await?;
+        Ok(Bytes::clone(&typed(found)))
+    }
+
+    pub(crate) fn prefetch(self: &Arc<Self>, id: PartitionId, entry: Entry, block: Block) {
+        let (key, download) = self.block_download(id, entry, block);
+        self.blocks.prefetch(&key, block.span.bytes as usize, download);
+    }
+
+    fn block_download(
+        self: &Arc<Self>,
+        id: PartitionId,
+        entry: Entry,
+        block: Block,
+    ) -> (crate::cache::Key, impl Fn() -> Download) {
+        let load = move |it: Arc<Self>| async move { it.load_block(id, entry, block).await };
+        let key = (names::object(id, entry.id, Kind::Records), block.position);
+        (key, self.download(load, Bytes::len))
+    }
+}
+
+fn manifest_bytes(manifest: &Manifest) -> usize {
+    size_of_val(&manifest.pages[..]) + size_of_val(&manifest.tail[..])
+}
+
+fn typed<T: Send + Sync + 'static>(value: Value) -> Arc<T> {
+    value.downcast().expect("an object's name and the position in it determine the type")
+}

@@ -1,0 +1,60 @@
+//! The names of objects, relative to the bucket's prefix.
+
+use ottla_metadata::records::ObjectId;
+use ottla_proto::{MetadataOffset, PartitionId, TopicId};
+
+pub(crate) const OWNER: &str = "owner";
+pub(crate) const CATALOGS: &str = "catalogs";
+pub(crate) const POSITIONS: &str = "positions";
+pub(crate) const TOPICS: &str = "topics";
+
+#[derive(Clone, Copy)]
+pub(crate) enum Kind {
+    Records,
+    Page,
+    Manifest,
+}
+
+pub(crate) fn topic_dir(topic: TopicId) -> String {
+    format!("{TOPICS}/{}", topic.0.simple())
+}
+
+pub(crate) fn topic_of(dir: &str) -> Option<TopicId> {
+    let id = TopicId(dir.strip_prefix(TOPICS)?.strip_prefix('/')?.parse().ok()?);
+    (topic_dir(id) == dir).then_some(id)
+}
+
+pub(crate) fn partition_dir(id: PartitionId) -> String {
+    format!("{}/{}", topic_dir(id.topic), id.index)
+}
+
+pub(crate) fn object(partition: PartitionId, id: ObjectId, kind: Kind) -> String {
+    let extension = match kind {
+        Kind::Records => "records",
+        Kind::Page => "page",
+        Kind::Manifest => "manifest",
+    };
+    format!("{}/{:012}-{:016x}.{extension}", partition_dir(partition), id.version, id.nonce)
+}
+
+/// Returns `None` for a name that [`object`] does not produce.
+pub(crate) fn object_id(name: &str) -> Option<ObjectId> {
+    let (stem, extension) = name.rsplit_once('/')?.1.split_once('.')?;
+    let (version, nonce) = stem.split_once('-')?;
+    let id =
+        ObjectId { version: version.parse().ok()?, nonce: u64::from_str_radix(nonce, 16).ok()? };
+    ["records", "page", "manifest"].contains(&extension).then_some(id)
+}
+
+pub(crate) fn catalog_dir(incarnation: u64) -> String {
+    format!("{CATALOGS}/{incarnation:016x}")
+}
+
+/// Sorted by metadata offset first, so that a deposed controller's catalog is never the newest.
+pub(crate) fn catalog(incarnation: u64, offset: MetadataOffset, time_ms: i64) -> String {
+    format!("{}/{:020}-{time_ms:014}", catalog_dir(incarnation), offset.0)
+}
+
+pub(crate) fn catalog_time(name: &str) -> Option<i64> {
+    name.rsplit_once('-')?.1.parse().ok()
+}

@@ -1,0 +1,105 @@
+//! What a leader does next for a tiered partition.
+
+use ottla_commitlog::{Held, Retention};
+use ottla_metadata::records::{ObjectSpan, RemoteLog, Tiering};
+use ottla_proto::Offset;
+
+/// A copy of a compacted log is replaced once it is this many times as large as the log.
+const COPY_GROWTH: u64 = 2;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Step {
+    /// Appends the next part of a restored, compacted partition to the local log.
+    Download,
+    /// Deletes the records below an offset, on disk and in the bucket.
+    Delete(Offset),
+    /// Applies retention to the oldest objects.
+    Expire,
+    /// Writes the manifest again: without deleted objects, and with the current key.
+    Rewrite,
+    Upload,
+    /// Replaces the copy of a compacted log.
+    Recopy,
+}
+
+pub(crate) struct Situation<'a> {
+    pub(crate) tiering: Tiering,
+    pub(crate) uploads: bool,
+    pub(crate) retention: Retention,
+    pub(crate) held: Option<&'a Held>,
+    pub(crate) remote: &'a RemoteLog,
+    /// Whether the local log reaches the end of the remote one, and agrees with it.
+    pub(crate) continues: bool,
+    pub(crate) local_start: Offset,
+    /// No transaction below it is undecided, so every reader may see the same records there.
+    pub(crate) stable_end: Offset,
+    pub(crate) local_bytes: u64,
+    /// The local bytes after the remote log.
+    pub(crate) pending_bytes: u64,
+    pub(crate) object_bytes: u64,
+    pub(crate) interval_ms: u64,
+    pub(crate) key_id: u64,
+    pub(crate) now_ms: i64,
+}
+
+impl Situation<'_> {
+    pub(crate) fn next_step(&self) -> Option<Step> {
+        let (remote, is_copy) = (self.remote, self.tiering == Tiering::Copy);
+        if remote.is_restoring {
+            return Some(Step::Download);
+        }
+        if !self.continues {
+            return (is_copy && self.uploads).then_some(Step::Recopy);
+        }
+        // A deletion was interrupted, or local retention has shortened a compacted log.
+        if remote.start > self.local_start {
+            return Some(Step::Delete(remote.start));
+        }
+        if let Some(summary) = &remote.manifest {
+            if is_copy && self.local_start > remote.start {
+                return Some(Step::Delete(self.local_start));
+            }
+            if summary.oldest.until <= remote.start || summary.key_id != self.key_id {
+                return Some(Step::Rewrite);
+            }
+            if !is_copy && self.retained_from([summary.oldest]) > remote.start {
+                return Some(Step::Expire);
+            }
+        }
+        let waited_ms = self.now_ms.abs_diff(remote.uploaded_at_ms);
+        let is_due = self.pending_bytes >= self.object_bytes || waited_ms >= self.interval_ms;
+        if !self.uploads || !is_due || self.upload_from() >= self.stable_end {
+            return None;
+        }
+        let is_bloated = self.remote_bytes() > COPY_GROWTH * self.local_bytes + self.object_bytes;
+        Some(if is_copy && is_bloated { Step::Recopy } else { Step::Upload })
+    }
+
+    /// The first offset of the next object.
+    pub(crate) fn upload_from(&self) -> Offset {
+        self.remote.end.max(self.local_start)
+    }
+
+    /// The log start after retention has considered these objects, which are the oldest. The rules
+    /// are those of local segments. Only committed objects count toward `retention.bytes`.
+    pub(crate) fn retained_from(&self, oldest: impl IntoIterator<Item = ObjectSpan>) -> Offset {
+        let total = self.remote_bytes() + self.pending_bytes;
+        let mut excess = self.retention.bytes.map_or(0, |keep| total.saturating_sub(keep));
+        let mut start = self.remote.start;
+        for span in oldest {
+            let age_ms = u64::try_from(self.now_ms.saturating_sub(span.max_timestamp)).unwrap_or(0);
+            let is_held =
+                self.held.is_some_and(|it| span.until > it.from && age_ms <= it.longest_ms);
+            let is_expired = self.retention.ms.is_some_and(|keep| age_ms > keep);
+            if is_held || !(is_expired || span.bytes <= excess) {
+                break;
+            }
+            (start, excess) = (span.until, excess.saturating_sub(span.bytes));
+        }
+        start
+    }
+
+    fn remote_bytes(&self) -> u64 {
+        self.remote.manifest.map_or(0, |summary| summary.bytes)
+    }
+}

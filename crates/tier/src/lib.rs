@@ -1,0 +1,32 @@
+//! Tiered storage: old records move to an object store, which alone can restore a lost cluster.
+//!
+//! A partition's leader uploads immutable objects and a manifest that lists them, and then commits
+//! the manifest's name through the controller. Only committed objects count, and replicas delete
+//! local records only below what is committed. The active controller's node stores a catalog of the
+//! metadata, and removes the objects that no partition names. `docs/formats.md` has the layout.
+//!
+//! Not its job: deleting local segments (`ottla_replication`), and authorization.
+
+mod bucket;
+mod cache;
+mod catalog;
+mod core;
+mod owner;
+mod reader;
+mod restore;
+mod schedule;
+mod store;
+mod sweep;
+#[cfg(test)]
+mod tests;
+mod tier;
+mod upload;
+mod verify;
+
+pub use bucket::{Bucket, BucketOptions, Traffic};
+pub use reader::Reader;
+pub use restore::Restore;
+pub use store::{Faults, MemoryStore, Store, StoreOptions, open_store};
+pub use tier::Tier;
+
+type Result<T> = std::result::Result<T, ottla_proto::ApiError>;

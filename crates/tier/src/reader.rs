@@ -1,0 +1,203 @@
+//! Serves replication's reads and lookups from the bucket.
+
+use crate::Result;
+use crate::bucket::{Bucket, unavailable};
+use crate::core::manifest::{Entry, entries_from};
+use crate::core::names::{self, Kind};
+use crate::core::object::{self, Block};
+use futures::FutureExt as _;
+use futures::future::BoxFuture;
+use ottla_host::blocking;
+use ottla_metadata::Metadata;
+use ottla_metadata::controller::RemoteCommand;
+use ottla_metadata::records::{ObjectSpan, RemoteLog};
+use ottla_proto::{LeaderEpoch, Offset, PartitionId};
+use ottla_replication::{RemoteBatches, RemoteStorage};
+use std::ops::Range;
+use std::sync::Arc;
+use tokio::sync::watch;
+use tokio::time::Instant;
+
+/// The blocks that are downloaded ahead of a sequential reader.
+const READ_AHEAD_BLOCKS: usize = 16;
+
+pub struct Reader {
+    pub bucket: Arc<Bucket>,
+    pub metadata: Metadata,
+}
+
+impl Bucket {
+    /// The first object that has offsets at or above `offset`, and meets a condition. The condition
+    /// must hold for a page if it holds for one of its objects.
+    pub(crate) async fn find_entry(
+        self: &Arc<Self>,
+        id: PartitionId,
+        log: &RemoteLog,
+        offset: Offset,
+        condition: impl Fn(&ObjectSpan) -> bool,
+    ) -> Result<Option<Entry>> {
+        let Some(summary) = log.manifest else { return Ok(None) };
+        let manifest = self.manifest(id, summary).await?;
+        let first = |entries: &[Entry]| {
+            entries_from(entries, offset).iter().copied().find(|entry| condition(&entry.span))
+        };
+        for page in entries_from(&manifest.pages, offset) {
+            if condition(&page.span)
+                && let Some(found) = first(&self.page(id, *page).await?)
+            {
+                return Ok(Some(found));
+            }
+        }
+        Ok(first(&manifest.tail))
+    }
+
+    async fn entry_at(
+        self: &Arc<Self>,
+        id: PartitionId,
+        log: &RemoteLog,
+        at: Offset,
+    ) -> Result<Entry> {
+        let found = self.find_entry(id, log, at, |_| true).await?;
+        found.ok_or_else(|| {
+            self.corrupt(&names::partition_dir(id), &format!("it lacks offset {at}"))
+        })
+    }
+
+    /// See [`RemoteStorage::read`].
+    pub(crate) async fn read(
+        self: &Arc<Self>,
+        id: PartitionId,
+        log: &RemoteLog,
+        offsets: Range<Offset>,
+        max_bytes: usize,
+    ) -> Result<RemoteBatches> {
+        let entry = self.entry_at(id, log, offsets.start).await?;
+        if entry.span.from > offsets.start {
+            return Ok(RemoteBatches::gap(offsets.start..entry.span.from.min(offsets.end)));
+        }
+        let index = self.index(id, entry).await?;
+        let Some((block, later)) = index.blocks_from(offsets.start).split_first() else {
+            return Err(
+                self.corrupt(&names::object(id, entry.id, Kind::Records), "its index is short")
+            );
+        };
+        let mut download = std::pin::pin!(self.block(id, entry, *block));
+        let first = futures::poll!(download.as_mut());
+        // A limit of one byte reads a single record, as queues do.
+        if max_bytes > 1 {
+            self.read_ahead(id, log, (entry, later), offsets.end.min(log.end));
+        }
+        let bytes = match first {
+            std::task::Poll::Ready(bytes) => bytes?,
+            std::task::Poll::Pending => download.await?,
+        };
+        let (batches, next) = object::select(&bytes, &offsets, max_bytes);
+        Ok(RemoteBatches { batches, aborted: index.aborted(&(offsets.start..next)) })
+    }
+
+    /// Starts the downloads of the next blocks below `end`, without waiting for anything.
+    fn read_ahead(
+        self: &Arc<Self>,
+        id: PartitionId,
+        log: &RemoteLog,
+        (mut entry, later): (Entry, &[Block]),
+        end: Offset,
+    ) {
+        let mut left = READ_AHEAD_BLOCKS;
+        let mut prefetch = |entry, blocks: &[Block]| {
+            for block in blocks.iter().take(left).take_while(|block| block.span.from < end) {
+                self.prefetch(id, entry, *block);
+                left -= 1;
+            }
+            left > 0
+        };
+        let mut wants_more = prefetch(entry, later);
+        while wants_more && entry.span.until < end {
+            let next = async {
+                let next = self.entry_at(id, log, entry.span.until).await?;
+                Result::Ok((next, self.index(id, next).await?))
+            };
+            let Some(Ok((next, index))) = next.now_or_never() else { return };
+            (entry, wants_more) = (next, prefetch(next, &index.blocks));
+        }
+    }
+
+    pub(crate) async fn find_time(
+        self: &Arc<Self>,
+        id: PartitionId,
+        log: &RemoteLog,
+        offsets: Range<Offset>,
+        timestamp_ms: i64,
+    ) -> Result<Option<(Offset, i64)>> {
+        let may_have =
+            |span: &ObjectSpan| span.max_timestamp >= timestamp_ms && span.from < offsets.end;
+        let mut from = offsets.start;
+        while let Some(entry) = self.find_entry(id, log, from, may_have).await? {
+            let index = self.index(id, entry).await?;
+            for block in index.blocks_from(from).iter().filter(|block| may_have(&block.span)) {
+                let (bytes, offsets) = (self.block(id, entry, *block).await?, offsets.clone());
+                let found =
+                    blocking(move || object::find_time(&bytes, &offsets, timestamp_ms)).await;
+                let found = found.map_err(|lost| unavailable(lost.to_string()))?;
+                let name = || names::object(id, entry.id, Kind::Records);
+                if let Some(found) = found.map_err(|reason| self.corrupt(&name(), &reason))? {
+                    return Ok(Some(found));
+                }
+            }
+            from = entry.span.until;
+        }
+        Ok(None)
+    }
+}
+
+impl RemoteStorage for Reader {
+    fn read<'a>(
+        &'a self,
+        id: PartitionId,
+        log: &'a RemoteLog,
+        offsets: Range<Offset>,
+        max_bytes: usize,
+    ) -> BoxFuture<'a, Result<RemoteBatches>> {
+        self.bucket.read(id, log, offsets, max_bytes).boxed()
+    }
+
+    fn find_time<'a>(
+        &'a self,
+        id: PartitionId,
+        log: &'a RemoteLog,
+        offsets: Range<Offset>,
+        timestamp_ms: i64,
+    ) -> BoxFuture<'a, Result<Option<(Offset, i64)>>> {
+        self.bucket.find_time(id, log, offsets, timestamp_ms).boxed()
+    }
+
+    fn time_near<'a>(
+        &'a self,
+        id: PartitionId,
+        log: &'a RemoteLog,
+        offset: Offset,
+    ) -> BoxFuture<'a, Result<i64>> {
+        async move {
+            let entry = self.bucket.entry_at(id, log, offset).await?;
+            let index = self.bucket.index(id, entry).await?;
+            let span = index.blocks_from(offset).first().map_or(entry.span, |block| block.span);
+            Ok(span.first_timestamp)
+        }
+        .boxed()
+    }
+
+    fn raise_start(
+        &self,
+        id: PartitionId,
+        epoch: LeaderEpoch,
+        start: Offset,
+        deadline: Instant,
+    ) -> BoxFuture<'_, Result<()>> {
+        let command = RemoteCommand::RaiseStart { id, epoch, start };
+        self.metadata.administer(command, deadline).map(|result| result.map(drop)).boxed()
+    }
+
+    fn downloads(&self) -> watch::Receiver<()> {
+        self.bucket.downloads.subscribe()
+    }
+}

@@ -1,0 +1,35 @@
+//! The interface to an object store, which the simulation replaces.
+
+mod memory;
+mod real;
+
+pub use memory::{Faults, MemoryStore};
+pub use real::{StoreOptions, open_store};
+
+use bytes::Bytes;
+use futures::future::BoxFuture;
+use std::ops::Range;
+
+/// The outcome of a request. An error has the store's message, and may be temporary.
+pub(crate) type Response<'a, T> = BoxFuture<'a, Result<T, String>>;
+
+/// Names are relative to the bucket's prefix. A failed write may have been applied.
+pub trait Store: Send + Sync + 'static {
+    /// Writes an object atomically and durably.
+    fn put<'a>(&'a self, name: &'a str, parts: Vec<Bytes>) -> Response<'a, ()>;
+
+    /// Returns `None` if the object does not exist, and fewer bytes if it ends within the range.
+    fn get<'a>(&'a self, name: &'a str, range: Option<Range<u64>>) -> Response<'a, Option<Bytes>>;
+
+    /// Lists the objects and the directories that are directly in a directory, sorted by name.
+    fn list<'a>(&'a self, dir: &'a str) -> Response<'a, Listing>;
+
+    /// Deletes objects. Missing ones are no error.
+    fn delete(&self, names: Vec<String>) -> Response<'_, ()>;
+}
+
+#[derive(Debug, Default)]
+pub struct Listing {
+    pub objects: Vec<String>,
+    pub dirs: Vec<String>,
+}

@@ -1,0 +1,243 @@
+//! S3-compatible servers and local directories, through the `object_store` crate.
+
+use super::{Listing, Response, Store};
+use bytes::Bytes;
+use futures::{FutureExt as _, StreamExt as _, stream};
+use object_store::aws::AmazonS3Builder;
+use object_store::local::LocalFileSystem;
+use object_store::path::Path;
+use object_store::prefix::PrefixStore;
+use object_store::{
+    BackoffConfig, Certificate, ClientOptions, Error, GetOptions, ObjectStore, ObjectStoreExt as _,
+    RetryConfig,
+};
+use std::ops::Range;
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::Duration;
+
+/// Long enough for an object of the default size at 1 MB/s.
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(60);
+
+/// Callers retry by themselves, and should report an outage within seconds.
+const RETRIES: RetryConfig = RetryConfig {
+    backoff: BackoffConfig {
+        init_backoff: Duration::from_millis(100),
+        max_backoff: Duration::from_secs(1),
+        base: 2.0,
+    },
+    max_retries: 3,
+    retry_timeout: Duration::from_secs(10),
+};
+
+pub struct StoreOptions<'a> {
+    /// `s3://BUCKET/PREFIX` or `file:///PATH`.
+    pub url: &'a str,
+    pub endpoint: Option<&'a str>,
+    pub region: &'a str,
+    /// A file with `KEY_ID:SECRET`, or `instance`. Default: the AWS variables.
+    pub credentials: Option<&'a str>,
+    /// CAs that are trusted in addition to the system's.
+    pub ca: Option<&'a std::path::Path>,
+}
+
+/// Opens a store without contacting it. Blocks.
+///
+/// # Errors
+/// The name of the invalid option, and what is wrong with it.
+pub fn open_store(options: &StoreOptions<'_>) -> Result<Arc<dyn Store>, (&'static str, String)> {
+    let invalid = |message: String| ("remote_storage_url", message);
+    let store: Box<dyn ObjectStore> = match options.url.split_once("://") {
+        Some(("file", dir)) if dir.starts_with('/') => {
+            let failed = |error: &dyn std::fmt::Display| invalid(format!("{dir}: {error}"));
+            std::fs::create_dir_all(dir).map_err(|error| failed(&error))?;
+            let store = LocalFileSystem::new_with_prefix(dir).map_err(|error| failed(&error))?;
+            Box::new(store.with_fsync(true))
+        }
+        Some(("s3", rest)) if !rest.is_empty() && !rest.starts_with('/') && !rest.contains('@') => {
+            let (bucket, prefix) = rest.split_once('/').unwrap_or((rest, ""));
+            let prefix = Path::parse(prefix).map_err(|error| invalid(error.to_string()))?;
+            let s3 = s3(options)?.with_bucket_name(bucket).build();
+            Box::new(PrefixStore::new(s3.map_err(|error| invalid(error.to_string()))?, prefix))
+        }
+        _ => return Err(invalid("expected s3://BUCKET/PREFIX or file:///PATH".to_owned())),
+    };
+    Ok(Arc::new(Adapter(store)))
+}
+
+fn s3(options: &StoreOptions<'_>) -> Result<AmazonS3Builder, (&'static str, String)> {
+    // Fails only if a provider is installed already.
+    let _ = Arc::unwrap_or_clone(ottla_tls::cryptography()).install_default();
+    let is_plain = match options.endpoint.map(|url| url.split_once("://")) {
+        None | Some(Some(("https", _))) => false,
+        Some(Some(("http", _))) => true,
+        Some(_) => {
+            let message = "expected a URL such as https://s3.example.net:9000".to_owned();
+            return Err(("remote_storage_endpoint", message));
+        }
+    };
+    // Without TLS no CAs are needed, and a minimal image has none.
+    let mut client = ClientOptions::new()
+        .with_allow_http(is_plain)
+        .with_no_system_certificates(is_plain)
+        .with_timeout(REQUEST_TIMEOUT);
+    let authorities = options.ca.map(ottla_tls::authorities).transpose();
+    for der in authorities.map_err(|error| ("tls_ca", error.to_string()))?.unwrap_or_default() {
+        let certificate = Certificate::from_der(&der);
+        client =
+            client.with_root_certificate(certificate.map_err(|it| ("tls_ca", it.to_string()))?);
+    }
+    let builder = with_credentials(options.credentials)
+        .map_err(|message| ("remote_storage_credentials", message))?
+        .with_client_options(client)
+        .with_region(options.region)
+        .with_retry(RETRIES)
+        // TLS protects the payload. Without it the server checks a SHA-256, so that a damaged
+        // upload is never confirmed.
+        .with_unsigned_payload(!is_plain);
+    Ok(match options.endpoint {
+        Some(endpoint) => builder.with_endpoint(endpoint.trim_end_matches('/')),
+        None => builder,
+    })
+}
+
+/// Without keys the builder would ask the instance metadata service, so that needs a request.
+fn with_credentials(credentials: Option<&str>) -> Result<AmazonS3Builder, String> {
+    let builder = AmazonS3Builder::from_env();
+    match credentials {
+        Some("instance") => Ok(builder),
+        Some(file) => {
+            let line = ottla_input::first_line(&PathBuf::from(file))?;
+            let expected = || format!("{file} does not contain ACCESS_KEY_ID:SECRET_ACCESS_KEY");
+            let (id, secret) = line.trim().split_once(':').ok_or_else(expected)?;
+            Ok(builder.with_access_key_id(id).with_secret_access_key(secret))
+        }
+        None if ottla_input::variable("AWS_ACCESS_KEY_ID")?.is_some() => Ok(builder),
+        None => Err("required, unless AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY are set".into()),
+    }
+}
+
+struct Adapter(Box<dyn ObjectStore>);
+
+fn describe(error: &Error) -> String {
+    let mut text = match error {
+        Error::PermissionDenied { source, .. } | Error::Unauthenticated { source, .. } => {
+            format!("access is denied: check the credentials and their permissions ({source})")
+        }
+        error => error.to_string(),
+    };
+    // The innermost cause says why a connection failed.
+    let causes = std::iter::successors(std::error::Error::source(error), |it| it.source());
+    if let Some(cause) = causes.last().map(ToString::to_string).filter(|it| !text.contains(it)) {
+        text = format!("{text}: {cause}");
+    }
+    text.split_whitespace().collect::<Vec<_>>().join(" ")
+}
+
+impl Store for Adapter {
+    fn put<'a>(&'a self, name: &'a str, parts: Vec<Bytes>) -> Response<'a, ()> {
+        async move {
+            let written = self.0.put(&name.into(), parts.into_iter().collect()).await;
+            written.map(drop).map_err(|error| describe(&error))
+        }
+        .boxed()
+    }
+
+    fn get<'a>(&'a self, name: &'a str, range: Option<Range<u64>>) -> Response<'a, Option<Bytes>> {
+        async move {
+            let (path, start) = (Path::from(name), range.as_ref().map(|range| range.start));
+            let options = GetOptions { range: range.map(Into::into), ..GetOptions::default() };
+            let error = match async { self.0.get_opts(&path, options).await?.bytes().await }.await {
+                Ok(bytes) => return Ok(Some(bytes)),
+                // A wrong bucket name is a wrong setting, not a missing object.
+                Err(Error::NotFound { source, .. })
+                    if !source.to_string().contains("NoSuchBucket") =>
+                {
+                    return Ok(None);
+                }
+                Err(error) => error,
+            };
+            // A range after the end of a truncated object fails like an outage.
+            match start {
+                Some(start) if self.0.head(&path).await.is_ok_and(|it| it.size <= start) => {
+                    Ok(Some(Bytes::new()))
+                }
+                _ => Err(describe(&error)),
+            }
+        }
+        .boxed()
+    }
+
+    fn list<'a>(&'a self, dir: &'a str) -> Response<'a, Listing> {
+        async move {
+            let found = self.0.list_with_delimiter(Some(&dir.into())).await;
+            let found = found.map_err(|error| describe(&error))?;
+            let mut listing = Listing {
+                objects: found.objects.into_iter().map(|it| it.location.into()).collect(),
+                dirs: found.common_prefixes.into_iter().map(Into::into).collect(),
+            };
+            listing.objects.sort_unstable();
+            listing.dirs.sort_unstable();
+            Ok(listing)
+        }
+        .boxed()
+    }
+
+    fn delete(&self, names: Vec<String>) -> Response<'_, ()> {
+        async move {
+            let paths = stream::iter(names).map(|name| Ok(Path::from(name))).boxed();
+            let mut results = self.0.delete_stream(paths);
+            while let Some(result) = results.next().await {
+                match result {
+                    Ok(_) | Err(Error::NotFound { .. }) => {}
+                    Err(error) => return Err(describe(&error)),
+                }
+            }
+            Ok(())
+        }
+        .boxed()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::MemoryStore;
+
+    fn open(
+        url: &str,
+        credentials: Option<&str>,
+    ) -> Result<Arc<dyn Store>, (&'static str, String)> {
+        let endpoint = Some("http://127.0.0.1:1");
+        open_store(&StoreOptions { url, endpoint, region: "r", credentials, ca: None })
+    }
+
+    #[tokio::test]
+    async fn a_directory_behaves_like_the_simulated_store() {
+        let dir = tempfile::tempdir().unwrap();
+        let local = open(&format!("file://{}/new", dir.path().display()), None).unwrap();
+        for store in [local, Arc::new(MemoryStore::default())] {
+            for name in ["a/2", "a/1", "a/b/1", "a/b/2", "ab/1"] {
+                store.put(name, vec!["012".into(), "345".into()]).await.unwrap();
+            }
+            let listing = store.list("a").await.unwrap();
+            assert_eq!(listing.objects, ["a/1", "a/2"]);
+            assert_eq!(listing.dirs, ["a/b"]);
+            for (range, expected) in [(None, "012345"), (Some(2..9), "2345"), (Some(7..9), "")] {
+                assert_eq!(store.get("a/1", range).await.unwrap().unwrap(), expected);
+            }
+            store.delete(vec!["a/1".into(), "a/9".into()]).await.unwrap();
+            assert_eq!(store.get("a/1", None).await.unwrap(), None);
+            assert!(store.list("none").await.unwrap().objects.is_empty());
+        }
+    }
+
+    #[test]
+    fn invalid_settings_name_their_option() {
+        for url in ["bucket", "s3://", "s3://key:secret@bucket", "file://relative", "gs://bucket"] {
+            assert_eq!(open(url, None).err().unwrap().0, "remote_storage_url", "{url}");
+        }
+        let missing = open("s3://bucket", Some("/nonexistent")).err().unwrap();
+        assert_eq!(missing.0, "remote_storage_credentials");
+    }
+}

@@ -1,0 +1,170 @@
+//! Reads, verification and the removal of objects, on a store in memory.
+
+use crate::core::cipher::Cipher;
+use crate::core::manifest::Manifest;
+use crate::core::names::{self, Kind};
+use crate::core::object::ObjectBuilder;
+use crate::core::tests::partition;
+use crate::sweep::sweep_partition;
+use crate::{Bucket, BucketOptions, Faults, MemoryStore};
+use bytes::Bytes;
+use ottla_commitlog::AbortedTxn;
+use ottla_commitlog::format::{BatchOptions, NewRecord, batch_headers, encode_batch};
+use ottla_metadata::records::{ObjectId, RemoteLog};
+use ottla_proto::v1::ErrorReason as R;
+use std::sync::Arc;
+use std::time::Duration;
+
+/// Each object has five blocks of two records. A record's timestamp is ten times its offset.
+const OBJECTS: u64 = 300;
+const END: u64 = 10 * OBJECTS;
+
+const ABORTED: AbortedTxn =
+    AbortedTxn { producer_id: 1, first_offset: 8, last_offset: 13, last_stable_offset: 0 };
+
+fn open(store: &Arc<MemoryStore>) -> Arc<Bucket> {
+    let options = BucketOptions {
+        url: "memory".to_owned(),
+        keys: None,
+        cache_bytes: 8 << 20,
+        object_bytes: 1024,
+        upload_interval: Duration::from_secs(1),
+        delete_delay: Duration::from_secs(1),
+    };
+    Arc::new(Bucket::open(store.clone(), options).unwrap())
+}
+
+fn batch(offset: u64) -> Bytes {
+    let record = NewRecord { timestamp_ms: 10 * offset as i64, ..NewRecord::default() };
+    let mut batch = encode_batch(&[record], &BatchOptions::default()).unwrap();
+    batch[..8].copy_from_slice(&offset.to_be_bytes());
+    batch.freeze()
+}
+
+fn object_name(number: u64) -> String {
+    names::object(partition(), ObjectId { version: number + 1, nonce: 0 }, Kind::Records)
+}
+
+async fn filled() -> (Arc<MemoryStore>, RemoteLog) {
+    let (store, mut manifest, mut first_page) = (Arc::default(), Manifest::default(), Vec::new());
+    let (bucket, cipher) = (open(&store), Cipher(Some([9; 32])));
+    for number in 0..OBJECTS {
+        let id = ObjectId { version: number + 1, nonce: 0 };
+        let mut builder = ObjectBuilder::new(id, object_name(number), cipher, 10 * number);
+        for offset in (10 * number..).step_by(2).take(5) {
+            builder.push([batch(offset), batch(offset + 1)].concat().into());
+        }
+        let (entry, parts) = builder.finish(&[ABORTED][..usize::from(number < 2)]).unwrap();
+        bucket.put(&object_name(number), parts).await.unwrap();
+        manifest.tail.push(entry);
+        let id = ObjectId { nonce: 1, ..id };
+        if let Some(entries) = manifest.take_page(id, cipher) {
+            let name = names::object(partition(), id, Kind::Page);
+            let sealed = cipher.seal((&name, 0), crate::core::encode(&entries).into());
+            bucket.put(&name, sealed.into()).await.unwrap();
+            first_page = entries;
+        }
+    }
+    let id = ObjectId { version: OBJECTS, nonce: 2 };
+    bucket.put_manifest(partition(), id, &manifest).await.unwrap();
+    let manifest = manifest.summary((id, 0), &first_page, 0);
+    (store, RemoteLog { version: OBJECTS, end: END, manifest, ..Default::default() })
+}
+
+async fn offsets(bucket: &Arc<Bucket>, log: &RemoteLog, from: u64) -> Result<Vec<u64>, R> {
+    let read = bucket.read(partition(), log, from..END, 1 << 20).await.map_err(|it| it.reason)?;
+    Ok(batch_headers(&read.batches).map(|it| it.unwrap().0.base_offset).collect())
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_scan_downloads_everything_once_and_ahead_of_the_reader() {
+    let (store, log) = filled().await;
+    let (bucket, started, mut all) = (open(&store), tokio::time::Instant::now(), Vec::new());
+    store.set_faults(Faults { delay: Duration::from_millis(30), ..Faults::default() });
+    while (all.len() as u64) < END {
+        all.extend(offsets(&bucket, &log, all.len() as u64).await.unwrap());
+    }
+    assert!(all.into_iter().eq(0..END));
+    assert_eq!(store.record_reads(), 6 * OBJECTS, "five blocks and an index");
+    assert!(
+        started.elapsed() < Duration::from_millis(30 * 6 * OBJECTS / 3),
+        "{:?}",
+        started.elapsed()
+    );
+}
+
+#[tokio::test(start_paused = true)]
+async fn one_object_answers_a_committed_read() {
+    let (store, log) = filled().await;
+    let bucket = open(&store);
+    for (offset, aborted) in [(6, &[][..]), (9, &[ABORTED]), (11, &[ABORTED]), (14, &[])] {
+        let read = bucket.read(partition(), &log, offset..END, 1).await.unwrap();
+        assert_eq!((read.batches, &read.aborted[..]), (batch(offset), aborted));
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn records_are_found_by_time_above_the_log_start() {
+    let (store, log) = filled().await;
+    let bucket = open(&store);
+    for (from, time, found) in [
+        (0, 0, Some(0)),
+        (0, 1_231, Some(124)),
+        (555, 0, Some(555)),
+        (0, 29_990, Some(2_999)),
+        (0, 29_991, None),
+    ] {
+        let result = bucket.find_time(partition(), &log, from..END, time).await.unwrap();
+        assert_eq!(result, found.map(|offset| (offset, 10 * offset as i64)));
+    }
+    assert_eq!(store.record_reads(), 8, "an index and a block for each");
+}
+
+#[tokio::test(start_paused = true)]
+async fn damage_and_outages_are_different_errors_and_never_a_gap() {
+    let (store, log) = filled().await;
+    store.objects().remove(&object_name(1));
+    store.objects().get_mut(&object_name(2)).unwrap().truncate(20);
+    let mut flipped = store.objects()[&object_name(299)].to_vec();
+    flipped[30] ^= 1;
+    store.objects().insert(object_name(299), flipped.into());
+    let bucket = open(&store);
+    for offset in [10, 20, 2_990] {
+        assert_eq!(offsets(&bucket, &log, offset).await, Err(R::RemoteObjectCorrupt));
+    }
+    assert_eq!(offsets(&bucket, &log, 30).await, Ok(vec![30, 31]));
+    for (deep, expected) in [(false, 2), (true, 3)] {
+        let (mut objects, mut problems, mut resume) = (0, 0, Some(0));
+        while let Some(offset) = resume {
+            let found = bucket.verify(partition(), &log, offset, deep).await.unwrap();
+            (objects, problems) = (objects + found.objects, problems + found.problems.len());
+            resume = found.resume_offset;
+        }
+        assert_eq!((objects, problems), (OBJECTS, expected));
+    }
+    store.set_faults(Faults { reject_every: 1, ..Faults::default() });
+    assert_eq!(offsets(&bucket, &log, 1_000).await, Err(R::RemoteStorageUnavailable));
+    assert!(bucket.verify(partition(), &log, 0, false).await.is_err());
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_sweep_keeps_live_objects_uploads_in_flight_and_foreign_files() {
+    let (store, log) = filled().await;
+    let (bucket, log) = (open(&store), log.starting_at(25));
+    let name = |version| names::object(partition(), ObjectId { version, nonce: 77 }, Kind::Records);
+    let (failed, in_flight) = (name(log.version), name(log.version + 1));
+    for name in
+        [failed.clone(), in_flight, format!("{}/notes.txt", names::partition_dir(partition()))]
+    {
+        store.objects().insert(name, Bytes::new());
+    }
+    let mut removed = store.objects().clone();
+    sweep_partition(&bucket, partition(), &log).await.unwrap();
+    removed.retain(|name, _| !store.objects().contains_key(name));
+    assert!(removed.into_keys().eq([object_name(0), object_name(1), failed]));
+    // Without its manifest, nothing shows which objects are dead.
+    store.objects().retain(|name, _| !name.ends_with(".manifest"));
+    let before = store.objects().len();
+    sweep_partition(&bucket, partition(), &log).await.unwrap_err();
+    assert_eq!(store.objects().len(), before);
+}

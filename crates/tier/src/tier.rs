@@ -1,0 +1,153 @@
+//! A node's tiered storage: its shared state and its background work.
+
+use crate::bucket::{Bucket, unavailable};
+use crate::core::names;
+use crate::upload::Progress;
+use crate::{Result, catalog, owner, sweep, upload};
+use futures::future::BoxFuture;
+use ottla_metadata::Metadata;
+use ottla_metadata::controller::RemoteCommand;
+use ottla_metadata::image::Image;
+use ottla_metadata::records::{BucketClaim, Tiering};
+use ottla_proto::{NodeId, PartitionId, v1};
+use ottla_replication::Replicas;
+use parking_lot::Mutex;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::time::Instant;
+
+/// The timeout of a request to the controller, or to a partition's replicas.
+pub(crate) const CLUSTER_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// The longest time between two catalogs.
+const MAX_CATALOG_INTERVAL: Duration = Duration::from_secs(60);
+
+pub struct Tier {
+    pub bucket: Arc<Bucket>,
+    pub(crate) node_id: NodeId,
+    pub(crate) cluster_id: String,
+    pub(crate) metadata: Metadata,
+    pub(crate) replicas: Replicas,
+    /// The claim that the bucket was last seen to have. Nothing is written without it.
+    pub(crate) claim: Mutex<Result<BucketClaim>>,
+    /// What keeps failing, by the kind of work.
+    pub(crate) problems: Mutex<BTreeMap<&'static str, String>>,
+    pub(crate) progress: Mutex<BTreeMap<PartitionId, Progress>>,
+}
+
+impl Tier {
+    #[must_use]
+    pub fn new(
+        bucket: Arc<Bucket>,
+        (cluster_id, node_id): (String, NodeId),
+        metadata: Metadata,
+        replicas: Replicas,
+    ) -> Arc<Self> {
+        let claim = Mutex::new(Err(unavailable("the bucket has not been checked yet")));
+        let (problems, progress) = Default::default();
+        Arc::new(Self {
+            bucket,
+            node_id,
+            cluster_id,
+            metadata,
+            replicas,
+            claim,
+            problems,
+            progress,
+        })
+    }
+
+    /// Does the background work until it is dropped.
+    pub fn run(self: Arc<Self>) -> BoxFuture<'static, ()> {
+        Box::pin(async move {
+            tokio::join!(
+                owner::run(&self),
+                upload::run(&self),
+                catalog::run(&self),
+                sweep::run(&self)
+            );
+        })
+    }
+
+    /// How often the metadata and the positions of groups and queues are stored.
+    #[must_use]
+    pub fn catalog_interval(&self) -> Duration {
+        self.bucket.options.upload_interval.min(MAX_CATALOG_INTERVAL)
+    }
+
+    /// Why this node cannot use the bucket.
+    #[must_use]
+    pub fn problems(&self) -> Vec<String> {
+        let problems = self.problems.lock();
+        problems
+            .iter()
+            .map(|(work, problem)| format!("tiered storage: {work}: {problem}"))
+            .collect()
+    }
+
+    /// Records the outcome of periodic work, and logs a new problem.
+    pub fn report(&self, work: &'static str, result: Result<()>) {
+        let mut problems = self.problems.lock();
+        match result {
+            Ok(()) => drop(problems.remove(work)),
+            Err(error) if problems.insert(work, error.message.clone()).is_none() => {
+                tracing::warn!(%error, "tiered storage: {work} failed");
+            }
+            Err(_) => {}
+        }
+    }
+
+    /// Describes a tiered partition that this node leads.
+    #[must_use]
+    pub fn describe(&self, image: &Image, id: PartitionId) -> Option<v1::PartitionTiering> {
+        image.topics.get(&id.topic).filter(|topic| topic.tiering() != Tiering::Off)?;
+        let (status, remote) = (self.replicas.led_log(id)?.0, image.remote.log(id));
+        let summary = remote.manifest.unwrap_or_default();
+        let progress = self.progress.lock().get(&id).cloned().unwrap_or_default();
+        let waited = progress.pending_since.map_or(Duration::ZERO, |since| since.elapsed());
+        Some(v1::PartitionTiering {
+            local_start_offset: status.local_start.max(status.log_start),
+            remote_end_offset: remote.end,
+            remote_bytes: summary.bytes,
+            remote_objects: summary.objects,
+            upload_lag_bytes: progress.pending_bytes,
+            upload_lag_ms: u64::try_from(waited.as_millis()).unwrap_or(u64::MAX),
+            error: progress.error,
+            key_id: if summary.key_id == 0 {
+                String::new()
+            } else {
+                format!("{:016x}", summary.key_id)
+            },
+        })
+    }
+
+    /// The id of the key that new objects get, or `None` while this node may not write.
+    #[must_use]
+    pub fn writes_with(&self) -> Option<u64> {
+        self.verified_claim().ok().map(|_| self.bucket.keys().active())
+    }
+
+    /// Replaces the positions of one coordinator partition.
+    ///
+    /// # Errors
+    /// The bucket is not this cluster's, or is unavailable.
+    pub async fn put_positions(&self, name: &str, body: Vec<u8>) -> Result<()> {
+        self.verified_claim()?;
+        self.bucket.put_document(&format!("{}/{name}", names::POSITIONS), body).await.map(drop)
+    }
+
+    pub(crate) fn verified_claim(&self) -> Result<BucketClaim> {
+        self.claim.lock().clone()
+    }
+
+    pub(crate) fn is_controller(&self) -> bool {
+        self.metadata.quorum().leader == Some(self.node_id)
+    }
+
+    /// Returns once this node's image has the change.
+    pub(crate) async fn command(&self, command: RemoteCommand) -> Result<()> {
+        let deadline = Instant::now() + CLUSTER_TIMEOUT;
+        Box::pin(self.metadata.administer(command, deadline)).await.map(drop)
+    }
+}

@@ -1,0 +1,143 @@
+//! A snapshot of a tiered partition that this node leads, and the steps that start from it.
+
+use crate::core::manifest::entries_from;
+use crate::core::plan::{Situation, Step};
+use crate::tier::CLUSTER_TIMEOUT;
+use crate::{Result, Tier};
+use ottla_commitlog::{Held, Log};
+use ottla_host::wall_clock_ms;
+use ottla_metadata::controller::RemoteCommand;
+use ottla_metadata::image::Topic;
+use ottla_metadata::records::{BucketClaim, RemoteLog, Tiering};
+use ottla_proto::{Offset, PartitionId};
+use ottla_replication::{ReplicaStatus, continues};
+use std::sync::Arc;
+use tokio::sync::Semaphore;
+use tokio::time::Instant;
+
+pub(super) struct Partition {
+    pub(super) tier: Arc<Tier>,
+    pub(super) id: PartitionId,
+    pub(super) topic: Arc<Topic>,
+    pub(super) remote: Arc<RemoteLog>,
+    pub(super) status: ReplicaStatus,
+    pub(super) log: Arc<Log>,
+    pub(super) stable_end: Offset,
+    pub(super) pending_bytes: u64,
+    held: Option<Held>,
+}
+
+/// The local bytes before the end of the remote log. It saves a disk read while both offsets stay.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Measured {
+    offsets: (Offset, Offset),
+    uploaded_bytes: u64,
+}
+
+impl Partition {
+    pub(super) fn find(tier: &Arc<Tier>, id: PartitionId) -> Option<Self> {
+        // The metadata is read first. A deletion after that makes the commit of any step fail.
+        let image = tier.metadata.image();
+        let topic = image.topics.get(&id.topic).filter(|topic| topic.tiering() != Tiering::Off)?;
+        let (status, log) = tier.replicas.led_log(id)?;
+        (image.partitions.get(&id)?.leader_epoch == status.leader_epoch).then(|| Self {
+            tier: Arc::clone(tier),
+            id,
+            topic: Arc::clone(topic),
+            remote: image.remote.log(id),
+            status: ReplicaStatus { local_start: log.bounds().start, ..status },
+            stable_end: log.last_stable_offset(status.high_watermark),
+            log,
+            pending_bytes: 0,
+            held: tier.replicas.held(id),
+        })
+    }
+
+    /// Finds the pending bytes. Blocks.
+    pub(super) fn measure(&mut self, known: Option<Measured>) -> Option<Measured> {
+        let (offsets, size) = ((self.status.local_start, self.remote.end), self.log.size_bytes());
+        let is_current =
+            |it: &Measured| it.offsets == offsets && self.topic.tiering() != Tiering::Copy;
+        let measured = known.filter(is_current).or_else(|| {
+            // If this fails, the upload that is due after the interval reports why.
+            let pending = self.log.bytes_from(self.remote.end).ok()?;
+            Some(Measured { offsets, uploaded_bytes: size.saturating_sub(pending) })
+        });
+        self.pending_bytes = measured.map_or(0, |it| size.saturating_sub(it.uploaded_bytes));
+        measured
+    }
+
+    pub(super) fn situation(&self) -> Situation<'_> {
+        let options = &self.tier.bucket.options;
+        // Records of open transactions must not cause a tiny upload at every poll.
+        let unstable = self.status.log_end.saturating_sub(self.stable_end) as f64;
+        let all = self.status.log_end.saturating_sub(self.remote.end.max(self.status.local_start));
+        let stable_share = 1.0 - (unstable / all.max(1) as f64).min(1.0);
+        Situation {
+            tiering: self.topic.tiering(),
+            uploads: self.topic.uploads(),
+            retention: self.topic.config.total_retention(),
+            held: self.held.as_ref(),
+            remote: &self.remote,
+            continues: continues(&self.log, &self.remote),
+            local_start: self.status.local_start,
+            stable_end: self.stable_end,
+            local_bytes: self.log.size_bytes(),
+            pending_bytes: (self.pending_bytes as f64 * stable_share) as u64,
+            object_bytes: options.object_bytes,
+            interval_ms: u64::try_from(options.upload_interval.as_millis()).unwrap_or(u64::MAX),
+            key_id: self.tier.bucket.keys().active(),
+            now_ms: wall_clock_ms(),
+        }
+    }
+
+    /// Returns whether the step changed anything.
+    pub(super) async fn take(&self, step: Step, memory: &Semaphore) -> Result<bool> {
+        match step {
+            Step::Download => return self.download().await,
+            Step::Delete(start) => self.delete_before(start).await?,
+            Step::Expire => self.expire().await?,
+            Step::Rewrite => self.rewrite().await?,
+            Step::Upload => return self.upload(memory).await,
+            Step::Recopy => self.recopy(memory).await?,
+        }
+        Ok(true)
+    }
+
+    pub(super) async fn delete_before(&self, start: Offset) -> Result<()> {
+        let (name, deadline) = (&self.topic.name, Instant::now() + CLUSTER_TIMEOUT);
+        // Requests name the topic, which may have been re-created since the snapshot.
+        if self.tier.replicas.images().borrow().topic_ids.get(name) != Some(&self.id.topic) {
+            return Err(ottla_metadata::controller::unknown_topic(name));
+        }
+        let deleted = self.tier.replicas.delete_records(name, self.id.index, Some(start), deadline);
+        Box::pin(deleted).await.map(drop)
+    }
+
+    /// Considers at most one page. Objects are removed later, once no catalog names them.
+    async fn expire(&self) -> Result<()> {
+        self.tier.verified_claim()?;
+        let (bucket, Some(summary)) = (&self.tier.bucket, self.remote.manifest) else {
+            return Ok(());
+        };
+        let manifest = bucket.manifest(self.id, summary).await?;
+        let page = match entries_from(&manifest.pages, self.remote.start).first() {
+            Some(page) => Some(bucket.page(self.id, *page).await?),
+            None => None,
+        };
+        let oldest = entries_from(page.as_deref().unwrap_or(&manifest.tail), self.remote.start);
+        // The options or the holds may have changed during the download.
+        let Some(mut now) = Self::find(&self.tier, self.id).filter(|now| now.remote == self.remote)
+        else {
+            return Ok(());
+        };
+        now.pending_bytes = self.pending_bytes;
+        let start = now.situation().retained_from(oldest.iter().map(|entry| entry.span));
+        now.delete_before(start).await
+    }
+
+    pub(super) async fn commit(&self, claim: BucketClaim, log: RemoteLog) -> Result<()> {
+        let (id, epoch) = (self.id, self.status.leader_epoch);
+        self.tier.command(RemoteCommand::Commit { id, epoch, claim, log }).await
+    }
+}

@@ -1,0 +1,70 @@
+//! Adds the metadata of a lost cluster to this one.
+
+use super::draft::Draft;
+use super::placement::place;
+use super::topics::{candidates, check_topic_name, first_state, replication_factor};
+use crate::image::{Partition, Topic, partition_creation};
+use crate::records::{MetadataRecord as Record, RemoteChanged, RemoteLog, Tiering};
+use ottla_proto::v1::ErrorReason;
+use ottla_proto::{ApiError, LeaderEpoch, MetadataOffset, PartitionId};
+use serde::{Deserialize, Serialize};
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RestoredTopic {
+    /// With its old id, under which its objects are stored.
+    pub topic: Topic,
+    /// Lowered to the number of nodes.
+    pub replication_factor: u32,
+    /// The first leader epoch and the remote log of each partition.
+    pub partitions: Vec<(LeaderEpoch, Option<RemoteLog>)>,
+}
+
+pub(super) fn topic(draft: &mut Draft, restored: RestoredTopic) -> Result<(), ApiError> {
+    let RestoredTopic { topic, replication_factor: factor, partitions } = restored;
+    let image = draft.image().clone();
+    if image.topics.contains_key(&topic.id) {
+        return Ok(());
+    }
+    check_topic_name(&topic.name)?;
+    if image.topic_ids.contains_key(&topic.name) {
+        let message = format!("topic `{}` already exists", topic.name);
+        return Err(ApiError::new(ErrorReason::TopicAlreadyExists, message));
+    }
+    if partitions.is_empty() || partitions.len() != topic.partitions as usize {
+        return Err(ApiError::invalid(format!("topic `{}` is incomplete", topic.name)));
+    }
+    let (id, candidates) = (topic.id, candidates(&image));
+    let factor = factor.min(u32::try_from(candidates.len()).unwrap_or(u32::MAX));
+    let factor = replication_factor(factor, &candidates)?;
+    let assignments = place(&candidates, topic.partitions, factor, id.0.as_u64_pair().1);
+    draft.push(Topic { memory_until: MetadataOffset(0), ..topic });
+    let tiering = draft.image().topics[&id].tiering();
+    for ((index, replicas), (leader_epoch, log)) in (0..).zip(assignments).zip(partitions) {
+        let id = PartitionId { topic: id, index };
+        let state = Partition { leader_epoch, ..first_state(&image, replicas) };
+        draft.push(partition_creation(id, &state));
+        if let Some(log) = log {
+            let is_restoring = tiering == Tiering::Copy && log.manifest.is_some();
+            let log = RemoteLog { is_restoring, last_epoch: None, ..log };
+            draft.push(RemoteChanged::Log { id, log });
+        }
+    }
+    Ok(())
+}
+
+pub(super) fn records(draft: &mut Draft, records: Vec<Record>) {
+    for record in records {
+        let image = draft.image();
+        let is_new = match &record {
+            Record::UserChanged(it) => !image.access.users().contains_key(&it.name),
+            Record::AclAdded(it) => !image.access.acls().contains(&it.acl),
+            Record::DecoyKeyDrawn(_) => image.access.decoy_key().is_none(),
+            Record::GroupConfigChanged(it) => !image.group_configs.contains_key(&it.group),
+            Record::ProducerIdsAllocated(it) => it.next_producer_id > image.next_producer_id,
+            _ => false,
+        };
+        if is_new {
+            draft.push(record);
+        }
+    }
+}

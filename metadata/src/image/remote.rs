@@ -1,0 +1,91 @@
+//! What an image knows about the bucket.
+
+use super::Image;
+use crate::records::{BucketClaim, RemoteChanged, RemoteLog, Tiering};
+use imbl::ordmap::DiffItem;
+use imbl::{OrdMap, OrdSet};
+use ottla_proto::{PartitionId, TopicId};
+use std::ops::RangeInclusive;
+use std::sync::Arc;
+
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Remote {
+    pub claim: Option<BucketClaim>,
+    /// An entry stays until its topic is deleted, so that its version never repeats.
+    pub logs: OrdMap<PartitionId, Arc<RemoteLog>>,
+    /// The logs with [`RemoteLog::is_restoring`].
+    pub restoring: OrdSet<PartitionId>,
+}
+
+fn all_of(topic: TopicId) -> RangeInclusive<PartitionId> {
+    PartitionId { topic, index: 0 }..=PartitionId { topic, index: u32::MAX }
+}
+
+impl Remote {
+    #[must_use]
+    pub fn log(&self, id: PartitionId) -> Arc<RemoteLog> {
+        self.logs.get(&id).cloned().unwrap_or_default()
+    }
+
+    /// Whether any partition has records in the bucket.
+    #[must_use]
+    pub fn has_records(&self) -> bool {
+        self.logs.values().any(|log| log.manifest.is_some())
+    }
+
+    #[must_use]
+    pub fn has_records_of(&self, topic: TopicId) -> bool {
+        self.logs.range(all_of(topic)).any(|(_, log)| log.manifest.is_some())
+    }
+
+    #[must_use]
+    pub fn is_restoring(&self, topic: TopicId) -> bool {
+        self.restoring.range(all_of(topic)).next().is_some()
+    }
+
+    /// The records that turn `before` into this, and the partitions that were deleted.
+    pub(crate) fn changes_since(&self, before: &Self) -> (Vec<RemoteChanged>, Vec<PartitionId>) {
+        let claim = self.claim.filter(|_| self.claim != before.claim);
+        let (mut records, mut deleted) = (Vec::from_iter(claim.map(RemoteChanged::Claim)), vec![]);
+        for item in before.logs.diff(&self.logs) {
+            match item {
+                DiffItem::Add(&id, log) | DiffItem::Update { new: (&id, log), .. } => {
+                    records.push(RemoteChanged::Log { id, log: RemoteLog::clone(log) });
+                }
+                DiffItem::Remove(&id, _) => deleted.push(id),
+            }
+        }
+        (records, deleted)
+    }
+
+    pub(super) fn forget(&mut self, id: PartitionId) {
+        self.logs.remove(&id);
+        self.restoring.remove(&id);
+    }
+}
+
+impl Image {
+    /// The remote part of a partition whose old records are read from the bucket.
+    #[must_use]
+    pub fn offloaded(&self, id: PartitionId) -> Option<&Arc<RemoteLog>> {
+        let log = self.remote.logs.get(&id)?;
+        (self.topics.get(&id.topic)?.tiering() == Tiering::Offload).then_some(log)
+    }
+
+    pub(super) fn replay_remote(&mut self, record: &RemoteChanged) -> Result<(), String> {
+        match record {
+            RemoteChanged::Claim(claim) => self.remote.claim = Some(*claim),
+            RemoteChanged::Log { id, log } => {
+                if !self.partitions.contains_key(id) {
+                    return Err(format!("unknown partition {id}"));
+                }
+                self.remote.logs.insert(*id, Arc::new(log.clone()));
+                match log.is_restoring {
+                    true => self.remote.restoring.insert(*id),
+                    false => self.remote.restoring.remove(id),
+                };
+            }
+        }
+        Ok(())
+    }
+}
