@@ -73,6 +73,7 @@ impl Handler {
             (partition_index(requested.index), expected_epoch(requested.current_leader_epoch));
         let list = ListOffset {
             topic: topic.to_owned(),
+            topic_id: None,
             partition,
             position,
             isolation,

@@ -50,6 +50,22 @@ async fn a_queue_follows_a_recreated_topic_after_a_restart() -> anyhow::Result<(
     expect_new_jobs(&client, 1).await
 }
 
+/// A coordinator sends the ID, because the leader's metadata may be older or newer than its own.
+#[tokio::test]
+async fn an_offset_lookup_does_not_reach_a_recreated_topic() -> anyhow::Result<()> {
+    let (cluster, client) = one_node().await?;
+    let topic_id = client.admin().describe_topic(JOBS).await?.topic.topic_id;
+    let position = v1::OffsetPosition::Earliest.into();
+    let request =
+        v1::ListOffsetsRequest { topic: JOBS.to_owned(), topic_id, position, ..Default::default() };
+    cluster.log_client(1)?.list_offsets(request.clone()).await?;
+    client.admin().delete_topic(JOBS).await?;
+    cluster.create_topic(JOBS, 1, &[]).await?;
+    let error = cluster.log_client(1)?.list_offsets(request).await.unwrap_err();
+    assert!(error.message().contains("recreated"), "{error}");
+    Ok(())
+}
+
 #[tokio::test]
 #[ignore = "minutes: .ci/long faults"]
 async fn retention_spares_jobs_in_added_partitions() -> anyhow::Result<()> {

@@ -2,10 +2,12 @@
 
 use super::{Isolation, ListedOffset, OffsetPosition, check_epoch, check_not_internal};
 use crate::operation::{Call, Operation};
-use ottla_proto::{ApiError, LeaderEpoch, Offset, v1};
+use ottla_proto::{ApiError, LeaderEpoch, Offset, TopicId, v1};
 
 pub struct ListOffset {
     pub topic: String,
+    /// Fails the lookup if the topic was re-created.
+    pub topic_id: Option<TopicId>,
     pub partition: u32,
     pub position: OffsetPosition,
     pub isolation: Isolation,
@@ -16,12 +18,10 @@ impl Operation for ListOffset {
     type Response = ListedOffset;
 
     async fn execute(self, call: Call<'_>) -> Result<ListedOffset, ApiError> {
-        let Self { topic, partition, position, isolation, leader_epoch } = self;
-        let found = call
-            .broker
-            .replicas
-            .list_offset(&topic, partition, position, isolation, call.deadline)
-            .await?;
+        let Self { topic, topic_id, partition, position, isolation, leader_epoch } = self;
+        let found =
+            call.broker.replicas.list_offset(&topic, partition, position, isolation, call.deadline);
+        let found = call.broker.partitions.in_topic(&topic, topic_id, found).await?;
         check_epoch(leader_epoch, found.leader_epoch)?;
         Ok(found)
     }

@@ -109,30 +109,40 @@ impl Partitions {
         params: &FetchParams,
         reserve: impl Future<Output = Result<(), ApiError>>,
     ) -> Result<Fetched, ApiError> {
-        self.check_topic_id(params)?;
         let FetchParams { partition, offset, max_bytes, wait, isolation, .. } = *params;
         let (topic, allow_follower) = (&*params.topic, params.from != ReadFrom::Leader);
         let options =
             FetchOptions { topic, partition, offset, max_bytes, wait, allow_follower, isolation };
-        let fetched = match self.replicas.fetch(options, reserve).await {
-            Err(ApiError { reason: R::NotLeader, leader: Some(leader), .. })
-                if params.from == ReadFrom::Anywhere =>
-            {
-                Box::pin(self.fetch_from(&leader, params)).await
+        let fetch = async {
+            match self.replicas.fetch(options, reserve).await {
+                Err(ApiError { reason: R::NotLeader, leader: Some(leader), .. })
+                    if params.from == ReadFrom::Anywhere =>
+                {
+                    Box::pin(self.fetch_from(&leader, params)).await
+                }
+                fetched => fetched,
             }
-            fetched => fetched,
         };
-        // Ids are never reused, so one that matches before and after also matched in between. An
-        // error, too, may concern a newer topic.
-        self.check_topic_id(params)?;
-        fetched
+        self.in_topic(topic, params.topic_id, fetch).await
     }
 
-    fn check_topic_id(
+    /// Runs a read that finds its topic by name, and fails it if that topic has another ID.
+    pub(super) async fn in_topic<T>(
         &self,
-        FetchParams { topic, topic_id, .. }: &FetchParams,
-    ) -> Result<(), ApiError> {
-        let Some(expected) = *topic_id else { return Ok(()) };
+        topic: &str,
+        expected: Option<TopicId>,
+        read: impl Future<Output = Result<T, ApiError>>,
+    ) -> Result<T, ApiError> {
+        self.check_topic_id(topic, expected)?;
+        let result = read.await;
+        // Ids are never reused, so one that matches before and after also matched in between. An
+        // error, too, may concern a newer topic.
+        self.check_topic_id(topic, expected)?;
+        result
+    }
+
+    fn check_topic_id(&self, topic: &str, expected: Option<TopicId>) -> Result<(), ApiError> {
+        let Some(expected) = expected else { return Ok(()) };
         // The partition lookup reports an unknown topic.
         match self.replicas.images().borrow().topic_by_name(topic) {
             Some(found) if found.id != expected => {
@@ -151,6 +161,8 @@ impl Partitions {
         };
         let request = v1::FetchRequest {
             topic: params.topic.clone(),
+            // The leader's metadata may be older or newer than this node's.
+            topic_id: params.topic_id.map(|id| id.to_wire().into()).unwrap_or_default(),
             partition: params.partition,
             offset: params.offset,
             max_bytes: u32::try_from(params.max_bytes).unwrap_or(u32::MAX),

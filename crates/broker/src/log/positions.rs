@@ -56,6 +56,7 @@ impl Partitions {
             Some(leader) if leader.node_id != self.node_id => {
                 let request = v1::ListOffsetsRequest {
                     topic: topic.clone(),
+                    topic_id: id.topic.to_wire().into(),
                     partition: id.index,
                     position: v1::OffsetPosition::Offset.into(),
                     offset,
@@ -73,10 +74,9 @@ impl Partitions {
             _ => {
                 let (position, isolation) =
                     (OffsetPosition::Offset(offset), Isolation::ReadUncommitted);
-                let found = self
-                    .replicas
-                    .list_offset(topic, id.index, position, isolation, deadline)
-                    .await?;
+                let found =
+                    self.replicas.list_offset(topic, id.index, position, isolation, deadline);
+                let found = self.in_topic(topic, Some(id.topic), found).await?;
                 (found.high_watermark, found.offset, found.timestamp_ms)
             }
         };

@@ -141,7 +141,8 @@ fn list_offset(request: v1::ListOffsetsRequest) -> Result<ListOffset, ApiError> 
         }
     };
     let (partition, isolation) = (request.partition, isolation(request.isolation)?);
-    Ok(ListOffset { topic: request.topic, partition, position, isolation, leader_epoch: None })
+    let (topic, topic_id) = (request.topic, topic_id(&request.topic_id)?);
+    Ok(ListOffset { topic, topic_id, partition, position, isolation, leader_epoch: None })
 }
 
 fn read_from(allow_follower: bool) -> ReadFrom {
