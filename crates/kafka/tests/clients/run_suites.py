@@ -38,7 +38,7 @@ KAFKA_PYTHON = "3.0.13"
 RDKAFKA, RDKAFKA_SYS = "0.39.0", "4.11.1"
 
 # The broker version that kafka-python infers from ApiVersions. It selects its tests by version.
-KAFKA_VERSION = "3.8"
+KAFKA_VERSION = "4.2"
 
 # Timeout for fetching and building a suite, in seconds.
 BUILD = 1_200
