@@ -210,3 +210,21 @@ groups:
         annotations:
           summary: "mirror {{ $labels.mirror }} has not copied recent group offsets"
           runbook: docs/runbooks.md#ottlamirroroffsetsstale
+
+      - alert: OttlaUploadsFailing
+        # Raise the threshold of the lag if remote_upload_interval_ms is above its default.
+        expr: >-
+          ottla_remote_problems > 0
+          or max by (instance) (ottla_remote_upload_lag_seconds) > 900
+        for: 5m
+        labels: {severity: warn}
+        annotations:
+          summary: "{{ $labels.instance }} cannot upload to the bucket, so its disks are filling"
+          runbook: docs/runbooks.md#ottlauploadsfailing
+
+      - alert: OttlaRemoteObjectCorrupt
+        expr: increase(ottla_remote_corrupt_reads_total[15m]) > 0
+        labels: {severity: page}
+        annotations:
+          summary: "{{ $labels.instance }} found a missing or damaged object in the bucket"
+          runbook: docs/runbooks.md#ottlaremoteobjectcorrupt

@@ -368,3 +368,34 @@ tests:
             exp_annotations:
               summary: "mirror old has not copied recent group offsets"
               runbook: docs/runbooks.md#ottlamirroroffsetsstale
+
+  - name: uploads fail or fall behind, and an object is damaged
+    interval: 1m
+    input_series:
+      - {series: 'ottla_remote_problems{instance="brief"}', values: '1 1 0x8'}
+      - {series: 'ottla_remote_problems{instance="denied"}', values: '1x10'}
+      - {series: 'ottla_remote_upload_lag_seconds{instance="brief", topic="t"}', values: '290x10'}
+      - {series: 'ottla_remote_upload_lag_seconds{instance="slow", topic="t"}', values: '901+60x10'}
+      - {series: 'ottla_remote_corrupt_reads_total{instance="brief"}', values: '0x10'}
+      - {series: 'ottla_remote_corrupt_reads_total{instance="slow"}', values: '0x4 1x5'}
+    alert_rule_test:
+      - {eval_time: 4m, alertname: OttlaUploadsFailing, exp_alerts: []}
+      - {eval_time: 4m, alertname: OttlaRemoteObjectCorrupt, exp_alerts: []}
+      - eval_time: 6m
+        alertname: OttlaUploadsFailing
+        exp_alerts:
+          - exp_labels: {severity: warn, instance: denied}
+            exp_annotations:
+              summary: "denied cannot upload to the bucket, so its disks are filling"
+              runbook: docs/runbooks.md#ottlauploadsfailing
+          - exp_labels: {severity: warn, instance: slow}
+            exp_annotations:
+              summary: "slow cannot upload to the bucket, so its disks are filling"
+              runbook: docs/runbooks.md#ottlauploadsfailing
+      - eval_time: 6m
+        alertname: OttlaRemoteObjectCorrupt
+        exp_alerts:
+          - exp_labels: {severity: page, instance: slow}
+            exp_annotations:
+              summary: "slow found a missing or damaged object in the bucket"
+              runbook: docs/runbooks.md#ottlaremoteobjectcorrupt

@@ -24,6 +24,9 @@ COMPARISON = re.compile(r" (==|!=|<|>) ")
 
 MIRRORED_TOPIC = "mirrored"
 
+# The Compose cluster has no bucket. A process test checks that these metrics exist.
+TIERING = "ottla_remote_"
+
 
 class Prometheus:
     def __init__(self, address):
@@ -49,7 +52,8 @@ def panels():
         for panel in json.loads(file.read_text())["panels"]:
             for target in panel.get("targets", []):
                 legend = target.get("legendFormat", "")
-                yield panel["type"], panel["title"], target["expr"], legend
+                if TIERING not in target["expr"]:
+                    yield panel["type"], panel["title"], target["expr"], legend
 
 
 def what_is_missing(prometheus, kind, expression, legend):
@@ -74,6 +78,7 @@ def alerts_ask_for_what_there_is(prometheus):
     """With yes and no for an answer, instead of yes and nothing."""
     rules = yaml.safe_load((DEPLOY / "alerts/ottla.rules.yml").read_text())
     rules = [rule for group in rules["groups"] for rule in group["rules"]]
+    rules = [rule for rule in rules if TIERING not in rule["expr"]]
     silent = lambda: [
         rule["alert"]
         for rule in rules

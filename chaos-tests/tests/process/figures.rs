@@ -103,7 +103,9 @@ async fn figures_tell_what_is_wrong_and_that_it_is_over() -> anyhow::Result<()> 
 /// lines whatever is in the cluster.
 #[tokio::test]
 async fn what_is_deployed_asks_for_figures_that_there_are() -> anyhow::Result<()> {
-    let cluster = Cluster::start_patient(1).await?;
+    let bucket = tempfile::tempdir()?;
+    let tiering = format!("remote_storage_url = \"file://{}\"\n", bucket.path().display());
+    let cluster = Cluster::start_patient_with(1, &tiering).await?;
     let node = &cluster.nodes()[0];
     for probe in ["/livez", "/readyz", "/startupz"] {
         node.get(probe).await?;

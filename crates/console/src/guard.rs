@@ -116,7 +116,8 @@ mod tests {
             DeleteRecords DeleteShareGroup DeleteTopic \
             DeleteUser DrainNode ElectLeader EndTransaction Heartbeat InitProducerId \
             InitTransactions PauseCommits Produce ProduceStream PromoteMirror ReassignPartitions \
-            RedriveDeadLetters RemoveNode ReplaceDisk RestoreShareGroup UpgradeFeatures Work";
+            RedriveDeadLetters RemoveNode ReplaceDisk RestoreCluster RestoreShareGroup UpgradeFeatures \
+            VerifyBucket Work";
         assert_eq!(rejected.join(" "), writes);
     }
 

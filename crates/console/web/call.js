@@ -202,9 +202,9 @@ export async function logs(topics = []) {
   const all = answers.flatMap((node) => node.partitions);
   // A former leader may still report a partition, with an older high watermark.
   all.sort((one, other) => one.high_watermark - other.high_watermark);
-  const entry = ({ topic, partition, log_start_offset: first, high_watermark: last, log_bytes: bytes }) => [
+  const entry = ({ topic, partition, log_start_offset: first, high_watermark: last, log_bytes: bytes, tiering }) => [
     `${topic}/${partition}`,
-    { topic, partition, first, last, bytes },
+    { topic, partition, first, last, bytes, tiering },
   ];
   return [...new Map(all.map(entry)).values()];
 }

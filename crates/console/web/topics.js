@@ -3,7 +3,7 @@
 import { call, known, logs, requestId } from "./call.js";
 import { groups } from "./groups.js";
 import { Records } from "./records.js";
-import { count, meaning, number, plain, size } from "./text.js";
+import { count, duration, meaning, number, plain, size } from "./text.js";
 import { List, button, checkbox, confirmed, field, form, h, input, table } from "./ui.js";
 import { takeDraft, writeForm } from "./write.js";
 
@@ -38,6 +38,7 @@ export async function topics(page) {
     { ...total("Records (estimate)", (one) => one.last - one.first, number), wide: true },
     total("Size", (one) => one.bytes, size),
   ];
+  const inBucket = total("In the bucket", (one) => one.tiering?.remote_bytes ?? 0, size);
 
   const create = (values, form) =>
     page.act(async () => {
@@ -53,7 +54,9 @@ export async function topics(page) {
   page.show("Topics", () => {
     if (!all) return [];
     const of = all.filter((topic) => withInternal || !topic.name.startsWith(INTERNAL));
-    const [shown, controls] = list.part(of, (topic) => topic.name, columns);
+    const isTiered = [...sizes.values()].flat().some((one) => one.tiering);
+    const shownColumns = isTiered ? [...columns, inBucket] : columns;
+    const [shown, controls] = list.part(of, (topic) => topic.name, shownColumns);
     const toggle = (event) => {
       withInternal = event.target.checked;
       page.draw();
@@ -63,7 +66,7 @@ export async function topics(page) {
       isOld && h("p", { class: "warn" }, "No controller is available. This list may be stale."),
       controls,
       checkbox("internal", "Show internal topics", false, { onchange: toggle }),
-      table("Topics", columns, shown, { key: (topic) => topic.name, empty: "No topics found." }),
+      table("Topics", shownColumns, shown, { key: (topic) => topic.name, empty: "No topics found." }),
       page.mayWrite &&
         h(
           "details",
@@ -120,6 +123,25 @@ export async function topic(page, name, part = "") {
   await records.start();
 }
 
+/** The tiered storage of partitions, or nothing if there are none. */
+function tiering(partitions) {
+  const figure = (title, field, format) => {
+    const sortKey = (one) => one.tiering[field];
+    return { title, number: true, sortKey, cell: (one) => format(sortKey(one)) };
+  };
+  const columns = [
+    { title: "Partition", number: true, cell: (one) => one.partition },
+    { title: "Local", number: true, sortKey: (one) => one.bytes, cell: (one) => size(one.bytes) },
+    figure("In the bucket", "remote_bytes", size),
+    { ...figure("First local offset", "local_start_offset", number), wide: true },
+    figure("Not uploaded", "upload_lag_bytes", size),
+    { ...figure("Upload lag", "upload_lag_ms", (ms) => duration(ms / 1000)), wide: true },
+    { title: "Error", cell: (one) => one.tiering.error || "none" },
+  ];
+  const view = () => table("Tiered storage", columns, partitions, { key: (one) => one.partition });
+  return partitions.length > 0 && [h("h2", {}, "Tiered storage"), view()];
+}
+
 async function placement(page, name, show) {
   let all = [];
   const columns = [
@@ -147,6 +169,7 @@ async function placement(page, name, show) {
   const hint = "Adding partitions changes which partition a key maps to";
   show(() => [
     table("Partitions", columns, all, { key: (one) => one.partition }),
+    tiering(all.filter((one) => one.tiering)),
     page.mayWrite && [
       h("h2", {}, "Add partitions"),
       form(
