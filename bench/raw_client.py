@@ -10,6 +10,7 @@ from contextlib import closing
 
 PRODUCE, FETCH = (0, 3), (1, 4)  # API key and version
 TIMEOUT_SECONDS = 60
+FETCH_WAIT_MS = 500
 
 # For each partition.
 FETCH_BYTES = 4 << 20
@@ -67,7 +68,7 @@ class Partition:
         offset, end = 0, 1
         with closing(Connection(self.leader)) as connection:
             while offset < end:
-                limits = struct.pack(">iiiib", -1, 0, 1, FETCH_BYTES, 0)
+                limits = struct.pack(">iiiib", -1, FETCH_WAIT_MS, 1, FETCH_BYTES, 0)
                 position = struct.pack(">qi", offset, FETCH_BYTES)
                 connection.socket.sendall(frame(FETCH, limits + self.key + position))
                 # The response starts with the throttle time.

@@ -1,0 +1,114 @@
+//! Times the controller's decisions for 100 simulated brokers and 200,000 partitions. There is no
+//! network and no disk, so the times are lower bounds.
+//!
+//! `cargo run --release -p ottla-metadata --example scale`
+
+use ottla_metadata::controller::{
+    Command, Controller, ControllerOptions, CreateTopic, Heartbeat, RegisterBroker,
+};
+use ottla_metadata::image::{Delta, Image};
+use ottla_metadata::records::{FeatureLevels, MetadataRecord};
+use ottla_proto::{DirectoryId, IncarnationId, NodeId, TopicId};
+use std::time::Instant;
+use uuid::Uuid;
+
+const BROKERS: u64 = 100;
+const TOPICS: u64 = 2_000;
+const PARTITIONS_PER_TOPIC: u32 = 100;
+const CLUSTER: &str = "scale";
+
+struct Cluster {
+    controller: Controller,
+    image: Image,
+}
+
+impl Cluster {
+    /// Decides each command alone, and computes the change that every node then applies.
+    fn run(&mut self, what: &str, commands: Vec<Command>) {
+        let (count, started, mut records) = (commands.len(), Instant::now(), Vec::new());
+        for command in commands {
+            let batch = self.controller.decide_batch(&self.image, vec![command], 0);
+            assert!(batch.replies[0].is_ok(), "{what}: {:?}", batch.replies);
+            std::hint::black_box(Delta::between(&self.image, &batch.image));
+            self.image = batch.image;
+            records.extend(batch.records);
+        }
+        report(what, count, started, &records);
+    }
+
+    fn heartbeats(&self) -> Vec<Command> {
+        let heartbeat = |node_id| Heartbeat {
+            node_id,
+            broker_epoch: self.image.brokers[&node_id].epoch,
+            metadata_offset: self.image.offset,
+            want_fence: false,
+            want_shutdown: false,
+        };
+        self.image.brokers.keys().copied().map(heartbeat).map(Command::Heartbeat).collect()
+    }
+}
+
+fn report(what: &str, count: usize, started: Instant, records: &[MetadataRecord]) {
+    let each_ms = started.elapsed().as_secs_f64() * 1e3 / count as f64;
+    let bytes: usize = records.iter().map(|record| record.encode().len()).sum();
+    let (records, bytes) = (records.len() / count, bytes / count);
+    println!("{what:<24}{each_ms:>10.2} ms{records:>9} records{bytes:>11} bytes");
+}
+
+fn register(node: u64) -> Command {
+    Command::RegisterBroker(RegisterBroker {
+        cluster_id: CLUSTER.to_owned(),
+        node_id: NodeId(node),
+        incarnation: IncarnationId(Uuid::from_u64_pair(1, node)),
+        directory: DirectoryId(Uuid::from_u64_pair(2, node)),
+        host: format!("node-{node}"),
+        port: 7401,
+        rack: Some(format!("rack-{}", node % 3)),
+        kafka: None,
+        listeners: Default::default(),
+        levels: FeatureLevels::SUPPORTED,
+        previous_broker_epoch: None,
+        previous_stream_open: false,
+    })
+}
+
+fn create(number: u64) -> Command {
+    Command::CreateTopic(CreateTopic {
+        name: format!("topic-{number}"),
+        topic_id: TopicId(Uuid::from_u64_pair(3, number)),
+        partitions: PARTITIONS_PER_TOPIC,
+        replication_factor: 3,
+        configs: [].into(),
+        validate_only: false,
+        placement_seed: number,
+        assignments: Vec::new(),
+    })
+}
+
+fn main() {
+    let (image, levels) = (Image::default(), FeatureLevels::SUPPORTED);
+    let options =
+        ControllerOptions { cluster_id: CLUSTER.to_owned(), session_timeout_ms: 500, levels };
+    let mut cluster = Cluster { controller: Controller::activate(options, &image, 0), image };
+    cluster.run("register a broker", (1..=BROKERS).map(register).collect());
+    cluster.run("unfence a broker", cluster.heartbeats());
+    cluster.run("create a topic", (0..TOPICS).map(create).collect());
+    cluster.run("heartbeat", cluster.heartbeats());
+
+    let started = Instant::now();
+    std::hint::black_box(cluster.controller.tick(&cluster.image, 0));
+    report("tick", 1, started, &[]);
+
+    let node_id = NodeId(BROKERS);
+    let broker_epoch = cluster.image.brokers[&node_id].epoch;
+    cluster.run("fence a broker", vec![Command::SessionExpired { node_id, broker_epoch }]);
+    cluster.run("balance leaders", vec![Command::BalanceLeaders]);
+
+    let started = Instant::now();
+    let snapshot = cluster.image.to_records();
+    std::hint::black_box(Image::from_records(&snapshot).expect("a valid snapshot"));
+    report("snapshot and load it", 1, started, &snapshot);
+
+    let status = std::fs::read_to_string("/proc/self/status").expect("Linux");
+    status.lines().filter(|line| line.starts_with("VmHWM")).for_each(|line| println!("{line}"));
+}
