@@ -30,8 +30,9 @@ pub(super) fn judge(
         (Some(last), Some(known)) if known.epoch < last || known.end < log.end => {
             Standing::Diverging { epoch: Some(known.epoch), end: known.end }
         }
-        // The leader has no epoch that old, so nothing confirms any of the follower's records.
-        (Some(_), None) if log.end > log.start => Standing::OutOfRange,
+        // The leader has no epoch that old, so nothing confirms any of the follower's records. Those
+        // below `start` must go too: in a tiered partition, clients can still read their offsets.
+        (Some(_), None) if log.start < start => Standing::OutOfRange,
         (Some(_), None) if log.end > start => Standing::Diverging { epoch: None, end: start },
         _ if log.end > end => Standing::OutOfRange,
         _ => Standing::Prefix,
