@@ -65,9 +65,13 @@ pub(crate) fn run(args: &ProcessArgs) -> anyhow::Result<ExitCode> {
     if let Some(dir) = &report.kept {
         println!("logs, data, histories and reports: {}", dir.display());
     }
-    let loopback = if loopback { " --loopback" } else { "" };
+    let command = match args.tiered {
+        true => "chaos-tests/s3 target/release/ottla-chaos",
+        false => "cargo run --release -p ottla-chaos -- process",
+    };
+    let loopback = if loopback && !args.tiered { " --loopback" } else { "" };
     println!(
-        "again: cargo run --release -p ottla-chaos -- process --nodes {} --minutes {} --seed {seed}{loopback}",
+        "again: {command} --nodes {} --minutes {} --seed {seed}{loopback}",
         args.nodes, args.minutes
     );
     Ok(if report.is_good() { ExitCode::SUCCESS } else { ExitCode::FAILURE })

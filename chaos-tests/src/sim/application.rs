@@ -25,12 +25,10 @@ use tokio::time::{Instant, sleep};
 
 pub(super) const POLL_INTERVAL: Duration = Duration::from_millis(300);
 
-const CLEANER_OPTIONS: [(&str, &str); 4] = [
+const CLEANER_OPTIONS: [(&str, &str); 3] = [
     ("log_retention_check_ms", "300"),
     ("log_cleaner_backoff_ms", "300"),
     ("log_cleaner_key_map_bytes", "1048576"),
-    // The throttle blocks its thread, on which simulated time would never advance.
-    ("log_cleaner_bytes_per_second", "1000000000000000"),
 ];
 
 /// Runs an application, which returns the summary of the run. It starts the faults with

@@ -205,6 +205,8 @@ fn config(
         ("advertise", format!("{}:{GRPC_PORT}", name(node))),
         ("voters", voters.join(",")),
         ("replica_lag_max_ms", lag_ms.to_string()),
+        // The throttle blocks its thread, on which simulated time would never advance.
+        ("log_cleaner_bytes_per_second", "1000000000000000".to_owned()),
         // Small, so that its files take turns several times in a run.
         ("journal_bytes", "65536".to_owned()),
         // The shortest, so that a member's death is noticed within a run.
