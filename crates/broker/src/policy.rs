@@ -185,8 +185,8 @@ policies! { op =>
     DeleteShareOffsets: P::group(Delete, &op.group), audited;
 
     // Tiered storage
-    v1::VerifyBucketRequest: P::cluster(Describe).and(P::topic(Read, &op.topic)), not_audited;
-    v1::RestoreClusterRequest: P::cluster(Alter).and(P::cluster(Operation::AlterConfigs)), audited;
+    v1::VerifyBucketRequest: P::topic(Read, &op.topic), not_audited;
+    v1::RestoreClusterRequest: P::cluster(Alter), audited;
 
     // Mirrors. Checking a source needs Alter too, because the node connects to the given address.
     v1::CreateMirrorRequest: P::cluster(Alter), audited(

@@ -287,6 +287,12 @@ fn table() -> Vec<(&'static str, Bytes, Needs)> {
         ("ottla.v1.MirrorService/DescribeMirrors", nothing(), cluster(O::Describe)),
         ("ottla.v1.MirrorService/PromoteMirror", nothing(), cluster(O::Alter)),
         ("ottla.v1.MirrorService/DeleteMirror", nothing(), cluster(O::Alter)),
+        (
+            "ottla.v1.BucketService/VerifyBucket",
+            body(v1::VerifyBucketRequest { topic: name(), ..Default::default() }),
+            topic(O::Read),
+        ),
+        ("ottla.v1.BucketService/RestoreCluster", nothing(), cluster(O::Alter)),
         ("ottla.internal.v1.RaftService/AppendEntries", nothing(), ToBeNode),
         ("ottla.internal.v1.RaftService/Vote", nothing(), ToBeNode),
         ("ottla.internal.v1.RaftService/InstallSnapshot", nothing(), ToBeNode),
