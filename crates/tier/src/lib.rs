@@ -7,11 +7,13 @@
 //!
 //! Not its job: deleting local segments (`ottla_replication`), and authorization.
 
+mod background;
 mod bucket;
 mod cache;
 mod catalog;
 mod core;
 mod owner;
+mod progress;
 mod reader;
 mod restore;
 mod schedule;

@@ -1,10 +1,9 @@
-//! A node's tiered storage: its shared state and its background work.
+//! A node's tiered storage: the state that its background work shares.
 
+use crate::Result;
 use crate::bucket::{Bucket, unavailable};
 use crate::core::names;
-use crate::upload::Progress;
-use crate::{Result, catalog, owner, sweep, upload};
-use futures::future::BoxFuture;
+use crate::progress::Progress;
 use ottla_metadata::Metadata;
 use ottla_metadata::controller::RemoteCommand;
 use ottla_metadata::image::Image;
@@ -55,18 +54,6 @@ impl Tier {
             claim,
             problems,
             progress,
-        })
-    }
-
-    /// Does the background work until it is dropped.
-    pub fn run(self: Arc<Self>) -> BoxFuture<'static, ()> {
-        Box::pin(async move {
-            tokio::join!(
-                owner::run(&self),
-                upload::run(&self),
-                catalog::run(&self),
-                sweep::run(&self)
-            );
         })
     }
 

@@ -40,10 +40,12 @@ mod precondition;
 mod producer_ids;
 mod reassign;
 mod remote;
+mod remote_command;
 mod requests;
 mod restore;
 mod sessions;
 mod settings;
+mod tiering;
 mod topics;
 mod voters;
 
@@ -71,9 +73,8 @@ pub use mirror_command::{AlterMirror, MirrorAction, MirrorCommand, SourceTopic};
 pub use offline::MAX_OFFLINE_REPLICAS;
 pub use precondition::Precondition;
 pub use producer_ids::PRODUCER_ID_BLOCK;
-pub use remote::RemoteCommand;
+pub use remote_command::{RemoteCommand, RestoredTopic};
 pub use requests::{MAX_REMEMBERED_REQUESTS, REMEMBERED_REQUESTS_MS};
-pub use restore::RestoredTopic;
 pub use topics::{
     DEFAULT_REPLICATION_FACTOR, MAX_TOPIC_NAME_BYTES, check_topic_name, unknown_topic,
 };

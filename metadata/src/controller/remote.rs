@@ -3,36 +3,11 @@
 //! The controller, not the object store, fences leaders: some stores ignore conditional writes.
 
 use super::draft::Draft;
-use super::restore::{self, RestoredTopic};
-use super::{Reply, unknown_topic};
+use super::{RemoteCommand, Reply, restore, unknown_topic};
 use crate::image::{Image, Topic};
-use crate::records::{BucketClaim, MetadataRecord, RemoteChanged, RemoteLog, Tiering};
+use crate::records::{BucketClaim, RemoteChanged, RemoteLog, Tiering};
 use ottla_proto::v1::ErrorReason as R;
-use ottla_proto::{ApiError, LeaderEpoch, Offset, PartitionId};
-use serde::{Deserialize, Serialize};
-
-/// Repeating one changes nothing more, so none has a request id.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum RemoteCommand {
-    /// Precedes writing the claim to a bucket.
-    Claim(BucketClaim),
-    /// From a leader that has stored the objects of `log` in the bucket with this claim.
-    Commit {
-        id: PartitionId,
-        epoch: LeaderEpoch,
-        claim: BucketClaim,
-        log: RemoteLog,
-    },
-    /// From a leader, before it deletes local records. It needs no access to the bucket.
-    RaiseStart {
-        id: PartitionId,
-        epoch: LeaderEpoch,
-        start: Offset,
-    },
-    RestoreTopic(Box<RestoredTopic>),
-    /// Users, ACLs, options and producer ids of a lost cluster. Existing entries are kept.
-    RestoreRecords(Vec<MetadataRecord>),
-}
+use ottla_proto::{ApiError, LeaderEpoch, PartitionId};
 
 pub(super) fn run(draft: &mut Draft, command: RemoteCommand) -> Result<Reply, ApiError> {
     match command {
@@ -99,44 +74,4 @@ fn led_topic(image: &Image, id: PartitionId, epoch: LeaderEpoch) -> Result<&Topi
 
 fn stale(message: &str) -> ApiError {
     ApiError::new(R::InvalidUpdateVersion, message)
-}
-
-/// Rejects a change of a topic's options that would discard records which may exist only in the
-/// bucket.
-pub(super) fn check_change(image: &Image, old: &Topic, new: &Topic) -> Result<(), ApiError> {
-    let (name, modes) = (&old.name, (old.tiering(), new.tiering()));
-    if modes.0 == modes.1 || !image.remote.has_records_of(old.id) {
-        return Ok(());
-    }
-    if image.remote.is_restoring(old.id) {
-        return image.check_writable(name);
-    }
-    let (option, message) = match modes {
-        (Tiering::Offload, Tiering::Copy) => (
-            "cleanup.policy",
-            format!("topic `{name}` cannot be compacted: it has records in the bucket"),
-        ),
-        (Tiering::Offload, _) if !new.config.remote_log_delete_on_disable => (
-            "remote.storage.enable",
-            format!(
-                "topic `{name}` has records in the bucket: set remote.log.copy.disable=true to \
-                 keep them and stop uploading, or remote.log.delete.on.disable=true to delete them"
-            ),
-        ),
-        _ => return Ok(()),
-    };
-    Err(ApiError::new(R::InvalidConfig, message).with("option", option))
-}
-
-/// Empties the remote logs of a topic whose mode has changed. Partitions without one get one too,
-/// because the new version rejects uploads in flight.
-pub(super) fn follow_change(draft: &mut Draft, old: &Topic) {
-    let image = draft.image().clone();
-    if old.tiering() == Tiering::Off || image.topics[&old.id].tiering() == old.tiering() {
-        return;
-    }
-    draft.extend(image.partitions_of(old.id).map(|(id, _)| {
-        let log = RemoteLog { version: image.remote.log(id).version + 1, ..RemoteLog::default() };
-        RemoteChanged::Log { id, log }
-    }));
 }

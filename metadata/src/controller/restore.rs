@@ -1,23 +1,13 @@
 //! Adds the metadata of a lost cluster to this one.
 
+use super::RestoredTopic;
 use super::draft::Draft;
 use super::placement::place;
 use super::topics::{candidates, check_topic_name, first_state, replication_factor};
 use crate::image::{Partition, Topic, partition_creation};
 use crate::records::{MetadataRecord as Record, RemoteChanged, RemoteLog, Tiering};
 use ottla_proto::v1::ErrorReason;
-use ottla_proto::{ApiError, LeaderEpoch, MetadataOffset, PartitionId};
-use serde::{Deserialize, Serialize};
-
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct RestoredTopic {
-    /// With its old id, under which its objects are stored.
-    pub topic: Topic,
-    /// Lowered to the number of nodes.
-    pub replication_factor: u32,
-    /// The first leader epoch and the remote log of each partition.
-    pub partitions: Vec<(LeaderEpoch, Option<RemoteLog>)>,
-}
+use ottla_proto::{ApiError, MetadataOffset, PartitionId};
 
 pub(super) fn topic(draft: &mut Draft, restored: RestoredTopic) -> Result<(), ApiError> {
     let RestoredTopic { topic, replication_factor: factor, partitions } = restored;

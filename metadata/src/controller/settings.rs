@@ -13,7 +13,7 @@ use super::draft::Draft;
 use super::members::unknown;
 use super::partitions::change_partitions_where;
 use super::topics::{give_up_eligible, invalid_config};
-use super::{AlterConfig, Reply, remote};
+use super::{AlterConfig, Reply, tiering};
 use crate::image::{Image, Settings, Topic};
 use crate::records::{
     ConfigChanged, ConfigError, ConfigResource, OPTION_NAMES, ignored_option, node_option,
@@ -60,7 +60,7 @@ fn write_down(draft: &mut Draft, resource: ConfigResource, settings: Settings) {
         if new != old.config {
             changed.insert(*id);
             give_up_eligible(draft, *id, &old.config, &new);
-            remote::follow_change(draft, old);
+            tiering::follow_change(draft, old);
         }
     }
     if !changed.is_empty() {
@@ -128,7 +128,7 @@ fn check_topics(image: &Image, settings: &Settings) -> Result<(), ApiError> {
                 .with("option", error.option())
                 .with("topic", &topic.name));
         }
-        remote::check_change(image, topic, &Topic { config, ..Topic::clone(topic) })?;
+        tiering::check_change(image, topic, &Topic { config, ..Topic::clone(topic) })?;
     }
     Ok(())
 }

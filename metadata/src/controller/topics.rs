@@ -4,7 +4,7 @@ use super::chosen::{check_min_isr, chosen};
 use super::draft::Draft;
 use super::partitions::{change_partitions_where, forget_eligible_of};
 use super::placement::{Candidate, place};
-use super::{AlterTopicConfig, CreateTopic, PlannedTopic, Reply, remote};
+use super::{AlterTopicConfig, CreateTopic, PlannedTopic, Reply, tiering};
 use crate::image::{Image, Partition, Topic, partition_creation};
 use crate::records::{
     ConfigError, DEFAULT_PARTITIONS, MAX_PARTITIONS_PER_TOPIC, TopicConfig, TopicConfigChanged,
@@ -103,12 +103,12 @@ pub(super) fn alter_config(
     }
     let planned =
         PlannedTopic { topic: Topic { config: config.clone(), ..Topic::clone(topic) }, partitions };
-    remote::check_change(image, topic, &planned.topic)?;
+    tiering::check_change(image, topic, &planned.topic)?;
     if config != topic.config && !request.validate_only {
         let (id, old) = (topic.id, Arc::clone(topic));
         draft.push(TopicConfigChanged { id, config: config.clone() });
         give_up_eligible(draft, id, &old.config, &config);
-        remote::follow_change(draft, &old);
+        tiering::follow_change(draft, &old);
         change_partitions_where(draft, None, |partition, _| partition.topic == id);
     }
     Ok(Reply::TopicConfigAltered(planned))

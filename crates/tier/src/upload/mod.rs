@@ -5,10 +5,11 @@ mod download;
 mod partition;
 mod write;
 
+use crate::progress::{Measured, Progress};
 use crate::{Result, Tier};
 use ottla_host::blocking;
 use ottla_metadata::records::Tiering;
-use ottla_proto::{Offset, PartitionId};
+use ottla_proto::PartitionId;
 use partition::Partition;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -27,20 +28,6 @@ const BUFFERED_OBJECTS: u64 = 4;
 
 const MIN_BACKOFF: Duration = Duration::from_millis(250);
 const MAX_BACKOFF: Duration = Duration::from_secs(8);
-
-#[derive(Clone, Debug, Default)]
-pub(crate) struct Progress {
-    pub(crate) pending_bytes: u64,
-    /// Since when some of those have been waiting, and the end of the log at that time.
-    pub(crate) pending_since: Option<Instant>,
-    pending_until: Offset,
-    /// Of the last step, if it failed.
-    pub(crate) error: String,
-    is_busy: bool,
-    backoff: Duration,
-    retry_at: Option<Instant>,
-    measured: Option<partition::Measured>,
-}
 
 pub(crate) async fn run(tier: &Arc<Tier>) {
     let options = &tier.bucket.options;
@@ -91,7 +78,7 @@ fn survey(tier: &Arc<Tier>) -> Vec<PartitionId> {
 }
 
 impl Progress {
-    fn update(&mut self, partition: &Partition, measured: Option<partition::Measured>) {
+    fn update(&mut self, partition: &Partition, measured: Option<Measured>) {
         let (end, uploaded) =
             (partition.status.high_watermark, partition.situation().upload_from());
         let is_pending = partition.topic.uploads() && uploaded < end;

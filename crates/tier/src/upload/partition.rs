@@ -2,6 +2,7 @@
 
 use crate::core::manifest::entries_from;
 use crate::core::plan::{Situation, Step};
+use crate::progress::Measured;
 use crate::tier::CLUSTER_TIMEOUT;
 use crate::{Result, Tier};
 use ottla_commitlog::{Held, Log};
@@ -25,13 +26,6 @@ pub(super) struct Partition {
     pub(super) stable_end: Offset,
     pub(super) pending_bytes: u64,
     held: Option<Held>,
-}
-
-/// The local bytes before the end of the remote log. It saves a disk read while both offsets stay.
-#[derive(Clone, Copy, Debug)]
-pub(super) struct Measured {
-    offsets: (Offset, Offset),
-    uploaded_bytes: u64,
 }
 
 impl Partition {
