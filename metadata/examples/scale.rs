@@ -3,6 +3,8 @@
 //!
 //! `cargo run --release -p ottla-metadata --example scale`
 
+#![expect(clippy::print_stdout, reason = "it prints a report")]
+
 use ottla_metadata::controller::{
     Command, Controller, ControllerOptions, CreateTopic, Heartbeat, RegisterBroker,
 };
