@@ -103,7 +103,7 @@ fn main() {
 
     let node_id = NodeId(BROKERS);
     let broker_epoch = cluster.image.brokers[&node_id].epoch;
-    cluster.run("fence a broker", vec![Command::SessionExpired { node_id, broker_epoch }]);
+    cluster.run("fence a broker", vec![Command::BrokerGone { node_id, broker_epoch }]);
     cluster.run("balance leaders", vec![Command::BalanceLeaders]);
 
     let started = Instant::now();
