@@ -80,17 +80,20 @@ pub struct InFlight {
     pub producer_id: i64,
     pub producer_epoch: i16,
     pub offset: u64,
+    /// The partitions of the destination at the first attempt. Only the same partition deduplicates.
+    pub partitions: u32,
     /// The cause filter that selected it.
     pub filter: String,
 }
 
 impl InFlight {
     fn parse(line: &str) -> Option<Self> {
-        let mut fields = line.strip_prefix("sending ")?.splitn(4, ' ');
+        let mut fields = line.strip_prefix("sending ")?.splitn(5, ' ');
         Some(Self {
             producer_id: fields.next()?.parse().ok()?,
             producer_epoch: fields.next()?.parse().ok()?,
             offset: fields.next()?.parse().ok()?,
+            partitions: fields.next()?.parse().ok()?,
             filter: fields.next()?.to_owned(),
         })
     }
@@ -127,8 +130,8 @@ impl Progress {
         let filters = self.by_filter.iter().map(|(filter, offset)| format!("{offset} {filter}\n"));
         let skipped = self.skipped.iter().map(|offset| format!("skipped {offset}\n"));
         let in_flight = self.in_flight.iter().map(|letter| {
-            let InFlight { producer_id, producer_epoch, offset, filter } = letter;
-            format!("sending {producer_id} {producer_epoch} {offset} {filter}\n")
+            let InFlight { producer_id, producer_epoch, offset, partitions, filter } = letter;
+            format!("sending {producer_id} {producer_epoch} {offset} {partitions} {filter}\n")
         });
         filters.chain(skipped).chain(in_flight).collect()
     }
@@ -185,7 +188,7 @@ mod tests {
 
     #[test]
     fn skipped_and_in_flight_letters_are_stored() {
-        let text = "9 disk full\nskipped 2\nsending 77 3 9 disk full\n";
+        let text = "9 disk full\nskipped 2\nsending 77 3 9 6 disk full\n";
         let progress = Progress::parse(3, text);
         assert_eq!(progress.in_flight.as_ref().map(|it| &*it.filter), Some("disk full"));
         assert_eq!(progress.metadata(), text);

@@ -67,6 +67,28 @@ async fn progress_of_an_earlier_release_is_kept() -> anyhow::Result<()> {
 }
 
 #[tokio::test]
+async fn a_repeated_write_is_deduplicated_after_partitions_were_added() -> anyhow::Result<()> {
+    let (cluster, client) = one_node().await?;
+    cluster.create_topic(DEAD, 1, &[]).await?;
+    write_letters(&client, &["failed"]).await?;
+    let metadata = format!("sending {} 0 0 1 \n", ottla_proto::redrive::producer_id(1));
+    let in_flight = v1::OffsetCommit { topic: DEAD.to_owned(), metadata, ..Default::default() };
+    let grown = (2..).find(|count| partition_for_key(b"key", *count) > 0).expect("a count");
+    for is_repeated in [false, true] {
+        if is_repeated {
+            cluster.ottla(&["topic", "alter", JOBS, "--partitions", &grown.to_string()])?;
+        }
+        client.admin().commit_offsets("jobs-redrive", vec![in_flight.clone()]).await?;
+        assert_eq!(redrive(&client, &client.producer(), JOBS, DEAD, "").await?, 1);
+    }
+    for partition in 0..grown {
+        let end = client.offset_of(JOBS, partition, StartPosition::End).await?;
+        assert_eq!(end, u64::from(partition == 0));
+    }
+    Ok(())
+}
+
+#[tokio::test]
 async fn a_cursor_bounds_the_redrive_and_skips_no_later_letter() -> anyhow::Result<()> {
     let (mut cluster, client) = one_node().await?;
     cluster.create_topic(DEAD, 1, &[]).await?;

@@ -239,7 +239,9 @@ impl Redrive<'_> {
             None => (producer_id(rand::random()), 0),
         };
         let ((producer_id, producer_epoch), filter) = (self.producer, self.request.cause.clone());
-        let in_flight = InFlight { producer_id, producer_epoch, offset: letter.offset, filter };
+        let topic = self.route(&letter).and_then(|name| self.image.topic_by_name(name));
+        let (offset, partitions) = (letter.offset, topic.map_or(0, |topic| topic.partitions));
+        let in_flight = InFlight { producer_id, producer_epoch, offset, partitions, filter };
         progress.in_flight = self.stores_writes().then(|| in_flight.clone());
         self.commit(id, progress).await?;
         self.finish(id, progress, letter, in_flight).await
@@ -251,12 +253,13 @@ impl Redrive<'_> {
         id: PartitionId,
         progress: &mut Progress,
         letter: v1::ConsumedRecord,
-        InFlight { producer_id, producer_epoch, offset, filter }: InFlight,
+        InFlight { producer_id, producer_epoch, offset, partitions, filter }: InFlight,
     ) -> Result<(), ApiError> {
         let written = match self.route(&letter) {
-            Some(topic) => {
-                self.write(topic, letter, (producer_id, producer_epoch)).await.map(|()| 1)
-            }
+            Some(topic) => self
+                .write((topic, partitions), letter, (producer_id, producer_epoch))
+                .await
+                .map(|()| 1),
             None => Ok(0),
         };
         let written = written.map_err(|error| {
@@ -303,7 +306,7 @@ impl Redrive<'_> {
     /// Writes the job of a letter, marked so that only this queue takes it.
     async fn write(
         &self,
-        name: &str,
+        (name, partitions): (&str, u32),
         letter: v1::ConsumedRecord,
         producer: (i64, i16),
     ) -> Result<(), ApiError> {
@@ -320,9 +323,12 @@ impl Redrive<'_> {
             name: REPLAYED_FOR.into(),
             value: Some(self.request.group.clone().into()),
         });
+        // The topic may have been created or re-created since the first attempt.
+        let is_valid = (1..=topic.partitions).contains(&partitions);
+        let partitions = if is_valid { partitions } else { topic.partitions };
         let partition = match &key {
-            Some(key) => partition_for_key(key, topic.partitions),
-            None => (offset % u64::from(topic.partitions)) as u32,
+            Some(key) => partition_for_key(key, partitions),
+            None => (offset % u64::from(partitions)) as u32,
         };
         let records = vec![v1::Record { key, value, headers, timestamp_ms }];
         let limit = topic.config.max_message_bytes as usize;
