@@ -165,7 +165,8 @@ Upload: {plain:.1f} CPU seconds per GB on all nodes without tiering, {tiered:.1f
 
 def download_rate(minio: Minio, proxy: Proxy) -> float:
     objects = [it.relative_to(minio.objects) for it in minio.objects.glob("topics/*/*/*.records")]
-    command = ["curl", "--silent", "--fail", "--parallel", "--parallel-max", "8", "--noproxy", "*"]
+    command = ["curl", "--no-progress-meter", "--fail", "--noproxy", "*"]
+    command += ["--parallel", "--parallel-immediate", "--parallel-max", "8"]
     command += ["--cacert", str(minio.certificate), "--aws-sigv4", "aws:amz:us-east-1:s3"]
     command += ["--user", f"{USER}:{minio.secret}", "--write-out", "%{size_download}\n"]
     command += ["--header", "x-amz-content-sha256: UNSIGNED-PAYLOAD"]
