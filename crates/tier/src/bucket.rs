@@ -165,9 +165,12 @@ impl Bucket {
 
     async fn part(&self, name: &str, range: Option<Range<u64>>, cipher: Cipher) -> Result<Bytes> {
         let position = range.as_ref().map_or(0, |range| range.start);
-        let sealed =
-            self.get(name, range).await?.ok_or_else(|| self.corrupt(name, "it is missing"))?;
+        let sealed = self.existing(name, range).await?;
         cipher.open((name, position), sealed).map_err(|reason| self.corrupt(name, &reason))
+    }
+
+    async fn existing(&self, name: &str, range: Option<Range<u64>>) -> Result<Bytes> {
+        self.get(name, range).await?.ok_or_else(|| self.corrupt(name, "it is missing"))
     }
 
     pub(crate) async fn load_manifest(
@@ -269,25 +272,38 @@ impl Bucket {
         entry: Entry,
         block: Block,
     ) -> Result<Bytes> {
-        let (key, download) = self.block_download(id, entry, block);
+        let load = move |it: Arc<Self>| async move { it.load_block(id, entry, block).await };
+        let key = (names::object(id, entry.id, Kind::Records), block.position);
+        let download = self.download(load, Bytes::len);
         let found = self.blocks.get(key, block.span.bytes as usize, download).await?;
         Ok(Bytes::clone(&typed(found)))
     }
 
-    pub(crate) fn prefetch(self: &Arc<Self>, id: PartitionId, entry: Entry, block: Block) {
-        let (key, download) = self.block_download(id, entry, block);
-        self.blocks.prefetch(&key, block.span.bytes as usize, download);
-    }
-
-    fn block_download(
-        self: &Arc<Self>,
-        id: PartitionId,
-        entry: Entry,
-        block: Block,
-    ) -> (crate::cache::Key, impl Fn() -> Download) {
-        let load = move |it: Arc<Self>| async move { it.load_block(id, entry, block).await };
-        let key = (names::object(id, entry.id, Kind::Records), block.position);
-        (key, self.download(load, Bytes::len))
+    /// Starts one request for the last of some adjacent blocks that are not cached.
+    pub(crate) fn prefetch(self: &Arc<Self>, id: PartitionId, entry: Entry, blocks: &[Block]) {
+        let name = names::object(id, entry.id, Kind::Records);
+        let key = |block: &Block| (name.clone(), block.position);
+        let missing = blocks.rsplit(|block| self.blocks.contains(&key(block))).next();
+        let missing = missing.unwrap_or_default();
+        let Some((first, last)) = missing.first().zip(missing.last()) else { return };
+        let (bucket, object, start) = (Arc::clone(self), name.clone(), first.position);
+        let range = start..last.position + last.span.bytes;
+        let response = async move { bucket.existing(&object, Some(range)).await }.shared();
+        let loads = missing.iter().map(|block| {
+            let (bucket, name, response) = (Arc::clone(self), name.clone(), response.clone());
+            let (position, bytes) = (block.position, block.span.bytes as usize);
+            let open = async move {
+                let all = response.await?;
+                let rest = all.get((position - start) as usize..).unwrap_or_default();
+                // A slice would keep the other blocks in memory after their eviction.
+                let sealed = Bytes::copy_from_slice(&rest[..bytes.min(rest.len())]);
+                let opened = entry.cipher.open((&name, position), sealed);
+                let opened = opened.map_err(|reason| bucket.corrupt(&name, &reason))?;
+                Ok((Arc::new(opened) as Value, bytes))
+            };
+            (key(block), bytes, open.boxed())
+        });
+        self.blocks.prefetch(loads.collect());
     }
 }
 

@@ -30,6 +30,9 @@ pub(crate) type Value = Arc<dyn Any + Send + Sync>;
 /// Yields a value and its size.
 pub(crate) type Download = BoxFuture<'static, Result<(Value, usize)>>;
 
+/// A download, and the estimated size of its value.
+pub(crate) type Load = (Key, usize, Download);
+
 struct Entry {
     bytes: usize,
     /// `None` during the download.
@@ -107,20 +110,42 @@ impl Cache {
             if let Some(result) = self.take(&key) {
                 return result;
             }
-            self.start(&key, bytes, self.capacity, &download);
+            {
+                let mut entries = self.entries.lock();
+                if !entries.by_key.contains_key(&key)
+                    && entries.make_room(bytes + ENTRY_BYTES, self.capacity)
+                {
+                    self.start(&mut entries, (key.clone(), bytes, download()), false);
+                }
+            }
             // Unread results become evictable without a notification.
             let _ = timeout(FAILURE_BACKOFF, changed.changed()).await;
         }
     }
 
-    /// Starts a download that nobody waits for yet. Half of the cache is left to those that do.
-    pub(crate) fn prefetch(
-        self: &Arc<Self>,
-        key: &Key,
-        bytes: usize,
-        download: impl Fn() -> Download,
-    ) {
-        self.start(key, bytes, self.capacity / 2, &download);
+    pub(crate) fn contains(&self, key: &Key) -> bool {
+        self.entries.lock().by_key.contains_key(key)
+    }
+
+    /// Starts all or none of some downloads that nobody waits for yet. Half of the cache is left to
+    /// those that somebody does.
+    pub(crate) fn prefetch(self: &Arc<Self>, loads: Vec<Load>) {
+        let bytes: usize = loads.iter().map(|(_, bytes, _)| bytes + ENTRY_BYTES).sum();
+        let mut entries = self.entries.lock();
+        // Abandoned results must not disable prefetching.
+        while entries.unread_bytes + bytes > self.capacity / 2 {
+            let now = Instant::now();
+            let mut expired = entries.evictable.range(..(now, u64::MAX)).map(|(_, key)| key);
+            let Some(key) = expired.find(|key| entries.unread.contains_key(*key)).cloned() else {
+                return;
+            };
+            entries.remove(&key);
+        }
+        if loads.iter().all(|(key, ..)| !entries.by_key.contains_key(key))
+            && entries.make_room(bytes, self.capacity)
+        {
+            loads.into_iter().for_each(|load| self.start(&mut entries, load, true));
+        }
     }
 
     /// Adds a value that this node has uploaded, if there is room.
@@ -148,40 +173,23 @@ impl Cache {
         Some(result)
     }
 
-    fn start(
-        self: &Arc<Self>,
-        key: &Key,
-        bytes: usize,
-        limit: usize,
-        download: &dyn Fn() -> Download,
-    ) {
-        let (mut entries, bytes) = (self.entries.lock(), bytes + ENTRY_BYTES);
-        let is_prefetch = limit < self.capacity;
-        if entries.by_key.contains_key(key) {
-            return;
-        }
-        // Abandoned results must not disable prefetching.
-        while is_prefetch && entries.unread_bytes + bytes > limit {
-            let now = Instant::now();
-            let mut expired = entries.evictable.range(..(now, u64::MAX)).map(|(_, key)| key);
-            let Some(key) = expired.find(|key| entries.unread.contains_key(*key)).cloned() else {
-                return;
-            };
-            entries.remove(&key);
-        }
-        if !entries.make_room(bytes, self.capacity) {
-            return;
-        }
+    fn start(self: &Arc<Self>, entries: &mut Entries, load: Load, is_prefetch: bool) {
+        let (key, bytes, download) = load;
+        let bytes = bytes + ENTRY_BYTES;
         entries.bytes += bytes;
         entries.unread_bytes += bytes;
         entries.unread.insert(key.clone(), bytes);
         entries.by_key.insert(key.clone(), Entry { bytes, result: None, rank: None });
-        let (cache, key, download) = (Arc::clone(self), key.clone(), download());
-        tokio::spawn(async move { cache.finish(&key, download.await) });
+        let cache = Arc::clone(self);
+        tokio::spawn(async move { cache.finish(&key, download.await, is_prefetch) });
     }
 
-    fn finish(&self, key: &Key, result: Result<(Value, usize)>) {
+    fn finish(&self, key: &Key, result: Result<(Value, usize)>, is_prefetch: bool) {
         let mut entries = self.entries.lock();
+        // Otherwise a reader would get the error of one request for each of its blocks.
+        if is_prefetch && result.is_err() {
+            entries.mark_read(key);
+        }
         let Some(entry) = entries.by_key.get_mut(key) else { return };
         let bytes = ENTRY_BYTES + result.as_ref().map_or(0, |(_, bytes)| *bytes);
         let estimate = std::mem::replace(&mut entry.bytes, bytes);
@@ -233,11 +241,13 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn abandoned_downloads_block_nothing_for_long() {
         let (cache, count) = (Cache::new(40_000, watch::Sender::new(())), AtomicUsize::new(0));
-        (0..9).for_each(|it| cache.prefetch(&key(it), BYTES, counted(&count)));
-        assert_eq!(count.load(Relaxed), 2, "half of the cache");
+        let prefetch = |keys: &[u64]| {
+            cache.prefetch(keys.iter().map(|it| (key(*it), BYTES, counted(&count)())).collect());
+            keys.iter().filter(|it| cache.contains(&key(**it))).count()
+        };
+        assert_eq!([prefetch(&[0, 1, 2]), prefetch(&[0, 1]), prefetch(&[2])], [0, 2, 0], "half");
         cache.get(key(10), 99_000, counted(&count)).await.unwrap();
-        cache.prefetch(&key(11), BYTES, counted(&count));
-        assert_eq!(count.load(Relaxed), 4);
+        assert_eq!(prefetch(&[11]), 1);
     }
 
     #[tokio::test(start_paused = true)]
@@ -248,5 +258,9 @@ mod tests {
         cache.get(key(1), BYTES, counted(&count)).await.unwrap_err();
         tokio::time::advance(FAILURE_BACKOFF).await;
         cache.get(key(1), BYTES, counted(&count)).await.unwrap();
+
+        cache.prefetch(vec![(key(2), BYTES, failing())]);
+        tokio::time::sleep(2 * FAILURE_BACKOFF).await;
+        cache.get(key(2), BYTES, counted(&count)).await.expect("nobody waited for the failure");
     }
 }

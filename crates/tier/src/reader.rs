@@ -18,8 +18,12 @@ use std::sync::Arc;
 use tokio::sync::watch;
 use tokio::time::Instant;
 
-/// The blocks that are downloaded ahead of a sequential reader.
-const READ_AHEAD_BLOCKS: usize = 16;
+/// The largest request of a read-ahead. Stores spend as much time on a request as on a megabyte.
+const MAX_RANGE_BYTES: u64 = 8 << 20;
+
+/// How far downloads are ahead of a sequential reader: in full ranges, and in requests.
+const READ_AHEAD_RANGES: u64 = 3;
+const READ_AHEAD_REQUESTS: usize = 16;
 
 pub struct Reader {
     pub bucket: Arc<Bucket>,
@@ -103,13 +107,17 @@ impl Bucket {
         (mut entry, later): (Entry, &[Block]),
         end: Offset,
     ) {
-        let mut left = READ_AHEAD_BLOCKS;
+        let range_bytes = (self.options.cache_bytes as u64 / 16).clamp(1, MAX_RANGE_BYTES);
+        let (mut requests, mut bytes) = (0, 0);
         let mut prefetch = |entry, blocks: &[Block]| {
-            for block in blocks.iter().take(left).take_while(|block| block.span.from < end) {
-                self.prefetch(id, entry, *block);
-                left -= 1;
-            }
-            left > 0
+            let blocks = &blocks[..blocks.partition_point(|block| block.span.from < end)];
+            // Ranges are aligned, so that they do not shrink to the one block that a read frees.
+            blocks.chunk_by(|a, b| a.position / range_bytes == b.position / range_bytes).all(|it| {
+                self.prefetch(id, entry, it);
+                requests += 1;
+                bytes += it.iter().map(|block| block.span.bytes).sum::<u64>();
+                requests < READ_AHEAD_REQUESTS && bytes < READ_AHEAD_RANGES * range_bytes
+            })
         };
         let mut wants_more = prefetch(entry, later);
         while wants_more && entry.span.until < end {

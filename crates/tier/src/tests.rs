@@ -12,7 +12,9 @@ use ottla_commitlog::AbortedTxn;
 use ottla_commitlog::format::{BatchOptions, NewRecord, batch_headers, encode_batch};
 use ottla_metadata::records::{ObjectId, RemoteLog};
 use ottla_proto::v1::ErrorReason as R;
+use ottla_replication::RemoteBatches;
 use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 /// Each object has five blocks of two records. A record's timestamp is ten times its offset.
@@ -85,12 +87,22 @@ async fn a_scan_downloads_everything_once_and_ahead_of_the_reader() {
         all.extend(offsets(&bucket, &log, all.len() as u64).await.unwrap());
     }
     assert!(all.into_iter().eq(0..END));
-    assert_eq!(store.record_reads(), 6 * OBJECTS, "five blocks and an index");
-    assert!(
-        started.elapsed() < Duration::from_millis(30 * 6 * OBJECTS / 3),
-        "{:?}",
-        started.elapsed()
-    );
+    // An object needs its index and one range. A reader that catches up requests one block itself.
+    let (requests, elapsed) = (store.record_reads(), started.elapsed());
+    assert!((2 * OBJECTS..=3 * OBJECTS).contains(&requests), "{requests}");
+    assert!(elapsed < Duration::from_millis(30 * 2 * OBJECTS), "{elapsed:?}");
+    let stored: usize = store.objects().values().map(Bytes::len).sum();
+    assert_eq!(bucket.traffic.downloaded_bytes.load(Relaxed), stored as u64);
+}
+
+/// After a leader change, the last uploaded offset can be inside a batch of the new leader's log.
+#[test]
+fn an_object_starts_where_the_last_one_ended_even_if_its_first_batch_starts_earlier() {
+    let id = ObjectId { version: 1, nonce: 0 };
+    let mut builder = ObjectBuilder::new(id, object_name(0), Cipher(None), 7);
+    builder.push(RemoteBatches::gap(2..10).batches);
+    let (entry, _) = builder.finish(&[]).unwrap();
+    assert_eq!(entry.span.from..entry.span.until, 7..10);
 }
 
 #[tokio::test(start_paused = true)]

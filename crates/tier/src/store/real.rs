@@ -11,6 +11,7 @@ use object_store::{
     BackoffConfig, Certificate, ClientOptions, Error, GetOptions, ObjectStore, ObjectStoreExt as _,
     RetryConfig,
 };
+use ottla_host::DedicatedRuntime;
 use std::ops::Range;
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -47,22 +48,23 @@ pub struct StoreOptions<'a> {
 /// The name of the invalid option, and what is wrong with it.
 pub fn open_store(options: &StoreOptions<'_>) -> Result<Arc<dyn Store>, (&'static str, String)> {
     let invalid = |message: String| ("remote_storage_url", message);
-    let store: Box<dyn ObjectStore> = match options.url.split_once("://") {
+    let store: Arc<dyn ObjectStore> = match options.url.split_once("://") {
         Some(("file", dir)) if dir.starts_with('/') => {
             let failed = |error: &dyn std::fmt::Display| invalid(format!("{dir}: {error}"));
             std::fs::create_dir_all(dir).map_err(|error| failed(&error))?;
             let store = LocalFileSystem::new_with_prefix(dir).map_err(|error| failed(&error))?;
-            Box::new(store.with_fsync(true))
+            Arc::new(store.with_fsync(true))
         }
         Some(("s3", rest)) if !rest.is_empty() && !rest.starts_with('/') && !rest.contains('@') => {
             let (bucket, prefix) = rest.split_once('/').unwrap_or((rest, ""));
             let prefix = Path::parse(prefix).map_err(|error| invalid(error.to_string()))?;
             let s3 = s3(options)?.with_bucket_name(bucket).build();
-            Box::new(PrefixStore::new(s3.map_err(|error| invalid(error.to_string()))?, prefix))
+            Arc::new(PrefixStore::new(s3.map_err(|error| invalid(error.to_string()))?, prefix))
         }
         _ => return Err(invalid("expected s3://BUCKET/PREFIX or file:///PATH".to_owned())),
     };
-    Ok(Arc::new(Adapter(store)))
+    let thread = DedicatedRuntime::new("bucket").map_err(|error| invalid(error.to_string()))?;
+    Ok(Arc::new(Adapter { store, thread }))
 }
 
 fn s3(options: &StoreOptions<'_>) -> Result<AmazonS3Builder, (&'static str, String)> {
@@ -117,7 +119,11 @@ fn with_credentials(credentials: Option<&str>) -> Result<AmazonS3Builder, String
     }
 }
 
-struct Adapter(Box<dyn ObjectStore>);
+struct Adapter {
+    store: Arc<dyn ObjectStore>,
+    /// TLS and hashing for megabytes at a time would delay the writes of clients.
+    thread: DedicatedRuntime,
+}
 
 fn describe(error: &Error) -> String {
     let mut text = match error {
@@ -134,20 +140,30 @@ fn describe(error: &Error) -> String {
     text.split_whitespace().collect::<Vec<_>>().join(" ")
 }
 
+impl Adapter {
+    fn request<T: Send + 'static, F: Future<Output = Result<T, Error>> + Send + 'static>(
+        &self,
+        request: impl FnOnce(Arc<dyn ObjectStore>) -> F,
+    ) -> Response<'_, T> {
+        let response = self.thread.run(request(Arc::clone(&self.store)));
+        async { response.await.map_err(|lost| lost.to_string())?.map_err(|it| describe(&it)) }
+            .boxed()
+    }
+}
+
 impl Store for Adapter {
     fn put<'a>(&'a self, name: &'a str, parts: Vec<Bytes>) -> Response<'a, ()> {
-        async move {
-            let written = self.0.put(&name.into(), parts.into_iter().collect()).await;
-            written.map(drop).map_err(|error| describe(&error))
-        }
-        .boxed()
+        let path = Path::from(name);
+        self.request(move |store| async move {
+            store.put(&path, parts.into_iter().collect()).await.map(drop)
+        })
     }
 
     fn get<'a>(&'a self, name: &'a str, range: Option<Range<u64>>) -> Response<'a, Option<Bytes>> {
-        async move {
-            let (path, start) = (Path::from(name), range.as_ref().map(|range| range.start));
-            let options = GetOptions { range: range.map(Into::into), ..GetOptions::default() };
-            let error = match async { self.0.get_opts(&path, options).await?.bytes().await }.await {
+        let (path, start) = (Path::from(name), range.as_ref().map(|range| range.start));
+        let options = GetOptions { range: range.map(Into::into), ..GetOptions::default() };
+        self.request(move |store| async move {
+            let error = match async { store.get_opts(&path, options).await?.bytes().await }.await {
                 Ok(bytes) => return Ok(Some(bytes)),
                 // A wrong bucket name is a wrong setting, not a missing object.
                 Err(Error::NotFound { source, .. })
@@ -159,19 +175,18 @@ impl Store for Adapter {
             };
             // A range after the end of a truncated object fails like an outage.
             match start {
-                Some(start) if self.0.head(&path).await.is_ok_and(|it| it.size <= start) => {
+                Some(start) if store.head(&path).await.is_ok_and(|it| it.size <= start) => {
                     Ok(Some(Bytes::new()))
                 }
-                _ => Err(describe(&error)),
+                _ => Err(error),
             }
-        }
-        .boxed()
+        })
     }
 
     fn list<'a>(&'a self, dir: &'a str) -> Response<'a, Listing> {
-        async move {
-            let found = self.0.list_with_delimiter(Some(&dir.into())).await;
-            let found = found.map_err(|error| describe(&error))?;
+        let dir = Path::from(dir);
+        self.request(move |store| async move {
+            let found = store.list_with_delimiter(Some(&dir)).await?;
             let mut listing = Listing {
                 objects: found.objects.into_iter().map(|it| it.location.into()).collect(),
                 dirs: found.common_prefixes.into_iter().map(Into::into).collect(),
@@ -179,23 +194,21 @@ impl Store for Adapter {
             listing.objects.sort_unstable();
             listing.dirs.sort_unstable();
             Ok(listing)
-        }
-        .boxed()
+        })
     }
 
     fn delete(&self, names: Vec<String>) -> Response<'_, ()> {
-        async move {
+        self.request(move |store| async move {
             let paths = stream::iter(names).map(|name| Ok(Path::from(name))).boxed();
-            let mut results = self.0.delete_stream(paths);
+            let mut results = store.delete_stream(paths);
             while let Some(result) = results.next().await {
                 match result {
                     Ok(_) | Err(Error::NotFound { .. }) => {}
-                    Err(error) => return Err(describe(&error)),
+                    Err(error) => return Err(error),
                 }
             }
             Ok(())
-        }
-        .boxed()
+        })
     }
 }
 
