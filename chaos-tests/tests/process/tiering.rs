@@ -1,5 +1,6 @@
 //! Tiered storage with a directory as the bucket. `chaos-tests/s3` runs the nemesis against a server.
 
+mod combinations;
 mod restore;
 mod settings;
 
@@ -73,10 +74,13 @@ async fn tiering(
 /// Waits until all records exist only in the bucket.
 async fn until_offloaded(client: &Client, topic: &str) -> anyhow::Result<()> {
     wait_until("the local records are evicted", async || {
-        let (log, tiering) = tiering(client, topic).await?;
+        let logs = client.admin().describe_logs(&[topic.to_owned()], None).await?.found;
+        let is_evicted = |log: &v1::PartitionLog| {
+            log.tiering.as_ref().is_some_and(|it| it.local_start_offset == log.high_watermark)
+        };
         ensure!(
-            log.high_watermark > 0 && tiering.local_start_offset == log.high_watermark,
-            "{log:?} {tiering:?}"
+            logs.iter().any(|log| log.high_watermark > 0) && logs.iter().all(is_evicted),
+            "{logs:?}"
         );
         Ok(())
     })

@@ -655,6 +655,21 @@ def follows_a_mirror(browser: Browser, cluster: Cluster) -> None:
     browser.see("OttlaMirrorFailing", "ottla mirror describe")
 
 
+def sees_what_is_in_the_bucket(browser: Browser, cluster: Cluster) -> None:
+    tiered = ["--config", "remote.storage.enable=true", "--config", "local.retention.ms=1"]
+    cluster.run("topic", "create", "history", "--partitions", "1", *tiered)
+    cluster.run("produce", "history", text="long ago\n")
+    browser.open(at(cluster, "topics/history/partitions"))
+    row = '//div[@aria-label="Tiered storage"]//tr[td]'
+    evicted = re.compile(r"0 0 B [1-9]\d+ B 1 0 B .* none")
+    browser.until("the eviction", lambda: evicted.fullmatch(browser.find(row, "a row").text))
+    browser.check("tiering")
+    browser.open(at(cluster, "topics/history"))
+    browser.see("long ago")
+    browser.press("Topics")
+    browser.see("In the bucket")
+
+
 def only_looks(browser: Browser, cluster: Cluster) -> None:
     """Without access control, and without `dev` or an option that says otherwise."""
     cluster.run("topic", "create", "orders")
@@ -724,11 +739,13 @@ OPEN: list[Story] = [
 ]
 
 SCHEMAS = {"OTTLA_SCHEMA_REGISTRY_URL": registry.start()}
+PROMPT_UPLOADS = {"OTTLA_REMOTE_UPLOAD_INTERVAL_MS": "1s", "OTTLA_LOG_RETENTION_CHECK_MS": "1s"}
 OTHERS: list[tuple[Story, list[str], dict[str, str]]] = [
     (sees_totals_and_throughput, [], {}),
     (decodes_with_schemas, [], SCHEMAS),
     (decodes_only_for_readers, ["--secure"], SCHEMAS),
     (follows_a_mirror, [], {}),
+    (sees_what_is_in_the_bucket, [], PROMPT_UPLOADS),
     (only_looks, [], {"OTTLA_CONSOLE_WRITES": "false"}),
     (logs_in, ["--secure"], {}),
 ]
