@@ -5,6 +5,7 @@
   read      a cold read compared with a parallel download, and its effect on live writes
   drain     the time to drain a node, with a history of two sizes
   objects   memory and metadata size at two numbers of objects, in a local directory
+  costs     the unit costs of docs/sizing.md: CPU time and bytes of writes and reads
 
 Uses the binary that OTTLA names, or target/release/ottla. Needs openssl, curl, and micromamba or
 minio.
@@ -21,7 +22,7 @@ import sys
 import tempfile
 import threading
 import time
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing, contextmanager, suppress
 from pathlib import Path
@@ -32,12 +33,12 @@ from minio import BUCKET, PREFIX, USER, Minio
 from raw_client import Partition
 from servers import HERE, cpu_seconds, peak_bytes, until
 
-RECORDS_PER_SECOND, RECORD_BYTES = 20_000, 1024
+RECORDS_PER_SECOND, RECORD_BYTES = 50_000, 1024
 TIERED = ["remote.storage.enable=true"]
 EVICTED = [*TIERED, "local.retention.ms=1", "segment.bytes=32MiB"]
 
 # So that a run does not wait five minutes for its last upload and eviction.
-PROMPT = {"OTTLA_REMOTE_UPLOAD_INTERVAL_MS": "10s", "OTTLA_LOG_RETENTION_CHECK_MS": "1s"}
+PROMPT = {"OTTLA_REMOTE_UPLOAD_INTERVAL_MS": "5s", "OTTLA_LOG_RETENTION_CHECK_MS": "1s"}
 
 # Seconds for the whole run.
 LIMIT = 60 * 60
@@ -94,11 +95,12 @@ class Cluster:
         load = [f"--duration={seconds * 1000:.0f}ms", "--warm-up=0s", f"--rate={rate}", *flags]
         return self.ottla("bench", "produce", "--topic", topic, *load)
 
-    def write(self, topic: str, megabytes: int) -> int:
-        """Returns the bytes that were acknowledged."""
+    def write(self, topic: str, megabytes: int) -> None:
         seconds = megabytes * 1e6 / RECORD_BYTES / RECORDS_PER_SECOND
-        report = self.produce(topic, seconds, RECORDS_PER_SECOND)
-        return int(report["records"]["acknowledged"]) * RECORD_BYTES
+        # Full batches are the cheapest writes, so that uploads have the largest share.
+        report = self.produce(topic, seconds, RECORDS_PER_SECOND, "--linger=100ms")
+        if report["records"]["acknowledged"] < 0.98 * seconds * RECORDS_PER_SECOND:
+            sys.exit(f"this machine cannot write {RECORDS_PER_SECOND} records a second")
 
     def status(self, topic: str) -> Any:
         return self.ottla("bucket", "status", topic)["topics"][0]
@@ -143,24 +145,38 @@ def with_minio(args: argparse.Namespace) -> Iterator[tuple[Cluster, Minio, Proxy
 
 
 def upload(args: argparse.Namespace) -> None:
-    costs: dict[str, list[float]] = {"plain": [], "tiered": []}
+    def cost(work: Callable[..., object], *arguments: object) -> float:
+        """CPU seconds per GB, without what idle nodes use in the same time."""
+        before, started = cpu_seconds(nodes.pids), time.monotonic()
+        work(*arguments)
+        used = cpu_seconds(nodes.pids) - before - idle * (time.monotonic() - started)
+        return used / args.megabytes * 1e3
+
+    def write_and_upload(topic: str) -> None:
+        nodes.write(topic, args.megabytes)
+        nodes.until_uploaded(topic)
+
+    def upload_later(topic: str) -> None:
+        nodes.ottla("topic", "alter", topic, *(f"--config={it}" for it in TIERED))
+        nodes.until_uploaded(topic)
+
+    rounds = []
     with with_minio(args) as (nodes, _, _):
-        for number in range(3):
-            for kind, options in (("plain", []), ("tiered", TIERED)):
-                topic = f"{kind}-{number}"
-                nodes.create(topic, options)
-                before = cpu_seconds(nodes.pids)
-                written = nodes.write(topic, args.megabytes)
-                # Both kinds include the same idle time, in which the last objects are uploaded.
-                time.sleep(12)
-                costs[kind].append((cpu_seconds(nodes.pids) - before) / written * 1e9)
-                if options and nodes.status(topic)["upload_lag_bytes"]:
-                    sys.exit("the uploads did not keep up")
+        before = cpu_seconds(nodes.pids)
+        time.sleep(3)
+        idle = (cpu_seconds(nodes.pids) - before) / 3
+        for _ in range(3):
+            nodes.create("plain", [])
+            nodes.create("tiered", TIERED)
+            plain = cost(nodes.write, "plain", args.megabytes)
+            rounds.append((plain, cost(upload_later, "plain"), cost(write_and_upload, "tiered")))
+            for topic in ("plain", "tiered"):
                 nodes.ottla("topic", "delete", topic)
-    plain, tiered = map(statistics.median, costs.values())
+    plain, later, both = map(statistics.median, zip(*rounds, strict=True))
     print(f"""\
-Upload: {plain:.1f} CPU seconds per GB on all nodes without tiering, {tiered:.1f} with it: \
-{tiered / plain - 1:+.0%} (goal: at most +15%)""")
+Upload: writes take {plain:.1f} CPU seconds per GB on all nodes. Uploading afterwards adds \
+{later / plain:.0%} (goal: at most 15%); at the same time, while MinIO competes for the CPUs and \
+the disk, {both / plain - 1:.0%}""")
 
 
 def download_rate(minio: Minio, proxy: Proxy) -> float:
@@ -200,17 +216,46 @@ def read(args: argparse.Namespace) -> None:
 Cold read, {proxy.delay * 1e3:.0f} ms added per request: {cold:.0f} MB/s; eight downloads by curl: \
 {plain:.0f} MB/s; ratio {cold / plain:.2f} (goal: at least 0.7)""")
 
-        def p99() -> float:
-            return float(nodes.produce("live", 10, 500)["measured"]["latency_ms"]["p99"])
+        proxy.delay = 0
+        live_writes(nodes, minio, proxy)
 
-        idle = p99()
-        with ThreadPoolExecutor(1) as pool:
-            busy = pool.submit(p99)
-            while not busy.done():
-                read_rate(nodes, "history")
-        print(f"""\
-Live writes: p99 {idle:.0f} ms alone, {busy.result():.0f} ms during cold reads: \
-{busy.result() / idle:.1f} times (goal: at most 2)""")
+
+def live_writes(nodes: Cluster, minio: Minio, proxy: Proxy) -> None:
+    def p99() -> float:
+        return float(nodes.produce("live", 5, 500)["measured"]["latency_ms"]["p99"])
+
+    def p99_during(load: Callable[[], object]) -> float:
+        is_done = threading.Event()
+
+        def repeat() -> None:
+            while not is_done.is_set():
+                load()
+
+        running = pool.submit(repeat)
+        try:
+            return p99()
+        finally:
+            is_done.set()
+            running.result()
+
+    loads = (lambda: read_rate(nodes, "history"), lambda: download_rate(minio, proxy))
+    with ThreadPoolExecutor(1) as pool:
+        for priority in ("the same", "idle"):
+            if priority == "idle" and minio.process:
+                yield_cpus([minio.process.pid, os.getpid()])
+            rounds = [(p99(), *map(p99_during, loads)) for _ in range(3)]
+            alone, cold, plain = map(statistics.median, zip(*rounds, strict=True))
+            print(f"""\
+Live writes, store and reader at {priority} priority: p99 {alone:.1f} ms alone, {cold:.1f} ms \
+during cold reads: {cold / alone:.1f} times (goal: at most 2); {plain:.1f} ms during curl's""")
+
+
+def yield_cpus(pids: list[int]) -> None:
+    """Approximates separate machines: all threads but the caller get only idle CPU time."""
+    threads = {int(it.name) for pid in pids for it in Path(f"/proc/{pid}/task").iterdir()}
+    for thread in threads - {threading.get_native_id()}:
+        with suppress(ProcessLookupError):
+            os.sched_setscheduler(thread, os.SCHED_IDLE, os.sched_param(0))
 
 
 def drain(args: argparse.Namespace) -> None:
@@ -229,7 +274,8 @@ Drain: {seconds[0]:.1f} s with {sizes[0]} MB of history, {seconds[1]:.1f} s with
 
 
 def objects(args: argparse.Namespace) -> None:
-    settings = {"OTTLA_REMOTE_OBJECT_BYTES": "1024"}
+    # The cache of recent records must be full at both measurements.
+    settings = {"OTTLA_REMOTE_OBJECT_BYTES": "1024", "OTTLA_HOT_TAIL_BYTES": str(8 << 20)}
     with (
         tempfile.TemporaryDirectory(prefix="ottla-tiering-", dir=args.dir) as folder,
         cluster(args, Path(folder), settings) as nodes,
@@ -242,15 +288,43 @@ def objects(args: argparse.Namespace) -> None:
                 nodes.produce("many", seconds, 500, "--batch-bytes=1", "--linger=0ms")
                 nodes.until_uploaded("many")
                 stored = nodes.status("many")["remote_objects"]
+            # The catalog is a copy of the metadata. The Raft log grows until it is purged.
+            catalog = max(Path(folder).glob("dev/bucket/catalogs/*/*")).stat().st_size
             files = Path(folder).glob("dev/node-1/data/metadata/**/*")
-            metadata = sum(file.stat().st_size for file in files)
+            directory = sum(file.stat().st_size for file in files)
             print(f"""\
-{stored} objects: peak memory of a node {peak_bytes(nodes.pids) / 1e6:.0f} MB, \
-metadata on disk {metadata / 1e6:.1f} MB""")
+{stored} objects: peak memory of a node {peak_bytes(nodes.pids) / 1e6:.0f} MB, metadata \
+{catalog / 1e3:.1f} kB, its directory with the Raft log {directory / 1e6:.1f} MB""")
+
+
+def costs(args: argparse.Namespace) -> None:
+    with with_minio(args) as (nodes, _, _):
+        for size in (1024, 100):
+            topic = f"records-{size}"
+            nodes.create(topic, [*TIERED, "segment.ms=10s"], partitions=12)
+            # The Java producer's default batch size. At full load, as idle nodes spend more on each.
+            flags = [f"--record-size={size}", "--batch-bytes=16384"]
+            started = cpu_seconds(nodes.pids)
+            report = nodes.produce(topic, 10, 0, *flags)
+            nodes.until_uploaded(topic)
+            written = cpu_seconds(nodes.pids)
+            read_rate(nodes, topic)
+            local = cpu_seconds(nodes.pids) - written
+            nodes.ottla("topic", "alter", topic, "--config=local.retention.ms=1")
+            nodes.until_uploaded(topic, local_bytes=0)
+            evicted = cpu_seconds(nodes.pids)
+            read_rate(nodes, topic)
+            remote = cpu_seconds(nodes.pids) - evicted
+            gigabytes = report["records"]["acknowledged"] * size / 1e9
+            stored = nodes.status(topic)["remote_bytes"] / 1e9 / gigabytes
+            print(f"""\
+Records of {size} bytes, per GB of values: {stored:.2f} GB stored; CPU seconds on all nodes: \
+{(written - started) / gigabytes:.1f} to write, {local / gigabytes:.2f} to read from disk, \
+{remote / gigabytes:.2f} to read from the bucket""")
 
 
 def main() -> None:
-    parts = {part.__name__: part for part in (upload, read, drain, objects)}
+    parts = {part.__name__: part for part in (upload, read, drain, objects, costs)}
     parser = argparse.ArgumentParser(
         description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter
     )

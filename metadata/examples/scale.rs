@@ -1,15 +1,17 @@
-//! Times the controller's decisions for 100 simulated brokers and 200,000 partitions. There is no
-//! network and no disk, so the times are lower bounds.
+//! Times the controller's decisions for 100 simulated brokers and 200,000 tiered partitions. There
+//! is no network and no disk, so the times are lower bounds.
 //!
 //! `cargo run --release -p ottla-metadata --example scale`
 
 #![expect(clippy::print_stdout, reason = "it prints a report")]
 
 use ottla_metadata::controller::{
-    Command, Controller, ControllerOptions, CreateTopic, Heartbeat, RegisterBroker,
+    Command, Controller, ControllerOptions, CreateTopic, Heartbeat, RegisterBroker, RemoteCommand,
 };
 use ottla_metadata::image::{Delta, Image};
-use ottla_metadata::records::{FeatureLevels, MetadataRecord};
+use ottla_metadata::records::{
+    BucketClaim, FeatureLevels, ManifestSummary, MetadataRecord, ObjectId, ObjectSpan, RemoteLog,
+};
 use ottla_proto::{DirectoryId, IncarnationId, NodeId, TopicId};
 use std::time::Instant;
 use uuid::Uuid;
@@ -18,6 +20,7 @@ const BROKERS: u64 = 100;
 const TOPICS: u64 = 2_000;
 const PARTITIONS_PER_TOPIC: u32 = 100;
 const CLUSTER: &str = "scale";
+const CLAIM: BucketClaim = BucketClaim { incarnation: 1, number: 1 };
 
 struct Cluster {
     controller: Controller,
@@ -48,13 +51,32 @@ impl Cluster {
         };
         self.image.brokers.keys().copied().map(heartbeat).map(Command::Heartbeat).collect()
     }
+
+    /// One for each partition, with numbers of realistic length.
+    fn uploads(&self) -> Vec<Command> {
+        let (end, bytes, now) = (1 << 30, 1 << 40, 1 << 41);
+        let oldest =
+            ObjectSpan { from: 0, until: end, bytes, first_timestamp: now, max_timestamp: now };
+        let (id, key_id) = (ObjectId { version: 1, nonce: u64::MAX }, u64::MAX);
+        let manifest =
+            Some(ManifestSummary { id, key_id, objects: 9_000, bytes, max_timestamp: now, oldest });
+        let log =
+            RemoteLog { version: 1, end, manifest, uploaded_at_ms: now, ..Default::default() };
+        let commits = self.image.partitions.iter().map(|(&id, partition)| RemoteCommand::Commit {
+            id,
+            epoch: partition.leader_epoch,
+            claim: CLAIM,
+            log: log.clone(),
+        });
+        commits.map(|commit| Command::Remote(Box::new(commit))).collect()
+    }
 }
 
 fn report(what: &str, count: usize, started: Instant, records: &[MetadataRecord]) {
     let each_ms = started.elapsed().as_secs_f64() * 1e3 / count as f64;
     let bytes: usize = records.iter().map(|record| record.encode().len()).sum();
     let (records, bytes) = (records.len() / count, bytes / count);
-    println!("{what:<24}{each_ms:>10.2} ms{records:>9} records{bytes:>11} bytes");
+    println!("{what:<24}{each_ms:>10.3} ms{records:>9} records{bytes:>11} bytes");
 }
 
 fn register(node: u64) -> Command {
@@ -80,7 +102,7 @@ fn create(number: u64) -> Command {
         topic_id: TopicId(Uuid::from_u64_pair(3, number)),
         partitions: PARTITIONS_PER_TOPIC,
         replication_factor: 3,
-        configs: [].into(),
+        configs: [("remote.storage.enable".to_owned(), "true".to_owned())].into(),
         validate_only: false,
         placement_seed: number,
         assignments: Vec::new(),
@@ -94,7 +116,9 @@ fn main() {
     let mut cluster = Cluster { controller: Controller::activate(options, &image, 0), image };
     cluster.run("register a broker", (1..=BROKERS).map(register).collect());
     cluster.run("unfence a broker", cluster.heartbeats());
+    cluster.run("claim the bucket", vec![Command::Remote(Box::new(RemoteCommand::Claim(CLAIM)))]);
     cluster.run("create a topic", (0..TOPICS).map(create).collect());
+    cluster.run("commit an upload", cluster.uploads());
     cluster.run("heartbeat", cluster.heartbeats());
 
     let started = Instant::now();
@@ -108,8 +132,11 @@ fn main() {
 
     let started = Instant::now();
     let snapshot = cluster.image.to_records();
+    snapshot.iter().for_each(|record| drop(std::hint::black_box(record.encode())));
+    report("encode a snapshot", 1, started, &snapshot);
+    let started = Instant::now();
     std::hint::black_box(Image::from_records(&snapshot).expect("a valid snapshot"));
-    report("snapshot and load it", 1, started, &snapshot);
+    report("load a snapshot", 1, started, &snapshot);
 
     let status = std::fs::read_to_string("/proc/self/status").expect("Linux");
     status.lines().filter(|line| line.starts_with("VmHWM")).for_each(|line| println!("{line}"));
