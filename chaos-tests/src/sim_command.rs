@@ -68,7 +68,7 @@ pub(crate) struct SimArgs {
     queues: bool,
 
     /// Use tiered topics with every seed, not only with a quarter of them.
-    #[arg(long, conflicts_with_all = ["mirror", "queues"])]
+    #[arg(long, conflicts_with = "mirror")]
     tiered: bool,
 
     /// Write what happens, line by line. For one seed.

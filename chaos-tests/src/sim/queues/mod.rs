@@ -1,10 +1,11 @@
 //! Work queues through faults, in random combinations with filters, transactions, compaction,
-//! retention, added partitions, topic re-creation, redrives and a tiny size limit.
+//! retention, added partitions, topic re-creation, redrives, tiering and a tiny size limit.
 
 mod ledger;
 mod workload;
 
 use super::application;
+use super::bucket::Bucket;
 use super::cluster::Cluster;
 use super::network::Links;
 use super::{Options, Run};
@@ -25,6 +26,7 @@ struct Plan {
     cleanup: Cleanup,
     is_ordered: bool,
     is_compressed: bool,
+    is_tiered: bool,
     /// Workers start only after the last fault, so the jobs must survive as a backlog.
     has_backlog: bool,
     max_message_bytes: usize,
@@ -39,11 +41,13 @@ pub(super) fn simulate(seed: u64, options: Options, dir: TempDir) -> anyhow::Res
         is_compressed: rng.random(),
         has_backlog: rng.random_ratio(1, 4),
         max_message_bytes: rng.random_range(600..4_000),
+        is_tiered: options.tiered || seed % 4 == 2,
     };
     let windows =
         (0..options.windows).map(|_| application::window(&mut rng, plan.nodes, 1)).collect();
+    let bucket = plan.is_tiered.then(|| Bucket::new(seed));
     let cluster =
-        Cluster::new(seed, plan.nodes, super::plan::lag_ms(seed), Links::PLAIN, None, dir)?;
+        Cluster::new(seed, plan.nodes, super::plan::lag_ms(seed), Links::PLAIN, bucket, dir)?;
     application::simulate(seed, cluster, windows, async move |shared| {
         Ok(format!("{plan:?}, {}", workload::run(shared, plan, rng).await?))
     })

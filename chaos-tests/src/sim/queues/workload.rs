@@ -6,6 +6,7 @@ use crate::sim::application::{POLL_INTERVAL, prepare, retry};
 use crate::sim::load::created;
 use crate::sim::shared::Shared;
 use crate::sim::trace;
+use crate::tiering;
 use crate::transfers::commit;
 use anyhow::{Context as _, ensure};
 use futures::FutureExt as _;
@@ -65,6 +66,9 @@ pub(super) async fn run(shared: &Shared, plan: Plan, rng: StdRng) -> anyhow::Res
             run.configure(&[("max.message.bytes", "100000")]).await
         })
         .await?;
+        if plan.is_tiered {
+            tiering::until_evicted(&run.client, &dead_letters(ALL), 1).boxed_local().await;
+        }
         retry("finishing the jobs", async || run.check().boxed_local().await).await
     };
     tokio::select! {
@@ -105,6 +109,9 @@ impl Workload<'_> {
 
     async fn create(&self) -> anyhow::Result<()> {
         let admin = self.client.admin();
+        if self.plan.is_tiered {
+            tiering::enable(&self.client).await?;
+        }
         for topic in [SHARES_TOPIC, JOBS, RECREATED] {
             created(&self.client, topic, 1).await?;
         }
