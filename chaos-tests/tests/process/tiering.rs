@@ -52,7 +52,8 @@ async fn write(client: &Client, topic: &str, numbers: std::ops::Range<u64>) -> a
 
 /// The numbers that a committed read of the whole topic finds.
 fn read(cluster: &Cluster, topic: &str) -> anyhow::Result<Vec<u64>> {
-    let output = succeeded(ottla(cluster, &["consume", topic, "--until", "end"], b"")?)?;
+    let consume = ["consume", topic, "--until", "end", "--isolation", "read-committed"];
+    let output = succeeded(ottla(cluster, &consume, b"")?)?;
     String::from_utf8(output)?.lines().map(|line| Ok(line.parse()?)).collect()
 }
 
