@@ -54,7 +54,10 @@ async fn search_backup_and_mirrors_see_only_committed_evicted_records() -> anyho
     let other = Cluster::start_patient(1).await?;
     let backup = dir.path().join("backup").display().to_string();
     succeeded(ottla(&cluster, &["backup", "create", &backup], b"")?)?;
-    succeeded(ottla(&other, &["backup", "restore", &backup], b"")?)?;
+    let error = other.ottla(&["backup", "restore", &backup]).unwrap_err();
+    assert!(error.to_string().contains("has no bucket"), "{error}");
+    let restore = ["backup", "restore", &backup, "--config", "remote.storage.enable=false"];
+    succeeded(ottla(&other, &restore, b"")?)?;
     assert!(read(&other, TOPIC)?.into_iter().eq(committed()));
 
     // A mirror that is itself tiered.
