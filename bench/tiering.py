@@ -149,8 +149,8 @@ def upload(args: argparse.Namespace) -> None:
         """CPU seconds per GB, without what idle nodes use in the same time."""
         before, started = cpu_seconds(nodes.pids), time.monotonic()
         work(*arguments)
-        used = cpu_seconds(nodes.pids) - before - idle * (time.monotonic() - started)
-        return used / args.megabytes * 1e3
+        used: float = cpu_seconds(nodes.pids) - before - idle * (time.monotonic() - started)
+        return used / int(args.megabytes) * 1e3
 
     def write_and_upload(topic: str) -> None:
         nodes.write(topic, args.megabytes)

@@ -138,8 +138,7 @@ function tiering(partitions) {
     { ...figure("Upload lag", "upload_lag_ms", (ms) => duration(ms / 1000)), wide: true },
     { title: "Error", cell: (one) => one.tiering.error || "none" },
   ];
-  const view = () => table("Tiered storage", columns, partitions, { key: (one) => one.partition });
-  return partitions.length > 0 && [h("h2", {}, "Tiered storage"), view()];
+  return partitions.length > 0 && table("Tiered storage", columns, partitions, { key: (one) => one.partition });
 }
 
 async function placement(page, name, show) {
