@@ -17,7 +17,7 @@ pub(crate) enum Command {
     Restore(Restore),
 }
 
-/// Show the local and remote size and the upload lag of tiered topics.
+/// Show the local and remote size and the upload lag of tiered topics, and any problems.
 ///
 /// LOCAL is the size of one replica. Exits with 0 in every state.
 #[derive(clap::Args)]
@@ -92,6 +92,17 @@ async fn select(admin: &Admin, names: &[String]) -> anyhow::Result<Vec<(String, 
     Ok(selected.map(|topic| (topic.name, topic.partitions)).collect())
 }
 
+/// Why nodes cannot use the bucket. `ottla cluster health` reports those that do not respond.
+async fn node_problems(admin: &Admin) -> anyhow::Result<Vec<String>> {
+    let mut problems = Vec::new();
+    for probe in admin.probe(admin.local_cluster_info().await?.nodes).await {
+        let warnings = probe.answer.iter().flat_map(|info| &info.warnings);
+        let own = warnings.filter_map(|text| text.strip_prefix("tiered storage: "));
+        problems.extend(own.map(|text| format!("node {}: {text}", probe.node.node_id)));
+    }
+    Ok(problems)
+}
+
 async fn status(args: &Status) -> anyhow::Result<()> {
     let admin = args.connection.client().await?.admin();
     let partitions = BTreeMap::from_iter(select(&admin, &args.topics).await?);
@@ -101,7 +112,7 @@ async fn status(args: &Status) -> anyhow::Result<()> {
             topics.entry(log.topic.clone()).or_default().push((log, tiering));
         }
     }
-    let (mut rows, mut entries, mut problems) = (Vec::new(), Vec::new(), Vec::new());
+    let (mut rows, mut entries, mut problems) = (vec![], vec![], node_problems(&admin).await?);
     for (name, logs) in &topics {
         let sum =
             |value: fn(&v1::PartitionTiering) -> u64| logs.iter().map(|it| value(&it.1)).sum();
@@ -153,13 +164,11 @@ async fn status(args: &Status) -> anyhow::Result<()> {
             "partitions": partitions.collect::<Vec<_>>(),
         }));
     }
-    let text = || match rows.is_empty() {
-        true => "no tiered topics: set remote.storage.enable=true on a topic".to_owned(),
-        false => {
-            let heading =
-                ["TOPIC", "LOCAL", "REMOTE", "OBJECTS", "NOT UPLOADED", "WAITING", "KEYS"];
-            table(&heading, rows) + &section("problems", &problems)
-        }
+    let text = || {
+        let heading = ["TOPIC", "LOCAL", "REMOTE", "OBJECTS", "NOT UPLOADED", "WAITING", "KEYS"];
+        let topics =
+            if rows.is_empty() { "no tiered topics".to_owned() } else { table(&heading, rows) };
+        topics + &section("problems", &problems)
     };
     Ok(args.connection.format.print(text, || json!({ "topics": entries, "problems": problems }))?)
 }
@@ -203,9 +212,15 @@ async fn restore(args: &Restore) -> anyhow::Result<()> {
             break report;
         }
         let pending = count(report.pending_partitions.into(), "compacted partition");
-        ottla_cli::failure::diagnose(&format!(
-            "downloading {pending}; `ottla bucket status` shows any errors"
-        ));
+        // The restore itself needs no permission to describe topics.
+        let logs = admin.describe_logs(&[], None).await.unwrap_or_default().found;
+        let errors = logs.iter().filter_map(|log| {
+            let tiering = log.tiering.as_ref().filter(|it| !it.error.is_empty())?;
+            let is_pending = log.high_watermark < tiering.remote_end_offset;
+            is_pending.then(|| format!("{}-{}: {}", log.topic, log.partition, tiering.error))
+        });
+        let errors = section("problems", &errors.collect::<Vec<_>>());
+        ottla_cli::failure::diagnose(&format!("downloading {pending}{errors}"));
     };
     let text = || {
         let counts = [

@@ -113,7 +113,7 @@ fn advice(error: &ClientError) -> Option<&'static str> {
         Some(R::RecordTooLarge) => "the topic option max.message.bytes is the limit",
         Some(R::DiskFull) => "free disk space on that node, then retry the write",
         Some(R::Overloaded | R::ShuttingDown) => "try again in a moment",
-        Some(R::TopicReadOnly) => {
+        Some(R::TopicReadOnly) if error.to_string().contains("until mirror") => {
             "write to the mirror's source, or make the topic writable with `ottla mirror promote`"
         }
         Some(R::UnknownMirror) => "`ottla mirror list` shows the existing mirrors",

@@ -15,7 +15,7 @@ static STDIN: LazyLock<Result<String, String>> =
 pub fn first_line(file: &Path) -> Result<String, String> {
     let text = match file.to_str() {
         Some("-") => STDIN.clone(),
-        _ => std::fs::read_to_string(file).map_err(|error| error.to_string()),
+        _ => std::fs::read(file).map_err(|error| error.to_string()).and_then(crate::decode),
     };
     let text = text.map_err(|error| format!("reading {}: {error}", file.display()))?;
     let first = text.trim_start_matches('\u{feff}').lines().next().unwrap_or_default();

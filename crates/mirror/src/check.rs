@@ -66,6 +66,11 @@ impl Check<'_> {
                 Err(cause) => self.report.problems.push(format!("topic `{name}`: {cause}")),
             }
         }
+        if different.contains_key("remote.storage.enable=true") {
+            let warning =
+                "the sizes omit the source's tiered storage, whose records are copied too";
+            self.report.warnings.push(warning.to_owned());
+        }
         for (option, topics) in different {
             let more = if topics.len() > EXAMPLES { ", ..." } else { "" };
             let examples = topics[..topics.len().min(EXAMPLES)].join(", ");

@@ -80,9 +80,9 @@ impl Entries {
         }
     }
 
-    /// Evicts until `bytes` fit. An oversized entry fits into an empty cache.
+    /// Evicts until `bytes` fit.
     fn make_room(&mut self, bytes: usize, capacity: usize) -> bool {
-        while self.bytes > 0 && self.bytes + bytes > capacity {
+        while self.bytes + bytes > capacity {
             match self.evictable.first_key_value() {
                 Some((&(at, _), key)) if at <= Instant::now() => self.remove(&key.clone()),
                 _ => return false,
@@ -96,6 +96,12 @@ impl Cache {
     /// `changed` is notified whenever a pending [`get`](Self::get) may be able to proceed.
     pub(crate) fn new(capacity: usize, changed: watch::Sender<()>) -> Arc<Self> {
         Arc::new(Self { capacity, entries: Mutex::default(), changed })
+    }
+
+    /// A huge value counts as half of the cache. So it always fits beside prefetched values, and
+    /// they do not evict it between two reads.
+    fn charge(&self, bytes: usize) -> usize {
+        (bytes + ENTRY_BYTES).min(self.capacity / 2)
     }
 
     /// Returns a value, and starts its download of about `bytes` if necessary. Cancel safe.
@@ -113,7 +119,7 @@ impl Cache {
             {
                 let mut entries = self.entries.lock();
                 if !entries.by_key.contains_key(&key)
-                    && entries.make_room(bytes + ENTRY_BYTES, self.capacity)
+                    && entries.make_room(self.charge(bytes), self.capacity)
                 {
                     self.start(&mut entries, (key.clone(), bytes, download()), false);
                 }
@@ -150,7 +156,7 @@ impl Cache {
 
     /// Adds a value that this node has uploaded, if there is room.
     pub(crate) fn insert(&self, key: &Key, value: Value, bytes: usize) {
-        let (mut entries, bytes) = (self.entries.lock(), bytes + ENTRY_BYTES);
+        let (mut entries, bytes) = (self.entries.lock(), self.charge(bytes));
         if !entries.by_key.contains_key(key) && entries.make_room(bytes, self.capacity) {
             let result = Some((Ok(value), Instant::now()));
             entries.bytes += bytes;
@@ -175,7 +181,7 @@ impl Cache {
 
     fn start(self: &Arc<Self>, entries: &mut Entries, load: Load, is_prefetch: bool) {
         let (key, bytes, download) = load;
-        let bytes = bytes + ENTRY_BYTES;
+        let bytes = self.charge(bytes);
         entries.bytes += bytes;
         entries.unread_bytes += bytes;
         entries.unread.insert(key.clone(), bytes);
@@ -191,7 +197,7 @@ impl Cache {
             entries.mark_read(key);
         }
         let Some(entry) = entries.by_key.get_mut(key) else { return };
-        let bytes = ENTRY_BYTES + result.as_ref().map_or(0, |(_, bytes)| *bytes);
+        let bytes = self.charge(result.as_ref().map_or(0, |(_, bytes)| *bytes));
         let estimate = std::mem::replace(&mut entry.bytes, bytes);
         entry.result = Some((result.map(|(value, _)| value), Instant::now()));
         entries.bytes = entries.bytes + bytes - estimate;
@@ -247,6 +253,7 @@ mod tests {
         };
         assert_eq!([prefetch(&[0, 1, 2]), prefetch(&[0, 1]), prefetch(&[2])], [0, 2, 0], "half");
         cache.get(key(10), 99_000, counted(&count)).await.unwrap();
+        tokio::time::advance(UNREAD_TIMEOUT).await;
         assert_eq!(prefetch(&[11]), 1);
     }
 

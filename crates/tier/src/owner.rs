@@ -10,10 +10,13 @@ use ottla_metadata::controller::RemoteCommand;
 use ottla_metadata::records::{BucketClaim, FeatureLevel};
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, sleep, timeout};
 
 /// The interval of checks that succeed. Key files are reloaded as often.
 const CHECK_INTERVAL: Duration = Duration::from_secs(10);
+
+/// Much shorter than the timeout of uploads, so that a frozen store is reported soon.
+const CHECK_TIMEOUT: Duration = Duration::from_secs(10);
 
 const RETRY_BACKOFF: Duration = Duration::from_millis(500);
 
@@ -32,8 +35,8 @@ pub(crate) async fn run(tier: &Tier) {
     let mut failing_since = None;
     loop {
         tier.report("reloading keys", tier.bucket.reload_keys().await);
-        let result = check(tier).await;
-        failing_since = result.is_err().then(|| failing_since.unwrap_or_else(Instant::now));
+        let (started, result) = (Instant::now(), check(tier).await);
+        failing_since = result.is_err().then(|| failing_since.unwrap_or(started));
         tier.claim.lock().clone_from(&result);
         if failing_since.is_none_or(|since| since.elapsed() >= GRACE) {
             tier.report("checking the bucket", result.map(drop));
@@ -44,7 +47,9 @@ pub(crate) async fn run(tier: &Tier) {
 }
 
 async fn check(tier: &Tier) -> Result<BucketClaim> {
-    let (found, url) = (read(tier).await?, &tier.bucket.options.url);
+    let url = &tier.bucket.options.url;
+    let silent = |_| unavailable(format!("{url} has not responded within {CHECK_TIMEOUT:?}"));
+    let found = timeout(CHECK_TIMEOUT, read(tier)).await.map_err(silent)??;
     let image = tier.metadata.image();
     let own = image.remote.claim;
     match found {

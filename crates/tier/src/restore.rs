@@ -224,6 +224,32 @@ impl Restore {
     }
 }
 
+impl Tier {
+    /// Deletes records of a compacted partition that is still being downloaded, so that it can
+    /// continue after a lost object. Returns the new log start, or `None` for other partitions.
+    ///
+    /// # Errors
+    /// The offset is above the end of the copy, or the controller is unavailable.
+    pub async fn delete_unrestored(
+        &self,
+        id: PartitionId,
+        before: Option<Offset>,
+    ) -> Result<Option<Offset>> {
+        let image = self.metadata.image();
+        let log = image.remote.log(id);
+        let Some(partition) = image.partitions.get(&id).filter(|_| log.is_restoring) else {
+            return Ok(None);
+        };
+        let (epoch, start) = (partition.leader_epoch, before.unwrap_or(log.end));
+        if start > log.end {
+            let message = format!("the partition's copy in the bucket ends at offset {}", log.end);
+            return Err(ApiError::new(ErrorReason::OffsetOutOfRange, message));
+        }
+        self.command(RemoteCommand::RaiseStart { id, epoch, start }).await?;
+        Ok(Some(start.max(log.start)))
+    }
+}
+
 fn factor(image: &Image, topic: &Topic) -> usize {
     image.partitions_of(topic.id).map(|(_, it)| it.target().len()).max().unwrap_or(1)
 }

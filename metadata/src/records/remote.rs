@@ -80,7 +80,10 @@ impl RemoteLog {
         let version = self.version + 1;
         match start < self.end {
             true => Self { version, start, ..self.clone() },
-            false => Self { version, start, end: start, ..Self::default() },
+            false => {
+                let is_restoring = self.is_restoring;
+                Self { version, start, end: start, is_restoring, ..Self::default() }
+            }
         }
     }
 }

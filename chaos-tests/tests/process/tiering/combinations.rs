@@ -68,7 +68,8 @@ async fn search_backup_and_mirrors_see_only_committed_evicted_records() -> anyho
     let bootstrap_servers = vec![cluster.nodes()[0].kafka_address()];
     let source = Some(v1::MirrorSource { bootstrap_servers, ..Default::default() });
     let request = v1::CreateMirrorRequest { name: "east".to_owned(), source, ..Default::default() };
-    target.admin().create_mirror(request).await?;
+    let warnings = target.admin().create_mirror(request).await?.warnings.concat();
+    assert!(warnings.contains("the sizes omit the source's tiered storage"), "{warnings}");
     wait_until("the mirror has caught up", async || {
         ensure!(target.offset_of(TOPIC, 0, StartPosition::End).await? == 39);
         Ok(())
@@ -87,7 +88,8 @@ async fn a_record_may_be_larger_than_an_object_and_the_cache() -> anyhow::Result
     let client = client(&cluster).await?;
     let configs = [TIERED[0], TIERED[1], TIERED[2], ("max.message.bytes", "13MiB")];
     cluster.create_topic(TOPIC, 1, &configs).await?;
-    let values = [b'a', b'b'].map(|byte| Bytes::from(vec![byte; 12 << 20]));
+    // Reading ahead to the small record must not evict the large one.
+    let values = [vec![b'a'; 12 << 20], vec![b'b'], vec![b'c'; 12 << 20]].map(Bytes::from);
     for value in &values {
         client.producer().send_and_wait(TOPIC, ProducerRecord::value(value.clone())).await?;
     }

@@ -1,15 +1,30 @@
 //! A lost cluster is restored from its encrypted bucket.
 
 use super::settings::with_keys;
-use super::{TIERED, TOPIC, files, read, tiering, until_offloaded, value, write};
+use super::{TIERED, TOPIC, files, options, read, start, tiering, until_offloaded, value, write};
 use crate::queue_edges::{JOBS, next};
 use crate::queues::client;
 use anyhow::ensure;
-use ottla_chaos::process::{Cluster, wait_until};
+use ottla_chaos::process::{Cluster, ottla, wait_until};
 use ottla_client::ProducerRecord;
 use serde_json::json;
+use std::path::Path;
 
 const TABLE: &str = "table";
+
+/// Each catalog is written from the state after its predecessor was stored.
+async fn until_cataloged(dir: &Path) -> anyhow::Result<()> {
+    let newest = || files(&dir.join("bucket/catalogs"), "").pop();
+    for _ in 0..3 {
+        let known = newest();
+        wait_until("the next catalog is stored", async || {
+            ensure!(newest() != known);
+            Ok(())
+        })
+        .await?;
+    }
+    Ok(())
+}
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_bucket_alone_restores_a_cluster() -> anyhow::Result<()> {
@@ -52,16 +67,7 @@ async fn the_bucket_alone_restores_a_cluster() -> anyhow::Result<()> {
     let new = Cluster::start_patient_with(3, &options).await?;
     let error = new.ottla(&["bucket", "restore"]).unwrap_err().to_string();
     assert!(error.contains("may still be running"), "{error}");
-    // Each of these is written from the state after its predecessor was stored.
-    let bucket = dir.path().join("bucket");
-    for _ in 0..3 {
-        let newest = files(&bucket.join("catalogs"), "").pop();
-        wait_until("the next catalog is stored", async || {
-            ensure!(files(&bucket.join("catalogs"), "").pop() != newest);
-            Ok(())
-        })
-        .await?;
-    }
+    until_cataloged(dir.path()).await?;
     wait_until("the positions are stored", async || {
         let report = new.ottla(&["bucket", "restore", "--dry-run"])?;
         ensure!([&report["groups"], &report["queues"]] == [1, 1], "{report}");
@@ -100,5 +106,53 @@ async fn the_bucket_alone_restores_a_cluster() -> anyhow::Result<()> {
     assert_eq!(new.ottla(&["bucket", "verify", "--deep"])?["problems"], json!([]));
     let error = new.ottla(&["bucket", "restore"]).unwrap_err().to_string();
     assert!(error.contains("already belongs to this cluster"), "{error}");
+    Ok(())
+}
+
+/// Each topic has one object for each of its three records, and loses a different one.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_lost_object_of_a_compacted_topic_is_discarded_only_on_request() -> anyhow::Result<()> {
+    let (dir, mut lost, old) = start(1).await?;
+    let topics = [("middle", 1), ("last", 2)];
+    for (topic, number) in topics {
+        let before = files(dir.path(), ".records");
+        lost.create_topic(topic, 1, &[TIERED[0], ("cleanup.policy", "compact")]).await?;
+        for offset in 0..3 {
+            let record = ProducerRecord::keyed(offset.to_string(), value(offset));
+            old.producer().send_and_wait(topic, record).await?;
+            wait_until("the record is copied", async || {
+                ensure!(tiering(&old, topic).await?.1.remote_end_offset == offset + 1);
+                Ok(())
+            })
+            .await?;
+        }
+        let mut objects = files(dir.path(), ".records");
+        objects.retain(|object| !before.contains(object));
+        std::fs::remove_file(&objects[number])?;
+    }
+    until_cataloged(dir.path()).await?;
+    lost.node(1).kill()?;
+
+    let new = Cluster::start_patient_with(1, &options(dir.path())).await?;
+    let (client, bootstrap) = (client(&new).await?, new.bootstrap());
+    let restore =
+        tokio::task::spawn_blocking(move || ottla(&bootstrap, &["bucket", "restore", "--force"]));
+    for (topic, number) in topics {
+        let remedy = format!("topic delete-records {topic} --partition 0 --before {}", number + 1);
+        wait_until("the download has stopped", async || {
+            let error = tiering(&client, topic).await?.1.error;
+            ensure!(error.contains(&remedy), "{error}");
+            Ok(())
+        })
+        .await?;
+        new.ottla(&remedy.split(' ').collect::<Vec<_>>())?;
+    }
+    restore.await??;
+    for (topic, expected) in [("middle", &[2, 3][..]), ("last", &[3])] {
+        let record = ProducerRecord::keyed("3", value(3));
+        assert_eq!(client.producer().send_and_wait(topic, record).await?.offset, Some(3));
+        assert_eq!(read(&new, topic)?, expected);
+    }
+    assert_eq!(new.ottla(&["bucket", "verify", "--deep"])?["problems"], json!([]));
     Ok(())
 }

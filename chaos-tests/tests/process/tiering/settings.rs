@@ -96,7 +96,8 @@ async fn another_clusters_prefix_or_key_is_reported_and_nothing_is_written() -> 
         wait_until("the problem is reported", async || {
             let (_, status) = tiering(&client, TOPIC).await?;
             ensure!(status.error.contains(expected), "{status:?}");
-            ensure!(client.admin().cluster_info().await?.warnings.concat().contains(expected));
+            let shown = cluster.ottla(&["bucket", "status"])?["problems"][0].to_string();
+            ensure!(shown.contains("node 1: ") && shown.contains(expected), "{shown}");
             Ok(())
         })
         .await?;

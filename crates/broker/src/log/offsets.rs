@@ -54,6 +54,12 @@ impl Operation for v1::DeleteRecordsRequest {
     async fn execute(self, call: Call<'_>) -> Result<Self::Response, ApiError> {
         let Self { topic, partition, before_offset, .. } = self;
         check_not_internal(&topic)?;
+        let id = call.broker.catalog().partition_id(&topic, partition);
+        if let Some((tier, id)) = call.broker.tier.as_ref().zip(id)
+            && let Some(low_watermark) = Box::pin(tier.delete_unrestored(id, before_offset)).await?
+        {
+            return Ok(v1::DeleteRecordsResponse { header: call.broker.header(), low_watermark });
+        }
         call.broker.metadata.image().check_writable(&topic)?;
         let low_watermark = call
             .broker

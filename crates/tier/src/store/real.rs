@@ -125,13 +125,22 @@ struct Adapter {
     thread: DedicatedRuntime,
 }
 
+/// The code and message in the XML of an error response, which `object_store` quotes as a whole.
+fn s3_reason(text: &str) -> Option<String> {
+    let element = |tag| Some(text.split_once(tag)?.1.split_once("</")?.0);
+    Some(format!("{}: {}", element("<Code>")?, element("<Message>")?))
+}
+
 fn describe(error: &Error) -> String {
-    let mut text = match error {
-        Error::PermissionDenied { source, .. } | Error::Unauthenticated { source, .. } => {
-            format!("access is denied: check the credentials and their permissions ({source})")
-        }
-        error => error.to_string(),
-    };
+    let mut text = error.to_string();
+    if let Some(reason) = s3_reason(&text) {
+        return match error {
+            Error::PermissionDenied { .. } | Error::Unauthenticated { .. } => {
+                format!("access is denied: check the credentials and their permissions ({reason})")
+            }
+            _ => reason,
+        };
+    }
     // The innermost cause says why a connection failed.
     let causes = std::iter::successors(std::error::Error::source(error), |it| it.source());
     if let Some(cause) = causes.last().map(ToString::to_string).filter(|it| !text.contains(it)) {
@@ -243,6 +252,14 @@ mod tests {
             assert_eq!(store.get("a/1", None).await.unwrap(), None);
             assert!(store.list("none").await.unwrap().objects.is_empty());
         }
+    }
+
+    #[test]
+    fn an_error_response_is_shortened() {
+        let body =
+            "404: <Error><Code>NoSuchBucket</Code><Message>It is gone</Message><Key>owner</Key>";
+        let error = Error::NotFound { path: "owner".to_owned(), source: body.into() };
+        assert_eq!(describe(&error), "NoSuchBucket: It is gone");
     }
 
     #[test]

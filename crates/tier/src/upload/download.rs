@@ -9,6 +9,7 @@ use crate::tier::CLUSTER_TIMEOUT;
 use ottla_metadata::records::RemoteLog;
 use ottla_mirror::committed_batches;
 use ottla_proto::v1::ErrorReason;
+use ottla_proto::{ApiError, Offset};
 use ottla_replication::{Acks, ProduceOptions, RemoteBatches};
 use tokio::time::Instant;
 
@@ -29,13 +30,10 @@ impl Partition {
                 RemoteLog { version: remote.version + 1, is_restoring: false, ..remote.clone() };
             return self.commit(claim, done).await.map(|()| true);
         }
-        let offsets = position.max(remote.start)..remote.end;
-        let read = self.tier.bucket.read(self.id, remote, offsets, BLOCK_BYTES).await;
-        let RemoteBatches { batches, aborted } = read.inspect_err(|error| {
-            if error.reason == ErrorReason::RemoteObjectCorrupt {
-                tracing::error!(partition = %self.id, %error, "cannot restore a compacted partition");
-            }
-        })?;
+        let RemoteBatches { batches, aborted } = match position.max(remote.start) {
+            from if from < remote.end => self.read_copy(from).await?,
+            _ => RemoteBatches::gap(position..remote.end),
+        };
         let options = ProduceOptions {
             leader_epoch: Some(self.status.leader_epoch),
             ..ProduceOptions::new(Acks::All, Instant::now() + CLUSTER_TIMEOUT)
@@ -50,5 +48,24 @@ impl Partition {
             ticket.wait().await?;
         }
         Ok(true)
+    }
+
+    /// Damage stops the download. Skipping it would restore outdated values of its keys.
+    async fn read_copy(&self, from: Offset) -> Result<RemoteBatches> {
+        let (bucket, remote) = (&self.tier.bucket, &*self.remote);
+        let error = match bucket.read(self.id, remote, from..remote.end, BLOCK_BYTES).await {
+            Err(error) if error.reason == ErrorReason::RemoteObjectCorrupt => error,
+            result => return result,
+        };
+        let until = match bucket.find_entry(self.id, remote, from, |_| true).await {
+            Err(other) if other.reason != error.reason => return Err(other),
+            entry => entry.ok().flatten().map_or(remote.end, |entry| entry.span.until),
+        };
+        let message = format!(
+            "{}. Recover it, or discard its records and all earlier ones with `ottla topic \
+             delete-records {} --partition {} --before {until}`",
+            error.message, self.topic.name, self.id.index
+        );
+        Err(ApiError::new(error.reason, message))
     }
 }
