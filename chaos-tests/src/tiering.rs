@@ -5,8 +5,13 @@ use std::time::Duration;
 
 /// Makes every later topic tiered.
 pub(crate) async fn enable(client: &Client) -> anyhow::Result<()> {
-    let set =
-        [("remote.storage.enable", "true"), ("local.retention.ms", "1"), ("segment.bytes", "4096")];
+    // By size too, because a clock that jumps ahead delays eviction by time.
+    let set = [
+        ("remote.storage.enable", "true"),
+        ("local.retention.ms", "1"),
+        ("local.retention.bytes", "0"),
+        ("segment.bytes", "4096"),
+    ];
     let set = set.map(|(name, value)| (name.to_owned(), value.to_owned())).into();
     Ok(client
         .admin()

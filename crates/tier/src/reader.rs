@@ -4,9 +4,10 @@ use crate::Result;
 use crate::bucket::{Bucket, unavailable};
 use crate::core::manifest::{Entry, entries_from};
 use crate::core::names::{self, Kind};
-use crate::core::object::{self, Block};
+use crate::core::object::{self, BLOCK_BYTES, Block};
 use futures::FutureExt as _;
 use futures::future::BoxFuture;
+use ottla_commitlog::format::batch_headers;
 use ottla_host::blocking;
 use ottla_metadata::Metadata;
 use ottla_metadata::controller::RemoteCommand;
@@ -24,6 +25,9 @@ const MAX_RANGE_BYTES: u64 = 8 << 20;
 /// How far downloads are ahead of a sequential reader: in full ranges, and in requests.
 const READ_AHEAD_RANGES: u64 = 3;
 const READ_AHEAD_REQUESTS: usize = 16;
+
+/// The most blocks in one response.
+const MAX_READ_BLOCKS: usize = 16;
 
 pub struct Reader {
     pub bucket: Arc<Bucket>,
@@ -75,9 +79,42 @@ impl Bucket {
         offsets: Range<Offset>,
         max_bytes: usize,
     ) -> Result<RemoteBatches> {
+        let (mut found, mut next) = self.read_block(id, log, offsets.clone(), max_bytes).await?;
+        // A quiet partition has tiny objects. Those that are cached need no fetch of their own.
+        let (mut parts, end) = (vec![found.batches], offsets.end.min(log.end));
+        let mut bytes = parts[0].len();
+        while bytes < max_bytes.min(BLOCK_BYTES) / 2 && next < end && parts.len() < MAX_READ_BLOCKS
+        {
+            let more = self.read_block(id, log, next..offsets.end, max_bytes - bytes);
+            let Some(Ok((more, after))) = more.now_or_never() else { break };
+            let first = batch_headers(&more.batches).flatten().next();
+            bytes += more.batches.len();
+            if bytes > max_bytes || first.is_none_or(|(header, _)| header.base_offset < next) {
+                break;
+            }
+            let new: Vec<_> =
+                more.aborted.into_iter().filter(|it| !found.aborted.contains(it)).collect();
+            found.aborted.extend(new);
+            parts.push(more.batches);
+            next = after;
+        }
+        found.batches = if parts.len() == 1 { parts.remove(0) } else { parts.concat().into() };
+        Ok(found)
+    }
+
+    /// Reads from one block. Also returns the offset after the batches.
+    async fn read_block(
+        self: &Arc<Self>,
+        id: PartitionId,
+        log: &RemoteLog,
+        offsets: Range<Offset>,
+        max_bytes: usize,
+    ) -> Result<(RemoteBatches, Offset)> {
         let entry = self.entry_at(id, log, offsets.start).await?;
         if entry.span.from > offsets.start {
-            return Ok(RemoteBatches::gap(offsets.start..entry.span.from.min(offsets.end)));
+            let gap = RemoteBatches::gap(offsets.start..entry.span.from.min(offsets.end));
+            let (_, next) = object::select(&gap.batches, &offsets, max_bytes);
+            return Ok((gap, next));
         }
         let index = self.index(id, entry).await?;
         let Some((block, later)) = index.blocks_from(offsets.start).split_first() else {
@@ -96,7 +133,7 @@ impl Bucket {
             std::task::Poll::Pending => download.await?,
         };
         let (batches, next) = object::select(&bytes, &offsets, max_bytes);
-        Ok(RemoteBatches { batches, aborted: index.aborted(&(offsets.start..next)) })
+        Ok((RemoteBatches { batches, aborted: index.aborted(&(offsets.start..next)) }, next))
     }
 
     /// Starts the downloads of the next blocks below `end`, without waiting for anything.
@@ -109,24 +146,33 @@ impl Bucket {
     ) {
         let range_bytes = (self.options.cache_bytes as u64 / 16).clamp(1, MAX_RANGE_BYTES);
         let (mut requests, mut bytes) = (0, 0);
-        let mut prefetch = |entry, blocks: &[Block]| {
-            let blocks = &blocks[..blocks.partition_point(|block| block.span.from < end)];
-            // Ranges are aligned, so that they do not shrink to the one block that a read frees.
-            blocks.chunk_by(|a, b| a.position / range_bytes == b.position / range_bytes).all(|it| {
-                self.prefetch(id, entry, it);
-                requests += 1;
-                bytes += it.iter().map(|block| block.span.bytes).sum::<u64>();
-                requests < READ_AHEAD_REQUESTS && bytes < READ_AHEAD_RANGES * range_bytes
-            })
+        let mut wants_more = |requested: u64| {
+            (requests, bytes) = (requests + 1, bytes + requested);
+            requests < READ_AHEAD_REQUESTS && bytes < READ_AHEAD_RANGES * range_bytes
         };
-        let mut wants_more = prefetch(entry, later);
-        while wants_more && entry.span.until < end {
-            let next = async {
-                let next = self.entry_at(id, log, entry.span.until).await?;
-                Result::Ok((next, self.index(id, next).await?))
+        let mut index;
+        let mut blocks = Some(later);
+        loop {
+            let continues = match blocks {
+                // Ranges are aligned, so that they do not shrink to the one block that a read frees.
+                Some(blocks) => blocks[..blocks.partition_point(|block| block.span.from < end)]
+                    .chunk_by(|a, b| a.position / range_bytes == b.position / range_bytes)
+                    .all(|range| {
+                        self.prefetch(id, entry, range);
+                        wants_more(range.iter().map(|block| block.span.bytes).sum())
+                    }),
+                // The object's index is being downloaded.
+                None => wants_more(entry.span.bytes),
             };
-            let Some(Ok((next, index))) = next.now_or_never() else { return };
-            (entry, wants_more) = (next, prefetch(next, &index.blocks));
+            if !continues || entry.span.until >= end {
+                return;
+            }
+            let Some(Ok(next)) = self.entry_at(id, log, entry.span.until).now_or_never() else {
+                return;
+            };
+            entry = next;
+            index = self.index(id, entry).now_or_never().and_then(Result::ok);
+            blocks = index.as_ref().map(|index| &index.blocks[..]);
         }
     }
 

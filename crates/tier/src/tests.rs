@@ -83,14 +83,17 @@ async fn a_scan_downloads_everything_once_and_ahead_of_the_reader() {
     let (store, log) = filled().await;
     let (bucket, started, mut all) = (open(&store), tokio::time::Instant::now(), Vec::new());
     store.set_faults(Faults { delay: Duration::from_millis(30), ..Faults::default() });
+    let mut reads = 0;
     while (all.len() as u64) < END {
+        reads += 1;
         all.extend(offsets(&bucket, &log, all.len() as u64).await.unwrap());
     }
     assert!(all.into_iter().eq(0..END));
     // An object needs its index and one range. A reader that catches up requests one block itself.
     let (requests, elapsed) = (store.record_reads(), started.elapsed());
     assert!((2 * OBJECTS..=3 * OBJECTS).contains(&requests), "{requests}");
-    assert!(elapsed < Duration::from_millis(30 * 2 * OBJECTS), "{elapsed:?}");
+    assert!(elapsed < Duration::from_millis(30 * OBJECTS / 2), "{elapsed:?}");
+    assert!(reads < OBJECTS, "{reads} reads, although a response can span objects");
     let stored: usize = store.objects().values().map(Bytes::len).sum();
     assert_eq!(bucket.traffic.downloaded_bytes.load(Relaxed), stored as u64);
 }
@@ -113,6 +116,9 @@ async fn one_object_answers_a_committed_read() {
         let read = bucket.read(partition(), &log, offset..END, 1).await.unwrap();
         assert_eq!((read.batches, &read.aborted[..]), (batch(offset), aborted));
     }
+    let both = bucket.read(partition(), &log, 8..12, 1 << 20).await.unwrap();
+    let batches = (8..12).map(batch).collect::<Vec<_>>().concat();
+    assert_eq!((&both.batches[..], &both.aborted[..]), (&batches[..], &[ABORTED][..]));
 }
 
 #[tokio::test(start_paused = true)]
@@ -144,7 +150,7 @@ async fn damage_and_outages_are_different_errors_and_never_a_gap() {
     for offset in [10, 20, 2_990] {
         assert_eq!(offsets(&bucket, &log, offset).await, Err(R::RemoteObjectCorrupt));
     }
-    assert_eq!(offsets(&bucket, &log, 30).await, Ok(vec![30, 31]));
+    assert!(offsets(&bucket, &log, 30).await.unwrap().starts_with(&[30, 31]));
     for (deep, expected) in [(false, 2), (true, 3)] {
         let (mut objects, mut problems, mut resume) = (0, 0, Some(0));
         while let Some(offset) = resume {
