@@ -228,7 +228,7 @@ async fn a_missing_object_is_a_named_error_and_a_queue_skips_no_job() -> anyhow:
 
 /// A FIFO in place of the object blocks its download.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_stuck_download_delays_no_other_partition_of_a_fetch() -> anyhow::Result<()> {
+async fn a_frozen_store_delays_no_other_partition_and_is_reported() -> anyhow::Result<()> {
     let (dir, cluster, client) = start(1).await?;
     cluster.create_topic(TOPIC, 1, &TIERED).await?;
     cluster.create_topic("live", 1, &[]).await?;
@@ -240,7 +240,16 @@ async fn a_stuck_download_delays_no_other_partition_of_a_fetch() -> anyhow::Resu
     nix::unistd::mkfifo(object, nix::sys::stat::Mode::S_IRWXU)?;
     let fetched = kafka_fetch(&cluster, &[TOPIC, "live"]).await?;
     assert_eq!(fetched, [(ErrorCode::None, false), (ErrorCode::None, true)]);
-    Ok(())
+
+    let fifo = dir.path().join("fifo");
+    nix::unistd::mkfifo(&fifo, nix::sys::stat::Mode::S_IRWXU)?;
+    std::fs::rename(fifo, dir.path().join("bucket/owner"))?;
+    wait_until("the frozen store is reported", async || {
+        let status = cluster.ottla(&["bucket", "status"])?.to_string();
+        ensure!(status.contains("has not responded within"), "{status}");
+        Ok(())
+    })
+    .await
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -255,6 +255,16 @@ mod tests {
     }
 
     #[test]
+    fn credentials_may_be_saved_by_powershell() {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        let text = "\u{feff}id:secret\r\n".encode_utf16().flat_map(u16::to_le_bytes);
+        std::fs::write(&file, text.collect::<Vec<_>>()).unwrap();
+        let builder = with_credentials(file.path().to_str()).unwrap();
+        let secret = object_store::aws::AmazonS3ConfigKey::SecretAccessKey;
+        assert_eq!(builder.get_config_value(&secret).unwrap(), "secret");
+    }
+
+    #[test]
     fn an_error_response_is_shortened() {
         let body =
             "404: <Error><Code>NoSuchBucket</Code><Message>It is gone</Message><Key>owner</Key>";
