@@ -93,14 +93,19 @@ async fn select(admin: &Admin, names: &[String]) -> anyhow::Result<Vec<(String, 
 }
 
 /// Why nodes cannot use the bucket. `ottla cluster health` reports those that do not respond.
-async fn node_problems(admin: &Admin) -> anyhow::Result<Vec<String>> {
+async fn node_problems(admin: &Admin) -> Vec<String> {
+    let nodes = match admin.local_cluster_info().await {
+        Ok(info) => info.nodes,
+        // A user may be allowed to describe only topics.
+        Err(error) => return vec![format!("the nodes were not checked: {error}")],
+    };
     let mut problems = Vec::new();
-    for probe in admin.probe(admin.local_cluster_info().await?.nodes).await {
+    for probe in admin.probe(nodes).await {
         let warnings = probe.answer.iter().flat_map(|info| &info.warnings);
         let own = warnings.filter_map(|text| text.strip_prefix("tiered storage: "));
         problems.extend(own.map(|text| format!("node {}: {text}", probe.node.node_id)));
     }
-    Ok(problems)
+    problems
 }
 
 async fn status(args: &Status) -> anyhow::Result<()> {
@@ -112,7 +117,7 @@ async fn status(args: &Status) -> anyhow::Result<()> {
             topics.entry(log.topic.clone()).or_default().push((log, tiering));
         }
     }
-    let (mut rows, mut entries, mut problems) = (vec![], vec![], node_problems(&admin).await?);
+    let (mut rows, mut entries, mut problems) = (vec![], vec![], node_problems(&admin).await);
     for (name, logs) in &topics {
         let sum =
             |value: fn(&v1::PartitionTiering) -> u64| logs.iter().map(|it| value(&it.1)).sum();
