@@ -18,19 +18,21 @@ use crate::options::MetadataOptions;
 use crate::quorum::MetadataRaft;
 use crate::quorum::network::addresses::{Addresses, Endpoints};
 use crate::quorum::storage::disk_room::Hurry;
-use crate::quorum::storage::log_files::Stopped;
+use crate::quorum::storage::log_files::{LogFiles, Stopped};
 use crate::quorum::storage::log_store::LogStore;
+use crate::quorum::storage::salvage::Storage;
+use crate::quorum::storage::snapshot::SnapshotStore;
 use crate::quorum::storage::state_machine::StateMachine;
-use crate::quorum::types::{LeaderId, Peer};
-use crate::status::{BrokerStatus, QuorumStatus};
+use crate::quorum::storage::witness::WitnessStore;
+use crate::quorum::types::{LeaderId, LogId, Membership, Peer};
+use crate::status::{Abstention, BrokerStatus, QuorumStatus};
 use openraft::Instant as _;
 use openraft::async_runtime::watch::WatchReceiver;
-use ottla_host::DedicatedRuntime;
+use ottla_host::{DedicatedRuntime, LogLimiter};
 use ottla_proto::v1::{self, ErrorReason};
 use ottla_proto::{ApiError, MetadataOffset, NodeId};
 use parking_lot::Mutex;
-use std::sync::atomic::AtomicU64;
-use std::sync::{Arc, OnceLock};
+use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 use tokio::sync::{mpsc, watch};
 use tokio::time::Instant;
@@ -47,7 +49,7 @@ pub(crate) enum Way {
     /// Initialise Raft with the configured voters, as part of a new cluster.
     Initialize,
     /// Start Raft and wait for the leader. The node does not stand for election before it has
-    /// applied this log entry.
+    /// this log entry.
     Follow { admitted_at: u64 },
 }
 
@@ -83,9 +85,15 @@ pub(crate) struct Context {
     pub(crate) tasks: TaskTracker,
     /// Calls from other voters in progress. Raft is shut down only after they end.
     pub(crate) calls: TaskTracker,
-    /// This node is not elected before it has applied this entry of the Raft log: see
-    /// `election_bar`.
-    pub(crate) admitted_at: AtomicU64,
+    /// Weak, so that the files close when Raft stops.
+    pub(crate) log: Weak<LogFiles>,
+    pub(crate) snapshots: Arc<SnapshotStore>,
+    pub(crate) witness: Arc<WitnessStore>,
+    /// The latest membership in the log at startup.
+    pub(crate) initial_membership: Membership,
+    /// The log end that this node must reach, once a survey was conclusive.
+    pub(crate) catch_up_target: Mutex<Option<Option<LogId>>>,
+    warnings: LogLimiter,
     /// Held while this node changes the quorum's membership.
     pub(crate) changing: tokio::sync::Mutex<()>,
     /// How this node joined the quorum. Unset before that, and for a node that was already a
@@ -101,11 +109,11 @@ pub(crate) struct Context {
 impl Context {
     pub(crate) fn new(
         options: MetadataOptions,
-        log: LogStore,
-        machine: StateMachine,
-        admitted_at: u64,
+        storage: Storage,
         raft_thread: DedicatedRuntime,
     ) -> Self {
+        let Storage { log, machine, membership } = storage;
+        let witness = Arc::clone(&log.files.witness);
         let configured: Endpoints = Arc::new(
             options
                 .voters
@@ -115,7 +123,11 @@ impl Context {
         );
         let addresses = Arc::new(Addresses::new(configured, machine.images()));
         let voters = options.voters.keys().copied().collect();
-        let quorum = watch::Sender::new(QuorumStatus { voters, ..QuorumStatus::default() });
+        let quorum = watch::Sender::new(QuorumStatus {
+            voters,
+            abstention: Some(Abstention::Starting),
+            ..QuorumStatus::default()
+        });
         let active = watch::Sender::new(None);
         let (local_controller, commands) = LocalController::new(
             options.node_id,
@@ -125,7 +137,11 @@ impl Context {
         );
         Self {
             addresses,
-            admitted_at: AtomicU64::new(admitted_at),
+            log: Arc::downgrade(&log.files),
+            snapshots: Arc::clone(&machine.snapshots),
+            initial_membership: membership,
+            catch_up_target: Mutex::default(),
+            warnings: LogLimiter::default(),
             changing: tokio::sync::Mutex::default(),
             raft: OnceLock::new(),
             raft_thread,
@@ -144,7 +160,8 @@ impl Context {
             tasks: TaskTracker::new(),
             calls: TaskTracker::new(),
             way: OnceLock::new(),
-            was_blank: log.is_blank() && machine.is_blank(),
+            was_blank: log.is_blank() && machine.is_blank() && !witness.get().recovering,
+            witness,
             log_writer: log.hurry(),
             closed: Mutex::new(vec![log.stopped(), machine.stopped()]),
             unjoined: Mutex::new(Some(Unjoined { log, machine, active, commands })),
@@ -154,6 +171,32 @@ impl Context {
 
     pub(crate) fn image(&self) -> Arc<Image> {
         Arc::clone(&self.images.borrow())
+    }
+
+    pub(crate) fn abstention(&self) -> Option<Abstention> {
+        self.quorum.borrow().abstention.clone()
+    }
+
+    pub(crate) fn set_abstention(&self, reason: Option<Abstention>) {
+        self.quorum.send_if_modified(|status| {
+            let changed = status.abstention != reason;
+            status.may_campaign = reason.is_none() && self.has_admission_entry();
+            status.abstention = reason;
+            changed
+        });
+    }
+
+    /// Whether the log has reached `Witness::admitted_at`.
+    pub(crate) fn has_admission_entry(&self) -> bool {
+        let last = self.raft.get().and_then(|raft| raft.metrics().borrow_watched().last_log_index);
+        last.unwrap_or(0) >= self.witness.get().admitted_at
+    }
+
+    /// Logs a recurring warning at most once a minute.
+    pub(crate) fn warn(&self, message: &str) {
+        if self.warnings.admits(message) {
+            tracing::warn!("{message}");
+        }
     }
 
     /// Whether this node holds no cluster metadata yet: it is blank, or has initialised itself

@@ -3,7 +3,6 @@
 use crate::quorum::storage::log_files::LogStoreError;
 use ottla_proto::{DirectoryId, NodeId};
 use std::io;
-use std::path::PathBuf;
 
 /// Why the metadata of a node cannot be opened or joined.
 #[derive(Debug, thiserror::Error)]
@@ -26,18 +25,17 @@ pub enum MetadataError {
         /// The node that cannot join.
         node_id: NodeId,
     },
-    /// The file that keeps this node from being elected too early is unusable (see
-    /// `election_bar`).
+    /// The quorum's leader lacks an entry that this node knows to be committed.
     #[error(
-        "{}: {what}. This file records how much of the metadata log this node needs before it can \
-         stand for election; the node cannot start without it. Replace its disk",
-        path.display()
+        "METADATA_DIVERGED: node {node_id} has committed metadata that the quorum's leader lacks \
+         ({detail}). The other voters have lost data, or belong to another cluster. This node \
+         keeps its data and stops; see docs/recovery.md"
     )]
-    Joining {
-        /// Path of the file.
-        path: PathBuf,
-        /// What is wrong with the file.
-        what: String,
+    Diverged {
+        /// The node that stops.
+        node_id: NodeId,
+        /// The conflicting entries.
+        detail: String,
     },
     /// The quorum has another data directory on record for this voter.
     #[error(

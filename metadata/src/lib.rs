@@ -12,6 +12,7 @@
 //! membership                       members of the quorum: joining, votes, removal
 //! active_controller                the controller on the quorum's leader, and its client
 //! broker                           this node's registration and heartbeats
+//! scrub                            verification and repair of the files of a running node
 //! metadata                         the handle for the rest of the node
 //! ```
 //!
@@ -29,6 +30,7 @@ mod metadata;
 mod options;
 mod quorum;
 pub mod records;
+mod scrub;
 mod startup;
 mod status;
 
@@ -47,5 +49,7 @@ pub use quorum::config::{KEPT_ENTRIES, LogLimits, SNAPSHOT_EVERY_ENTRIES, Timing
 pub use quorum::storage::database::{
     Change, Database, DatabaseError, Databases, Entry, MemoryDatabases, SledDatabases,
 };
+pub use quorum::storage::files::MetadataDir;
 pub use quorum::storage::log_files::LogStoreError;
-pub use status::{BrokerStatus, QuorumStatus};
+pub use scrub::ScrubReport;
+pub use status::{Abstention, BrokerStatus, QuorumStatus};

@@ -14,18 +14,17 @@ use crate::controller::{
 };
 use crate::error::MetadataError;
 use crate::image::Image;
-use crate::membership::election_bar;
 use crate::membership::introduction;
 use crate::membership::raft_service::RaftRpc;
 use crate::options::MetadataOptions;
 use crate::quorum::config::raft_config;
 use crate::quorum::incompatible::Incompatible;
-use crate::quorum::storage::log_store::LogStore;
-use crate::quorum::storage::state_machine::StateMachine;
+use crate::quorum::storage::log_files::LogStoreError;
+use crate::quorum::storage::salvage;
+use crate::scrub::{self, ScrubReport};
 use crate::startup;
 use crate::status::{BrokerStatus, QuorumStatus};
 use futures::future::BoxFuture;
-use ottla_commitlog::vfs;
 use ottla_host::DedicatedRuntime;
 use ottla_proto::internal::v1::controller_service_server::ControllerServiceServer;
 use ottla_proto::internal::v1::raft_service_server::RaftServiceServer;
@@ -34,7 +33,6 @@ use ottla_proto::{ApiError, BrokerEpoch, PartitionId};
 use std::io;
 use std::ops::Range;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 use std::time::Duration;
 use tokio::sync::watch;
 use tokio::time::Instant;
@@ -64,26 +62,18 @@ impl Metadata {
             return Err(MetadataError::NobodyToJoin { node_id: options.node_id });
         }
         raft_config(&options.cluster_id, options.timings, options.limits)?;
-        let (shared, dir) = (Arc::clone(&options.shared), options.dir.clone());
         let (levels, node_id) = (options.levels, options.node_id);
-        let databases = Arc::clone(&options.databases);
-        let open = move || {
-            vfs::create_dir_durably(shared.vfs(), &dir)?;
-            let admitted_at = election_bar::read(shared.vfs(), &dir)?;
-            let log = LogStore::open(&shared, &dir)?;
-            let justified = |id: &_, covered: Option<&_>| log.justifies(id, covered);
-            let machine =
-                StateMachine::open(&dir, &shared, databases, levels, log.hurry(), justified);
-            let machine = machine.map_err(|error| match Incompatible::within(&error) {
+        let (dir, databases) = (options.dir.clone(), Arc::clone(&options.databases));
+        let opened = ottla_host::blocking(move || salvage::open(&dir, databases, levels));
+        let storage = opened.await.map_err(io::Error::other)?.map_err(|error| match error {
+            LogStoreError::Io(error) => match Incompatible::within(&error) {
                 Some(why) => MetadataError::Incompatible { node_id, detail: why.to_string() },
                 None => error.into(),
-            })?;
-            Ok::<_, MetadataError>((log, machine, admitted_at))
-        };
-        let opened = ottla_host::blocking(open).await.map_err(io::Error::other)?;
-        let (log, machine, admitted_at) = opened?;
+            },
+            error => error.into(),
+        })?;
         let raft_thread = DedicatedRuntime::new("raft")?;
-        let context = Context::new(options, log, machine, admitted_at, raft_thread);
+        let context = Context::new(options, storage, raft_thread);
         Ok(Self { context: Arc::new(context) })
     }
 
@@ -113,20 +103,11 @@ impl Metadata {
         };
         let way = introduced?;
         if let Way::Follow { admitted_at } = way {
-            self.remember(admitted_at).await?;
+            let witness = Arc::clone(&self.context.witness);
+            let store = move || witness.store(|witness| witness.admitted_at = admitted_at);
+            ottla_host::blocking(store).await.map_err(io::Error::other)??;
         }
         Ok(way)
-    }
-
-    /// Keeps this node from being elected before it has applied the entry `admitted_at`, also
-    /// after a restart.
-    async fn remember(&self, admitted_at: u64) -> Result<(), MetadataError> {
-        let options = &self.context.options;
-        let (shared, dir) = (Arc::clone(&options.shared), options.dir.clone());
-        let write = move || election_bar::write(shared.vfs(), &dir, admitted_at);
-        ottla_host::blocking(write).await.map_err(io::Error::other)??;
-        self.context.admitted_at.store(admitted_at, Ordering::Relaxed);
-        Ok(())
     }
 
     /// [`open`](Self::open) and [`join`](Self::join) in one, for a node whose services need
@@ -183,6 +164,11 @@ impl Metadata {
     #[must_use]
     pub fn broker(&self) -> watch::Receiver<BrokerStatus> {
         self.context.broker.subscribe()
+    }
+
+    /// Reads this node's metadata files from disk, repairs any damage, and logs it.
+    pub fn scrub(&self) -> BoxFuture<'_, ScrubReport> {
+        Box::pin(scrub::run(&self.context))
     }
 
     /// How far failure detection has backed off because this node lacks CPU.

@@ -2,12 +2,11 @@
 
 use crate::quorum::config::{LogLimits, Timings};
 use crate::quorum::storage::database::Databases;
+use crate::quorum::storage::files::MetadataDir;
 use crate::records::{Addresses, FeatureLevels};
-use ottla_commitlog::Shared;
 use ottla_host::Network;
 use ottla_proto::{BrokerEpoch, DirectoryId, IncarnationId, NodeId};
 use std::collections::BTreeMap;
-use std::path::PathBuf;
 use std::sync::Arc;
 
 /// Everything that [`Metadata::open`](crate::Metadata::open) needs.
@@ -23,10 +22,8 @@ pub struct MetadataOptions {
     pub incarnation_id: IncarnationId,
     /// From the clean-shutdown marker, which the node itself keeps.
     pub previous_broker_epoch: Option<BrokerEpoch>,
-    /// Directory of Raft log, snapshots and applied image; created if absent.
-    pub dir: PathBuf,
-    /// What the node's logs share, such as the disk.
-    pub shared: Arc<Shared>,
+    /// Where the metadata is stored.
+    pub dir: MetadataDir,
     /// Where the applied image is kept. It can be rebuilt from the log.
     pub databases: Arc<dyn Databases>,
     /// How other nodes are reached.

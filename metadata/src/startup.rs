@@ -6,24 +6,28 @@ use crate::broker::{health_probe, registration, vote_claim};
 use crate::context::eviction::Evicted;
 use crate::context::{Context, Unjoined, Way};
 use crate::error::MetadataError;
+use crate::membership::survey::Surveyor;
 use crate::membership::{address_lookup, removal_check, voters};
 use crate::quorum::MetadataRaft;
 use crate::quorum::config::raft_config;
 use crate::quorum::incompatible::Incompatible;
 use crate::quorum::network::addresses::Endpoints;
 use crate::quorum::network::raft_client::Connections;
-use crate::quorum::types::{LeaderId, Peer, TypeConfig};
+use crate::quorum::types::{LeaderId, Peer, TypeConfig, Vote};
 use crate::status::QuorumStatus;
 use openraft::async_runtime::watch::WatchReceiver;
 use openraft::errors::{InitializeError, RaftError};
+use openraft::storage::RaftLogStorage;
 use openraft::type_config::alias::WatchReceiverOf;
 use openraft::{Instant as _, RaftMetrics};
 use ottla_proto::NodeId;
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 use std::time::Duration;
 use tokio::sync::watch;
+
+/// Minimum interval between syncs of the witness, which is how stale a power loss can leave it.
+const WITNESS_SYNC_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Starts Raft and the tasks of a cluster member.
 pub(crate) async fn start(
@@ -31,7 +35,17 @@ pub(crate) async fn start(
     unjoined: Unjoined,
     way: Option<Way>,
 ) -> Result<(), MetadataError> {
-    let Unjoined { log, machine, active, commands } = unjoined;
+    let Unjoined { mut log, machine, active, commands } = unjoined;
+    let mut surveyor = Surveyor::new(context);
+    let recovering = context.witness.get().recovering;
+    if recovering {
+        let highest = context.stop.run_until_cancelled(surveyor.recover_vote()).await;
+        if let Some(highest) = highest.ok_or(MetadataError::Closed)?
+            && log.files.vote().is_none_or(|vote| *vote.leader_id() < highest)
+        {
+            log.save_vote(&Vote::new(highest.term, highest.node_id)).await?;
+        }
+    }
     let node_id = context.options.node_id.0;
     let config =
         raft_config(&context.options.cluster_id, context.options.timings, context.options.limits)?;
@@ -60,6 +74,13 @@ pub(crate) async fn start(
     }
     // From here on the Raft service answers.
     let raft = context.raft.get_or_init(|| raft);
+    if way.is_some() && !recovering {
+        // A new member has nothing that it could have lost.
+        context.set_abstention(None);
+    } else {
+        context.tasks.spawn(surveyor.catch_up());
+    }
+    context.tasks.spawn(sync_witness(Arc::clone(context)));
     let observing = observe(Arc::clone(context), raft.metrics(), active, incompatible);
     let apart = Arc::clone(context);
     // On Raft's thread: openraft tells its metrics at every tick, and no other has to wake for it.
@@ -72,6 +93,23 @@ pub(crate) async fn start(
     context.tasks.spawn(voters::tend(Arc::clone(context)));
     context.tasks.spawn(vote_claim::run(Arc::clone(context)));
     Ok(())
+}
+
+/// Syncs the witness in the background, so that no commit waits for it.
+async fn sync_witness(context: Arc<Context>) {
+    let mut changes = context.witness.subscribe();
+    let syncing = async {
+        loop {
+            let witness = Arc::clone(&context.witness);
+            if let Ok(Err(error)) = ottla_host::blocking(move || witness.sync()).await {
+                context.warn(&format!("failed to sync the quorum witness: {error}"));
+            }
+            tokio::time::sleep(WITNESS_SYNC_INTERVAL).await;
+            // The context owns the sender.
+            let _ = changes.changed().await;
+        }
+    };
+    context.stop.run_until_cancelled(syncing).await;
 }
 
 async fn initialize(raft: &MetadataRaft, voters: &Endpoints) -> Result<(), MetadataError> {
@@ -98,18 +136,18 @@ async fn observe(
         let term = *now.vote.leader_id();
         let caught_up = now.last_applied.is_some_and(|applied| applied.leader_id == term);
         let active_term = (leads && caught_up).then_some(term);
-        let may_campaign = may_campaign(&context, &now);
         context.addresses.learn(members_of(&now));
-        let status = QuorumStatus {
+        let status = |abstention: Option<_>| QuorumStatus {
             leader: now.current_leader.filter(|_| !ended && heard).map(NodeId),
             term: now.current_term,
             voters: voters_of(&context, &now),
             learners: learners_of(&now),
-            may_campaign,
+            may_campaign: abstention.is_none() && context.has_admission_entry(),
+            abstention,
             active_here: active_term.is_some(),
         };
         active.send_if_modified(|known| replace(known, active_term));
-        context.quorum.send_if_modified(|known| replace(known, status));
+        context.quorum.send_if_modified(|known| replace(known, status(known.abstention.clone())));
         if let Err(fatal) = now.running_state
             && !context.stop.is_cancelled()
         {
@@ -132,13 +170,6 @@ async fn observe(
         status.leader = None;
         status.active_here = false;
     });
-}
-
-/// A node may stand for election once it has applied the entry it was admitted at.
-fn may_campaign(context: &Context, metrics: &RaftMetrics<TypeConfig>) -> bool {
-    let admitted_at = context.admitted_at.load(Ordering::Relaxed);
-    let applied = metrics.last_applied.map_or(0, |applied| applied.index);
-    applied >= admitted_at
 }
 
 fn members_of(metrics: &RaftMetrics<TypeConfig>) -> BTreeMap<u64, Peer> {

@@ -1,6 +1,7 @@
 //! What a node knows about its quorum, and about itself as a broker.
 
 use ottla_proto::{BrokerEpoch, NodeId};
+use std::fmt;
 
 /// The metadata quorum as this node sees it.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -16,10 +17,46 @@ pub struct QuorumStatus {
     pub voters: Vec<NodeId>,
     /// Learners, which follow the quorum without a vote, in order.
     pub learners: Vec<NodeId>,
-    /// Whether this node has applied the entry it was admitted at, and may be elected.
+    /// Why this node neither votes nor campaigns. Briefly set after every start, also on learners.
+    pub abstention: Option<Abstention>,
+    /// Whether this node may be elected: it does not abstain, and has the entry it was admitted at.
     pub may_campaign: bool,
     /// Whether the controller of *this* node is the active one.
     pub active_here: bool,
+}
+
+/// Why a node takes no part in elections. `damaged` means that it lost entries or its vote.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Abstention {
+    /// It has not contacted the other voters yet, or they have not admitted it.
+    Starting,
+    /// Too few voters have responded to show which entries it needs.
+    AwaitingVoters { damaged: bool, missing: Vec<NodeId> },
+    /// Another voter has entries that it lacks.
+    CatchingUp { damaged: bool },
+    /// No voter has an entry that is known to be committed. This needs an operator.
+    CommittedEntriesLost,
+}
+
+impl fmt::Display for Abstention {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        if let Self::AwaitingVoters { damaged: true, .. } | Self::CatchingUp { damaged: true } =
+            self
+        {
+            f.write_str("its metadata was damaged, and ")?;
+        }
+        match self {
+            Self::Starting => f.write_str("it is starting"),
+            Self::AwaitingVoters { missing, .. } => {
+                let nodes = Vec::from_iter(missing.iter().map(NodeId::to_string));
+                write!(f, "it is waiting to compare logs with node {}", nodes.join(" and node "))
+            }
+            Self::CatchingUp { .. } => f.write_str("it is catching up with the other voters"),
+            Self::CommittedEntriesLost => f.write_str(
+                "METADATA_LOST: no voter has all committed metadata; see docs/recovery.md",
+            ),
+        }
+    }
 }
 
 /// This node's state as a broker.

@@ -2,6 +2,7 @@
 
 mod applied;
 mod cluster;
+mod damaged_voters;
 mod disks;
 mod large_decisions;
 mod members;
@@ -9,4 +10,5 @@ mod newer_records;
 mod proposals;
 mod quorum;
 mod releases;
+mod salvage;
 mod storage;

@@ -15,7 +15,9 @@ use ottla_grpc_api::GrpcPeers;
 use ottla_host::{Network, Tcp};
 use ottla_http_api::push::{Egress, Guard};
 use ottla_metadata::records::FeatureLevels;
-use ottla_metadata::{Databases, LogLimits, Metadata, MetadataOptions, SledDatabases, Timings};
+use ottla_metadata::{
+    Databases, LogLimits, Metadata, MetadataDir, MetadataOptions, SledDatabases, Timings,
+};
 use ottla_proto::{IncarnationId, NodeId};
 use ottla_replication::{RemoteStorage, Replicas, ReplicasOptions};
 use ottla_tier::{Reader, Store, Tier};
@@ -109,8 +111,11 @@ impl Node {
             directory_id,
             incarnation_id: IncarnationId::random(),
             previous_broker_epoch,
-            dir: data_dirs.first().metadata_dir(),
-            shared: shared.clone(),
+            dir: MetadataDir {
+                shared: shared.clone(),
+                path: data_dirs.first().metadata_dir(),
+                data_dir: data_dirs.first().path().to_owned(),
+            },
             databases,
             network: Arc::clone(&network),
             voters: voters(&config)?,

@@ -17,6 +17,8 @@ pub(crate) enum Evicted {
     /// Its Raft has stopped, and cannot be restarted within this process. The node's metadata
     /// is frozen: it would go on as leader of partitions that others lead by now.
     Failed(String),
+    /// Following the leader would discard committed entries.
+    Diverged(String),
 }
 
 impl Evicted {
@@ -38,6 +40,7 @@ impl Evicted {
             }
             Self::Removed(detail) => MetadataError::Removed { node_id, detail },
             Self::Incompatible(detail) => MetadataError::Incompatible { node_id, detail },
+            Self::Diverged(detail) => MetadataError::Diverged { node_id, detail },
             Self::Failed(detail) => MetadataError::Failed { node_id, detail },
         }
     }

@@ -2,8 +2,8 @@
 //! that it was removed.
 
 pub(crate) mod address_lookup;
-pub(crate) mod election_bar;
 pub(crate) mod introduction;
 pub(crate) mod raft_service;
 pub(crate) mod removal_check;
+pub(crate) mod survey;
 pub(crate) mod voters;

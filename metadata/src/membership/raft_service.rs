@@ -1,16 +1,17 @@
 //! The Raft service of this node: openraft's calls from other voters, and introductions.
 //!
-//! Until this node has joined the quorum it answers introductions only. Every other call gets
-//! UNAVAILABLE, because a node that may have forgotten a vote must not vote (see
-//! `introduction`).
+//! Until this node has joined the quorum it serves only introductions and surveys. Every other
+//! call gets UNAVAILABLE, as do vote requests while the node abstains (see `survey`).
 
 use crate::context::Context;
-use crate::membership::introduction;
+use crate::context::eviction::Evicted;
+use crate::membership::{introduction, survey};
 use crate::quorum::MetadataRaft;
+use crate::quorum::election_rules;
 use crate::quorum::network::raft_client::{Ballot, SnapshotHeader};
-use crate::quorum::storage::log_files::MAX_ENTRY_BYTES;
-use crate::quorum::storage::snapshot::{MAX_SNAPSHOT_BYTES, SnapshotBytes};
-use crate::quorum::types::{self, Peer, TypeConfig};
+use crate::quorum::storage::segments::MAX_ENTRY_BYTES;
+use crate::quorum::storage::snapshot::{self, MAX_SNAPSHOT_BYTES, SnapshotBytes};
+use crate::quorum::types::{self, LogId, Peer, TypeConfig, Vote};
 use bytes::{Bytes, BytesMut};
 use openraft::raft::AppendEntriesRequest;
 use openraft::storage::Snapshot;
@@ -68,6 +69,45 @@ impl RaftRpc {
         let joining = || Status::unavailable("this node has not joined the metadata quorum");
         Ok((self.context.raft.get().ok_or_else(joining)?, call))
     }
+
+    fn check_votes(&self) -> Result<(), Status> {
+        match self.context.abstention() {
+            Some(reason) => Err(Status::unavailable(format!("this node does not vote: {reason}"))),
+            None => Ok(()),
+        }
+    }
+
+    /// A node that is catching up may still vote for a log that has everything it may have lost.
+    /// Otherwise a majority that is behind could never elect a leader to catch up from.
+    fn check_candidate(&self, last: Option<LogId>) -> Result<(), Status> {
+        let complete = self.context.catch_up_target.lock().is_some_and(|target| last >= target);
+        if complete { Ok(()) } else { self.check_votes() }
+    }
+
+    /// Stops this node if a current leader's log contradicts a committed entry. openraft assumes
+    /// that this cannot happen, and would continue with a mixture of both histories.
+    fn check_history(
+        &self,
+        leader: &Vote,
+        mut ids: impl Iterator<Item = LogId>,
+    ) -> Result<(), Status> {
+        if matches!(*self.context.evicted.borrow(), Some(Evicted::Diverged(_))) {
+            return Err(Status::unavailable("this node's metadata has diverged"));
+        }
+        let (witness, leader) = (self.context.witness.get(), *leader.leader_id());
+        let Some(committed) = witness.committed else { return Ok(()) };
+        // A deposed leader may lack committed entries, and Raft rejects it.
+        if leader < committed.leader_id || witness.vote.is_some_and(|it| leader < *it.leader_id()) {
+            return Ok(());
+        }
+        let Some(id) = ids.find(|id| election_rules::contradict(id, &committed)) else {
+            return Ok(());
+        };
+        let detail =
+            format!("entry {committed} is committed, but node {} has {id}", leader.node_id);
+        self.context.evict(Evicted::Diverged(detail.clone()));
+        Err(Status::failed_precondition(detail))
+    }
 }
 
 fn unpacked<T: DeserializeOwned>(payload: &[u8]) -> Result<T, Status> {
@@ -104,7 +144,10 @@ async fn receive_snapshot(
         let what = format!("received a snapshot of {} bytes, expected {len}", data.len());
         return Err(Status::invalid_argument(what));
     }
-    Ok(SnapshotBytes(data.freeze()))
+    let bytes = SnapshotBytes(data.freeze());
+    // Older releases send their file unchecked, and a failed installation would stop Raft.
+    snapshot::verify(&bytes).map_err(|error| Status::data_loss(error.to_string()))?;
+    Ok(bytes)
 }
 
 #[tonic::async_trait]
@@ -116,6 +159,11 @@ impl RaftService for RaftRpc {
         let request = request.into_inner();
         let (raft, _call) = self.raft(&request.cluster_id, request.target_node_id)?;
         let append: AppendEntriesRequest<TypeConfig> = unpacked(&request.payload)?;
+        let ids = append.entries.iter().map(|entry| entry.log_id);
+        self.check_history(
+            &append.vote,
+            ids.chain(append.prev_log_id).chain(append.leader_commit),
+        )?;
         self.context.last_leader.heard(NodeId(append.vote.leader_id().node_id));
         let append = raft.append_entries(append);
         let response = append.await.map_err(|error| stopped(&error))?;
@@ -127,11 +175,19 @@ impl RaftService for RaftRpc {
         request: Request<wire::VoteRequest>,
     ) -> Result<Response<wire::VoteResponse>, Status> {
         let request = request.into_inner();
-        let (raft, _call) = self.raft(&request.cluster_id, request.target_node_id)?;
-        let response = match unpacked(&request.payload)? {
-            Ballot::Vote(vote) => raft.vote(vote).await,
-            Ballot::PreVote(vote) => raft.pre_vote(vote).await,
+        self.check(&request.cluster_id, request.target_node_id)?;
+        let (vote, binding) = match unpacked(&request.payload)? {
+            Ballot::Vote(vote) => (vote, true),
+            Ballot::PreVote(vote) => (vote, false),
+            Ballot::Survey => {
+                let report = survey::report(&self.context);
+                let report = report.ok_or_else(|| stopped(&"this node is shutting down"))?;
+                return Ok(Response::new(wire::VoteResponse { payload: packed(&report)? }));
+            }
         };
+        let (raft, _call) = self.raft(&request.cluster_id, request.target_node_id)?;
+        self.check_candidate(vote.last_log_id)?;
+        let response = if binding { raft.vote(vote).await } else { raft.pre_vote(vote).await };
         let response = response.map_err(|error| stopped(&error))?;
         Ok(Response::new(wire::VoteResponse { payload: packed(&response)? }))
     }
@@ -145,6 +201,7 @@ impl RaftService for RaftRpc {
         let first = first.ok_or_else(|| Status::invalid_argument("no snapshot was sent"))?;
         let (raft, _call) = self.raft(&first.cluster_id, first.target_node_id)?;
         let SnapshotHeader { vote, meta, len } = unpacked(&first.header)?;
+        self.check_history(&vote, meta.last_log_id.into_iter())?;
         let snapshot = receive_snapshot(&mut messages, len).await?;
         let install = raft.install_full_snapshot(vote, Snapshot { meta, snapshot });
         let response = install.await.map_err(|error| stopped(&error))?;
@@ -157,6 +214,8 @@ impl RaftService for RaftRpc {
     ) -> Result<Response<wire::TransferLeaderResponse>, Status> {
         let request = request.into_inner();
         let (raft, _call) = self.raft(&request.cluster_id, request.target_node_id)?;
+        // A transfer starts an election even if the election timer is disabled.
+        self.check_votes()?;
         let transfer = raft.handle_transfer_leader(unpacked(&request.payload)?);
         let outcome = transfer.await.map_err(|error| stopped(&error))?;
         outcome.map_err(|error| Status::failed_precondition(error.to_string()))?;

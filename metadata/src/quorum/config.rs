@@ -109,13 +109,13 @@ pub(crate) fn raft_config(
         replication_lag_threshold: limits.snapshot_every.saturating_add(limits.kept),
         // A node that cannot win must not depose a working leader.
         enable_pre_vote: Some(true),
-        // A voter whose disk lost synced entries stays a voter (see `truncated_tail`) and is
+        // A voter whose disk lost synced entries stays a voter (see `salvage`) and is
         // sent what is missing. A blank voter is refused earlier (see `introduction`).
         allow_log_reversion: Some(true),
         // A restarted leader must be elected again: in its old term it could continue without
         // entries that it had not synced (KAFKA-10527).
         enable_leader_restore: Some(false),
-        // Enabled once the node has applied the entry it was admitted at (see `election_bar`).
+        // Enabled once the node has caught up (see `QuorumStatus::may_campaign`).
         enable_elect: false,
         ..Config::default()
     };

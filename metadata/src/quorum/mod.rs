@@ -46,13 +46,16 @@
 //! - A voter that lost its disk has forgotten its votes, and must not return under its old id:
 //!   `membership::introduction`.
 //! - A node filled from an empty log passes through old memberships, and must not stand for
-//!   election in them: `membership::election_bar`.
+//!   election in them: [`storage::witness`].
+//! - A voter whose files were damaged must catch up before it votes: [`storage::salvage`] and
+//!   [`election_rules`].
 //! - openraft stops for good when a write fails. On a full disk, writes therefore wait for
 //!   space: [`storage::disk_room`].
 //! - Without a majority nothing is decided. Partitions remain readable and writable as long as
 //!   their leaders and in-sync replicas live.
 
 pub(crate) mod config;
+pub(crate) mod election_rules;
 pub(crate) mod incompatible;
 pub(crate) mod network;
 pub(crate) mod proposal;

@@ -1,6 +1,6 @@
 //! The maximum size of a proposal, which must fit one entry of the metadata log.
 
-use crate::quorum::storage::log_files::MAX_ENTRY_BYTES;
+use crate::quorum::storage::segments::MAX_ENTRY_BYTES;
 use crate::records::MetadataRecord;
 
 /// Encoded bytes that one proposal may have: the limit of a log entry, less its envelope.

@@ -7,7 +7,7 @@ use openraft::storage::{RaftLogStorage, RaftLogStorageExt, RaftSnapshotBuilder, 
 use ottla_proto::{BrokerEpoch, MetadataOffset, NodeId};
 use std::path::Path;
 
-fn copy(from: &Path, to: &Path) {
+pub(super) fn copy(from: &Path, to: &Path) {
     std::fs::create_dir_all(to).expect("creates");
     for file in std::fs::read_dir(from).expect("is there") {
         let path = file.expect("is readable").path();

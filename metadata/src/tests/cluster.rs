@@ -5,7 +5,8 @@ use crate::image::Image;
 use crate::quorum::types::LogId;
 use crate::records::FeatureLevels;
 use crate::{
-    LogLimits, Metadata, MetadataError, MetadataOptions, QuorumStatus, SledDatabases, Timings,
+    LogLimits, Metadata, MetadataDir, MetadataError, MetadataOptions, QuorumStatus, SledDatabases,
+    Timings,
 };
 use openraft::async_runtime::watch::WatchReceiver;
 use ottla_commitlog::Shared;
@@ -117,8 +118,52 @@ impl Cluster {
         }
         self.nodes.extend(nodes.into_iter().map(|node| (node.id, node)));
         for node in self.nodes.values() {
-            node.unfenced_here(&[1, 2, 3]).await;
+            until(node.metadata.broker(), "its registration", |broker| !broker.fenced).await;
         }
+        for node in self.nodes.values() {
+            node.unfenced_here(&Vec::from_iter(self.voters.keys().map(|id| id.0))).await;
+        }
+    }
+
+    /// Starts a node without waiting for it to join.
+    pub(crate) async fn spawn(&mut self, options: MetadataOptions) {
+        let node = self.open(options.node_id, options).await;
+        let metadata = node.metadata.clone();
+        tokio::spawn(async move { metadata.join().await });
+        self.nodes.insert(node.id, node);
+    }
+
+    /// Stops all nodes, and waits until their files are closed.
+    pub(crate) async fn kill_all(&mut self) {
+        futures::future::join_all(std::mem::take(&mut self.nodes).into_values().map(Node::stop))
+            .await;
+        for id in self.places.keys() {
+            SledDatabases::released(&self.dir(*id).join("metadata/image.sled")).expect("closes");
+        }
+    }
+
+    pub(crate) async fn all_vote(&self) {
+        for node in self.nodes.values() {
+            let votes = |it: &QuorumStatus| it.may_campaign && it.voters.contains(&node.id);
+            node.quorum_where(&format!("node {} to vote", node.id), votes).await;
+        }
+    }
+
+    pub(crate) async fn all_have(&self, topic: &str) {
+        for node in self.nodes.values() {
+            node.image_where(topic, |image| image.topic_by_name(topic).is_some()).await;
+        }
+    }
+
+    /// Creates a topic with one replica, and waits until all running nodes have applied that.
+    pub(crate) async fn create_everywhere(&self, topic: &str) {
+        let name = topic.to_owned();
+        let request =
+            CreateTopicRequest { name, partitions: 1, replication_factor: 1, ..Default::default() };
+        let node = &self.node(self.leader().await).metadata;
+        until(node.broker(), "its registration", |broker| !broker.fenced).await;
+        node.administer(request, Instant::now() + PATIENCE).await.expect("creates");
+        self.all_have(topic).await;
     }
 
     pub(crate) fn dir(&self, id: NodeId) -> PathBuf {
@@ -142,8 +187,11 @@ impl Cluster {
             directory_id: DirectoryId(uuid::Uuid::from_u128(id.0.into())),
             incarnation_id: IncarnationId::random(),
             previous_broker_epoch: None,
-            dir: self.dir(id),
-            shared: Shared::new(Arc::new(RealVfs)),
+            dir: MetadataDir {
+                shared: Shared::new(Arc::new(RealVfs)),
+                path: self.dir(id).join("metadata"),
+                data_dir: self.dir(id),
+            },
             databases: Arc::new(SledDatabases),
             voters: self.voters.clone(),
             advertised: self.places[&id].clone(),

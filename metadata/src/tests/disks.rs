@@ -1,11 +1,11 @@
 //! The quorum on disks that are full, slow, failing, or have lost synced data.
 
-use crate::quorum::storage::log_store::LogStore;
 use crate::tests::cluster::{Cluster, Node, until};
+use crate::tests::storage::open_log;
 use crate::{LogLimits, MemoryDatabases, MetadataError};
 use openraft::storage::{RaftLogReader, RaftLogStorage};
 use ottla_commitlog::Shared;
-use ottla_commitlog::vfs::{Fault, FaultRule, Operation, RealVfs, SimVfs, Vfs, VfsFile};
+use ottla_commitlog::vfs::{Fault, FaultRule, Operation, SimVfs, Vfs, VfsFile};
 use ottla_proto::NodeId;
 use parking_lot::{Condvar, Mutex};
 use std::collections::BTreeMap;
@@ -27,8 +27,8 @@ async fn start_on(cluster: &mut Cluster, disk: impl Fn(NodeId) -> Arc<dyn Vfs>) 
     let open = cluster.voters.keys().map(|id| {
         let mut options = cluster.options(*id);
         let disk = disk(*id);
-        disk.create_dir_all(&options.dir).expect("creates");
-        options.shared = Shared::new(disk);
+        disk.create_dir_all(&options.dir.path).expect("creates");
+        options.dir.shared = Shared::new(disk);
         options.databases = Arc::new(MemoryDatabases::default());
         cluster.open(*id, options)
     });
@@ -94,8 +94,7 @@ async fn a_voter_whose_log_was_cut_catches_up() {
     }
     has_topics(cluster.node(away), 5).await;
     cluster.kill(away).await;
-    let mut log =
-        LogStore::open(&Shared::new(Arc::new(RealVfs)), &cluster.dir(away)).expect("opens");
+    let mut log = open_log(&cluster.options(away).dir);
     let entries = log.get_log_reader().await.try_get_log_entries(..).await.expect("reads");
     log.truncate_after(Some(entries[entries.len() - 4].log_id)).await.expect("truncates");
     let stopped = log.stopped();
@@ -103,6 +102,7 @@ async fn a_voter_whose_log_was_cut_catches_up() {
     stopped.wait().await;
     cluster.start(away.0).await;
     has_topics(cluster.node(away), 5).await;
+    cluster.all_vote().await;
 
     let third = *cluster.nodes.keys().find(|id| ![leader, away].contains(id)).expect("is there");
     cluster.kill(third).await;

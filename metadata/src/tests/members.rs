@@ -100,7 +100,7 @@ async fn a_new_node_follows_as_a_learner() {
         assert_eq!(image.voter_directories.get(&FOUR), Some(&directory));
         let status = node.quorum_where("its place", |s| s.learners == [FOUR]).await;
         assert_eq!(status.voters, [1, 2, 3].map(NodeId));
-        assert!(status.may_campaign, "it has applied what it was admitted at");
+        node.quorum_where("it to catch up", |status| status.may_campaign).await;
         // It takes administration like any other node.
         let name = format!("by-four-{}", image.offset);
         node.create(&name).await.expect("creates");
@@ -374,8 +374,12 @@ async fn nobody_is_elected_on_a_membership_of_the_past() {
     cluster.node(first).unfenced_here(&[1]).await;
     cluster.kill(first).await;
     let options = cluster.options(first);
-    crate::membership::election_bar::write(options.shared.vfs(), &options.dir, 1_000)
-        .expect("writes");
+    let admit_at = |index| {
+        let witness =
+            crate::quorum::storage::witness::WitnessStore::open(&options.dir).expect("opens");
+        witness.store(|witness| witness.admitted_at = index).expect("writes");
+    };
+    admit_at(1_000);
     cluster.start(1).await;
     let mut quorum = cluster.node(first).metadata.quorum_changes();
     // Many election timeouts.
@@ -383,7 +387,7 @@ async fn nobody_is_elected_on_a_membership_of_the_past() {
     let elected = tokio::time::timeout(Duration::from_secs(1), elected).await;
     elected.expect_err("it lacks what it was admitted at");
     cluster.kill(first).await;
-    crate::membership::election_bar::write(options.shared.vfs(), &options.dir, 1).expect("writes");
+    admit_at(1);
     cluster.start(1).await;
     cluster.node(first).unfenced_here(&[1]).await;
 }

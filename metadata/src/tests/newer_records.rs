@@ -1,15 +1,15 @@
 //! Records that only another release can read. The node stops, reports which version it found
 //! and which it supports, and leaves its disk unchanged.
 
-use crate::MetadataError;
 use crate::quorum::incompatible::{Fact, Incompatible};
 use crate::quorum::storage::database::SledDatabases;
+use crate::quorum::storage::salvage;
 use crate::quorum::storage::snapshot::{self, SnapshotBytes};
-use crate::quorum::storage::state_machine::StateMachine;
 use crate::quorum::types::{Entry, Proposal};
 use crate::records::{DecodeError, FeatureLevels, MetadataRecord, RECORD_VERSION};
 use crate::tests::cluster::{Cluster, PATIENCE};
-use crate::tests::storage::{broker, close, entry, log_id, open, recovered, with_history};
+use crate::tests::storage::{broker, close, entry, located, log_id, open, recovered, with_history};
+use crate::{LogStoreError, MetadataError};
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
 use openraft::EntryPayload;
@@ -105,15 +105,12 @@ async fn in_a_snapshot_it_is_refused() {
     let path = dir.path().join("snapshot");
     std::fs::write(&path, &theirs.0).expect("writes");
     let shared = Shared::new(Arc::new(RealVfs));
-    let opened = StateMachine::open(
-        dir.path(),
-        &shared,
+    let opened = salvage::open(
+        &located(&shared, dir.path()),
         Arc::new(SledDatabases),
         FeatureLevels::SUPPORTED,
-        Default::default(),
-        |_, _| true,
     );
-    let error = opened.err().expect("refuses");
+    let Err(LogStoreError::Io(error)) = opened else { panic!("expected an incompatible snapshot") };
     assert!(is_about_the_version(&Incompatible::within(&error).expect("typed")), "{error}");
     assert_eq!(std::fs::read(&path).expect("is there"), theirs.0, "stays as it is");
     std::fs::write(&path, &built.snapshot.0).expect("writes");

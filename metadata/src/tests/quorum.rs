@@ -400,6 +400,8 @@ async fn producer_ids_are_given_to_one_node() {
 /// Raft calls from another cluster, or meant for another node, are refused.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn strangers_are_refused() {
+    use crate::quorum::network::raft_client::Ballot;
+    use crate::quorum::types::{self, Vote};
     use ottla_proto::internal::v1 as wire;
     use ottla_proto::internal::v1::raft_service_client::RaftServiceClient;
     let cluster = Cluster::new().await;
@@ -407,10 +409,11 @@ async fn strangers_are_refused() {
     let (host, port) = &cluster.voters[&NodeId(1)];
     let mut client =
         RaftServiceClient::connect(format!("http://{host}:{port}")).await.expect("connects");
+    let ballot = Ballot::Vote(openraft::raft::VoteRequest::new(Vote::new(1, 2), None));
     let request = |cluster_id: &str, target_node_id| wire::VoteRequest {
         cluster_id: cluster_id.to_owned(),
         target_node_id,
-        payload: Vec::new().into(),
+        payload: types::encode(&ballot).expect("encodes").into(),
     };
     let code = client.vote(request("other", 1)).await.expect_err("wrong cluster").code();
     assert_eq!(code, tonic::Code::FailedPrecondition);

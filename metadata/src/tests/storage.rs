@@ -3,8 +3,8 @@
 use crate::image::Image;
 use crate::quorum::storage::applied::{Applied, AppliedStore};
 use crate::quorum::storage::database::{Databases, SledDatabases};
-use crate::quorum::storage::log_files::LogStoreError;
 use crate::quorum::storage::log_store::LogStore;
+use crate::quorum::storage::salvage::{self, Storage};
 use crate::quorum::storage::snapshot::{self, SnapshotBytes};
 use crate::quorum::storage::state_machine::StateMachine;
 use crate::quorum::types::{Entry, LeaderId, LogId, Membership, Proposal, TypeConfig, Vote};
@@ -15,6 +15,7 @@ use crate::records::{
     ProducerIdsAllocated, Reassignment, ReplicasOffline, RequestCarriedOut, TopicConfig,
     TopicCreated, TopicDeleted, UserChanged, UserDeleted, VoterDirectoryRecorded,
 };
+use crate::{MemoryDatabases, MetadataDir};
 use openraft::entry::RaftEntry;
 use openraft::storage::{
     RaftLogReader, RaftLogStorage, RaftLogStorageExt, RaftSnapshotBuilder, RaftStateMachine,
@@ -43,19 +44,20 @@ impl StoreBuilder<TypeConfig, LogStore, StateMachine, TempDir> for Builder {
     }
 }
 
+pub(crate) fn located(shared: &Arc<Shared>, dir: &Path) -> MetadataDir {
+    MetadataDir { shared: Arc::clone(shared), path: dir.to_owned(), data_dir: dir.to_owned() }
+}
+
 pub(crate) fn open(dir: &Path) -> (LogStore, StateMachine) {
-    let shared = Shared::new(Arc::new(RealVfs));
-    let log = LogStore::open(&shared, dir).expect("opens");
-    let justified = |id: &LogId, covered: Option<&LogId>| log.justifies(id, covered);
-    let machine = StateMachine::open(
-        dir,
-        &shared,
-        Arc::new(SledDatabases),
-        FeatureLevels::SUPPORTED,
-        log.hurry(),
-        justified,
-    );
-    (log, machine.expect("opens"))
+    let dir = located(&Shared::new(Arc::new(RealVfs)), dir);
+    let opened = salvage::open(&dir, Arc::new(SledDatabases), FeatureLevels::SUPPORTED);
+    let Storage { log, machine, .. } = opened.expect("opens");
+    (log, machine)
+}
+
+pub(crate) fn open_log(dir: &MetadataDir) -> LogStore {
+    let databases = Arc::new(MemoryDatabases::default());
+    salvage::open(dir, databases, FeatureLevels::SUPPORTED).expect("opens").log
 }
 
 pub(crate) async fn close(log: LogStore, machine: StateMachine) {
@@ -301,34 +303,17 @@ async fn a_missing_key_in_the_applied_image_is_noticed() {
     assert_eq!(recovered(dir.path()).await, (image, false));
 }
 
-/// An applied image ahead of the log, which lost its unsynced tail in a power loss, must be
-/// wiped: its contents may never have been committed.
+/// Entries can be applied before they are durable here, but only committed ones are applied.
 #[tokio::test]
-async fn an_applied_image_ahead_of_the_log_is_wiped() {
+async fn an_applied_image_ahead_of_the_log_becomes_the_snapshot() {
     let dir = tempfile::tempdir().expect("a temporary directory");
-    with_history(dir.path()).await;
+    let image = with_history(dir.path()).await;
     let (mut log, machine) = open(dir.path());
     log.truncate_after(Some(log_id(1, 1))).await.expect("truncates");
     close(log, machine).await;
-    let (image, found_applied) = recovered(dir.path()).await;
-    assert!(!found_applied);
-    assert!(image.brokers.is_empty(), "{image:?}");
-}
-
-#[tokio::test]
-async fn a_log_without_its_vote_is_refused() {
-    let dir = tempfile::tempdir().expect("a temporary directory");
-    with_history(dir.path()).await;
-    let vote = dir.path().join("vote");
-    for damage in [None, Some(&b"garbage"[..])] {
-        match damage {
-            None => std::fs::remove_file(&vote).expect("removes"),
-            Some(bytes) => std::fs::write(&vote, bytes).expect("writes"),
-        }
-        let error =
-            LogStore::open(&Shared::new(Arc::new(RealVfs)), dir.path()).err().expect("refuses");
-        assert!(matches!(error, LogStoreError::Damaged { .. }), "{error}");
-    }
+    assert_eq!(recovered(dir.path()).await, (image.clone(), true));
+    SledDatabases.remove(&dir.path().join("image.sled")).expect("removes");
+    assert_eq!(recovered(dir.path()).await, (image, false));
 }
 
 /// Records that were decided on another image than the current one change nothing.
@@ -384,8 +369,7 @@ async fn a_snapshot_stands_for_a_purged_log() {
     log.purge(log_id(1, 2)).await.expect("purges");
     close(log, machine).await;
     let path = dir.path().join("image.sled");
-    let (store, _) = AppliedStore::open(Arc::new(SledDatabases), &path).expect("opens");
-    drop(store.wipe());
+    SledDatabases.remove(&path).expect("removes");
     assert_eq!(recovered(dir.path()).await, (image, false));
     let (mut log, machine) = open(dir.path());
     let state = log.get_log_state().await.expect("reads");
@@ -419,7 +403,7 @@ async fn what_was_promised_survives_a_power_loss() {
         let dir = Path::new("/metadata");
         create_dir_durably(&*vfs, dir).expect("simulated");
         let shared = Shared::new(vfs.clone());
-        let open = || LogStore::open(&shared, dir).expect("opens");
+        let open = || open_log(&located(&shared, dir));
         let mut log = open();
         log.save_vote(&Vote::new(1, 1)).await.expect("saves");
         let mut written = Vec::new();
@@ -429,6 +413,9 @@ async fn what_was_promised_survives_a_power_loss() {
             written.push(entry);
         }
         log.truncate_after(Some(log_id(1, 7))).await.expect("truncates");
+        let covered = Applied { last: Some(log_id(1, 1)), ..Applied::default() };
+        let bytes = snapshot::encode(&covered.meta(), &covered.image).expect("encodes");
+        snapshot::store(&log.files.dir, &bytes).expect("stores");
         log.purge(log_id(1, 1)).await.expect("purges");
         log.save_vote(&Vote::new(2, 1)).await.expect("saves");
         let stopped = log.stopped();
@@ -460,7 +447,7 @@ async fn a_full_disk_is_waited_for() {
             vfs.fail(FaultRule { operation, path_ends_with, skip: 0, times, fault });
         }
     };
-    let mut log = LogStore::open(&shared, dir).expect("opens");
+    let mut log = open_log(&located(&shared, dir));
     full(2);
     log.save_vote(&Vote::new(1, 1)).await.expect("waits");
     full(2);
@@ -483,7 +470,7 @@ async fn a_failed_sync_is_no_promise() {
     let vfs = Arc::new(SimVfs::new());
     let dir = Path::new("/metadata");
     vfs.create_dir_all(dir).expect("simulated");
-    let mut log = LogStore::open(&Shared::new(vfs.clone()), dir).expect("opens");
+    let mut log = open_log(&located(&Shared::new(vfs.clone()), dir));
     log.save_vote(&Vote::new(1, 1)).await.expect("saves");
     log.blocking_append([entry(0, 0, vec![])]).await.expect("appends");
     vfs.fail(FaultRule {

@@ -44,11 +44,13 @@ const SNAPSHOT_CHUNKS_QUEUED: usize = 4;
 /// second.
 const BACKOFF_MS: [u64; 4] = [10, 20, 50, 100];
 
-/// A vote or pre-vote request. Both use the same call.
+/// The requests that share the `Vote` call.
 #[derive(Serialize, Deserialize)]
 pub(crate) enum Ballot {
     Vote(VoteRequest<TypeConfig>),
     PreVote(VoteRequest<TypeConfig>),
+    /// Requests an `election_rules::Report`.
+    Survey,
 }
 
 /// Sent before the bytes of a snapshot.

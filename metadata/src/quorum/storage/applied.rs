@@ -10,7 +10,7 @@ use crate::image::Image;
 use crate::quorum::incompatible::Incompatible;
 use crate::quorum::storage::applied_keys::changes;
 use crate::quorum::storage::database::{Database, DatabaseError, Databases};
-use crate::quorum::types::{self, LogId, Membership};
+use crate::quorum::types::{self, LogId, Membership, SnapshotMeta};
 use crate::records::{DecodeError, MetadataRecord, SnapshotEnded};
 use ottla_proto::MetadataOffset;
 use serde::{Deserialize, Serialize};
@@ -31,6 +31,12 @@ pub(crate) struct Applied {
     pub(crate) membership: Membership,
 }
 
+impl Applied {
+    pub(crate) fn meta(&self) -> SnapshotMeta {
+        SnapshotMeta { last_log_id: self.last, last_membership: self.membership.clone() }
+    }
+}
+
 /// Written in the same batch as the entities it describes.
 #[derive(Serialize, Deserialize)]
 struct Head {
@@ -45,7 +51,6 @@ struct Head {
 
 /// The database that stores a node's image.
 pub(crate) struct AppliedStore {
-    databases: Arc<dyn Databases>,
     path: PathBuf,
     open: Option<Open>,
 }
@@ -94,9 +99,7 @@ impl AppliedStore {
         let loaded = std::panic::catch_unwind(load)
             .unwrap_or_else(|_| Err(Doubt::Content("the database panicked".to_owned())));
         match loaded {
-            Ok((open, applied)) => {
-                Ok((Self { databases, path: path.to_owned(), open: Some(open) }, applied))
-            }
+            Ok((open, applied)) => Ok((Self { path: path.to_owned(), open: Some(open) }, applied)),
             Err(Doubt::Incompatible(incompatible)) => Err(incompatible),
             Err(doubt) => {
                 tracing::warn!(path = %path.display(), %doubt, "rebuilding the applied image");
@@ -112,14 +115,7 @@ impl AppliedStore {
         if let Err(error) = &opened {
             tracing::error!(path = %path.display(), %error, "keeping the applied image in memory only");
         }
-        Self { databases, path, open: opened.ok() }
-    }
-
-    /// Deletes everything and starts with an empty database. Blocks on the disk.
-    pub(crate) fn wipe(self) -> Self {
-        let Self { databases, path, open } = self;
-        drop(open);
-        Self::wiped(databases, path)
+        Self { path, open: opened.ok() }
     }
 
     /// Writes what changed between two images, in one batch. After a failure the database is

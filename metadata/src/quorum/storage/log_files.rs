@@ -6,24 +6,20 @@
 //!
 //! Not its job: the order of writes. One thread makes them (`log_writer`).
 
-use crate::quorum::storage::committed::CommittedHint;
-use crate::quorum::storage::truncated_tail;
+mod scrub;
+
+use crate::quorum::storage::files::{LOG, MetadataDir, PURGED, VOTE};
+use crate::quorum::storage::segments::{Encoded, next_index};
+use crate::quorum::storage::witness::WitnessStore;
 use crate::quorum::types::{self, Entry, LogId, Vote};
-use ottla_commitlog::format::{self, BatchOptions, NewRecord, ValidBatch};
-use ottla_commitlog::{Cleanup, Log, LogConfig, LogError, OpenMode, Shared, checkpoint};
-use ottla_proto::LeaderEpoch;
-use parking_lot::Mutex;
-use serde::de::DeserializeOwned;
+use ottla_commitlog::{Cleanup, Log, LogConfig, LogError, OpenMode, format};
+use parking_lot::{MappedRwLockReadGuard, Mutex, RwLock, RwLockReadGuard};
 use std::collections::BTreeMap;
 use std::io;
 use std::ops::{Range, RangeBounds};
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::sync::Arc;
 use tokio::sync::watch;
-
-/// Largest log entry including its batch, in bytes. Every release can read this, and it is enough
-/// for about 70,000 partition changes.
-pub(crate) const MAX_ENTRY_BYTES: usize = ottla_proto::STANDARD_BATCH_BYTES;
 
 /// Bytes of recent entries kept in memory, so that applying them and sending them to followers
 /// that keep up needs no disk reads.
@@ -35,11 +31,6 @@ const SEGMENT_BYTES: u64 = 16 * 1024 * 1024;
 
 /// Bytes read from disk at a time.
 const READ_BYTES: usize = 4 * 1024 * 1024;
-
-const LOG_DIR: &str = "log";
-const VOTE_FILE: &str = "vote";
-const COMMITTED_FILE: &str = "committed";
-const PURGED_FILE: &str = "purged";
 
 /// Completes when the owner of some open files has closed them.
 pub(crate) struct Stopped(pub(crate) watch::Receiver<()>);
@@ -72,10 +63,12 @@ pub enum LogStoreError {
 
 /// The open files and their in-memory state. Shared by readers and the writer thread.
 pub(crate) struct LogFiles {
-    log: Log,
-    shared: Arc<Shared>,
-    dir: PathBuf,
-    committed: CommittedHint,
+    /// `None` after a failed repair.
+    engine: RwLock<Option<Log>>,
+    pub(crate) dir: MetadataDir,
+    pub(crate) witness: Arc<WitnessStore>,
+    /// Excludes the scrubber during a write. Holds the purged id that is on disk.
+    writing: Mutex<Option<LogId>>,
     state: Mutex<State>,
     /// Dropped last, after the log, which writes when it is closed.
     open: watch::Sender<()>,
@@ -87,6 +80,8 @@ struct State {
     committed: Option<LogId>,
     purged: Option<LogId>,
     last: Option<LogId>,
+    /// The last entry that was written to the files.
+    written: Option<LogId>,
     /// Index of the first entry, if there is one.
     first: u64,
     /// The latest entries by index, without gaps, with their encoded size. Includes all that
@@ -95,24 +90,10 @@ struct State {
     cached_bytes: usize,
 }
 
-/// An entry and its encoded batch.
-pub(crate) struct Encoded {
-    pub(crate) entry: Entry,
-    pub(crate) batch: ValidBatch,
-    pub(crate) epoch: LeaderEpoch,
-}
-
-impl Encoded {
-    pub(crate) fn new(entry: Entry) -> io::Result<Self> {
-        let epoch = u32::try_from(entry.log_id.leader_id.term).map(LeaderEpoch);
-        let epoch = epoch.map_err(|_| io::Error::other("more than 2^32 Raft terms"))?;
-        let value = types::encode(&entry)?.into();
-        let record = NewRecord { key: None, value: Some(value), headers: vec![], timestamp_ms: 0 };
-        let batch =
-            format::encode_batch(&[record], &BatchOptions::default()).map_err(io::Error::other)?;
-        let batch = ValidBatch::new(batch, MAX_ENTRY_BYTES).map_err(io::Error::other)?;
-        Ok(Self { entry, batch, epoch })
-    }
+fn open_engine(dir: &MetadataDir) -> Result<Log, LogError> {
+    let cleanup = Cleanup { delete: false, compact: false };
+    let config = LogConfig { segment_bytes: SEGMENT_BYTES, cleanup, ..LogConfig::default() };
+    Ok(Log::open(&dir.shared, &dir.join(LOG), config, OpenMode::Recover)?.0)
 }
 
 impl State {
@@ -170,27 +151,47 @@ impl State {
 }
 
 impl LogFiles {
-    /// Opens the log in `dir`, creating it if absent.
-    pub(crate) fn open(shared: &Arc<Shared>, dir: &Path) -> Result<Self, LogStoreError> {
-        let cleanup = Cleanup { delete: false, compact: false };
-        let config = LogConfig { segment_bytes: SEGMENT_BYTES, cleanup, ..LogConfig::default() };
-        let (log, recovery) = Log::open(shared, &dir.join(LOG_DIR), config, OpenMode::Recover)?;
-        tracing::debug!(?recovery, "opened the Raft log");
-        let committed = CommittedHint::open(shared.vfs(), &dir.join(COMMITTED_FILE))?;
-        if let Some(cut) = truncated_tail::judge(&recovery, committed.read()?.as_ref()) {
-            cut.report(dir, &recovery);
+    /// Opens a log that `salvage` has checked, and found to end at `last`.
+    pub(crate) fn open(
+        dir: &MetadataDir,
+        witness: Arc<WitnessStore>,
+        last: Option<LogId>,
+    ) -> Result<Self, LogStoreError> {
+        let (vote, purged) = (dir.load(VOTE)?.intact(), dir.load(PURGED)?.intact());
+        let log = open_engine(dir)?;
+        if let Some(purged) = &purged {
+            // A crash may have come between writing the checkpoint and deleting the entries.
+            drop_purged(&log, purged)?;
         }
-        let dir = dir.to_owned();
+        let found = log.bounds().start..log.bounds().end;
+        let expected = next_index(purged)..next_index(last);
+        if found != expected {
+            let what = format!("it has the entries {found:?}, expected {expected:?}");
+            return Err(LogStoreError::Damaged { dir: dir.path.clone(), what });
+        }
+        witness.advance(|witness| (witness.vote, witness.synced) = (vote, last));
+        let state =
+            State { vote, purged, last, written: last, first: found.start, ..State::default() };
         let files = Self {
-            log,
-            shared: Arc::clone(shared),
-            dir,
-            committed,
-            state: Mutex::default(),
+            engine: RwLock::new(Some(log)),
+            dir: dir.clone(),
+            witness,
+            writing: Mutex::new(purged),
+            state: Mutex::new(state),
             open: watch::Sender::new(()),
         };
-        files.load()?;
+        // Raft applies the log up to this entry, so the log must have that very entry.
+        if let Some(id) = files.witness.get().committed
+            && files.read(id.index..id.index + 1, usize::MAX)?.iter().any(|it| it.log_id == id)
+        {
+            files.note_committed(Some(id));
+        }
         Ok(files)
+    }
+
+    fn log(&self) -> io::Result<MappedRwLockReadGuard<'_, Log>> {
+        RwLockReadGuard::try_map(self.engine.read(), Option::as_ref)
+            .map_err(|_| io::Error::other("a repair of the Raft log failed"))
     }
 
     /// Completes when the last user of the files has dropped them.
@@ -266,95 +267,13 @@ impl LogFiles {
         true
     }
 
-    /// Whether the log accounts for an applied id. `covered` is the end of the snapshot, which
-    /// accounts for everything before it.
-    pub(crate) fn justifies(&self, applied: &LogId, covered: Option<&LogId>) -> bool {
-        if covered.is_some_and(|covered| covered.index >= applied.index) {
-            return true;
-        }
-        let (purged, last) = self.ends();
-        if let Some(purged) = purged.filter(|purged| purged.index >= applied.index) {
-            return purged.index > applied.index || purged == *applied;
-        }
-        last.is_some_and(|last| last.index >= applied.index)
-            && self
-                .read_disk(applied.index..applied.index + 1, usize::MAX)
-                .is_ok_and(|entries| entries.first().is_some_and(|entry| entry.log_id == *applied))
-    }
-
-    /// Reads a checkpoint beside the log; `None` if there is none. A damaged one is an error,
-    /// because Raft must not silently forget its promises.
-    fn read_checkpoint<T: DeserializeOwned>(&self, name: &str) -> Result<Option<T>, LogStoreError> {
-        let path = self.dir.join(name);
-        let damaged = |what: String| LogStoreError::Damaged { dir: self.dir.clone(), what };
-        let bytes = checkpoint::read(self.shared.vfs(), &path)
-            .map_err(|error| damaged(format!("{name}: {error}")))?;
-        let decode = |bytes: Vec<u8>| types::decode(&bytes);
-        bytes.map(decode).transpose().map_err(|error| damaged(format!("{name}: {error}")))
-    }
-
-    fn write_checkpoint<T: serde::Serialize>(&self, name: &str, value: &T) -> io::Result<()> {
-        let bytes = types::encode(value)?;
-        checkpoint::write_atomically(self.shared.vfs(), &self.dir.join(name), &bytes)
-    }
-
-    fn load(&self) -> Result<(), LogStoreError> {
-        let mut state = State {
-            vote: self.read_checkpoint(VOTE_FILE)?,
-            purged: self.read_checkpoint(PURGED_FILE)?,
-            ..State::default()
-        };
-        if let Some(purged) = state.purged {
-            // A crash may have come between writing the checkpoint and deleting the entries.
-            self.drop_purged(&purged)?;
-        }
-        let bounds = self.log.bounds();
-        let expected = state.purged.map_or(bounds.start, |purged| purged.index + 1);
-        let damaged = |what: String| LogStoreError::Damaged { dir: self.dir.clone(), what };
-        if bounds.start != expected && bounds.start < bounds.end {
-            let what = format!("it starts at {}, expected {expected}", bounds.start);
-            return Err(damaged(what));
-        }
-        state.last = state.purged;
-        state.first = expected;
-        if bounds.start < bounds.end {
-            let last = self.read_disk(bounds.end - 1..bounds.end, usize::MAX)?;
-            state.last = last.first().map(|entry| entry.log_id);
-            if state.vote.is_none() {
-                return Err(damaged("there are entries and no vote".to_owned()));
-            }
-        }
-        // Entries may be applied before they are durable here, so a power loss can leave the
-        // hint ahead of the log.
-        state.committed = self
-            .committed
-            .read()?
-            .filter(|committed| state.last.is_some_and(|last| last.index >= committed.index));
-        *self.state.lock() = state;
-        Ok(())
-    }
-
-    fn drop_purged(&self, purged: &LogId) -> Result<(), LogError> {
-        let next = purged.index + 1;
-        let bounds = self.log.bounds();
-        if next >= bounds.end
-            && bounds != (ottla_commitlog::Bounds { start: next, end: next, ..bounds })
-        {
-            self.log.reset_to(next)
-        } else if next > bounds.start {
-            self.log.delete_before(next)
-        } else {
-            Ok(())
-        }
-    }
-
     /// Reads from disk, blocking.
     fn read_disk(&self, range: Range<u64>, max_bytes: usize) -> io::Result<Vec<Entry>> {
         let mut entries: Vec<Entry> = Vec::new();
         let (mut next, mut bytes) = (range.start, 0);
         while next < range.end && (bytes < max_bytes || entries.is_empty()) {
             let read = READ_BYTES.min(max_bytes - bytes);
-            let batches = self.log.read(next, range.end, read).map_err(io::Error::other)?;
+            let batches = self.log()?.read(next, range.end, read).map_err(io::Error::other)?;
             bytes += batches.len();
             for record in format::decode_records(&batches) {
                 let record = record.map_err(io::Error::other)?;
@@ -379,6 +298,7 @@ impl LogFiles {
     /// Appends the entries and removes them from `encoded`. After an error, those not yet
     /// appended remain there.
     pub(crate) fn append(&self, encoded: &mut Vec<Encoded>) -> io::Result<()> {
+        let _writing = self.writing.lock();
         if let Some(first) = encoded.first() {
             self.adopt_first_index(first.entry.log_id.index)?;
         }
@@ -387,34 +307,41 @@ impl LogFiles {
             let count = encoded.iter().take_while(|next| next.epoch == epoch).count();
             let batches = encoded[..count].iter().map(|next| next.batch.clone()).collect();
             let expected = first.entry.log_id.index;
-            let end = self.log.bounds().end;
+            let end = self.log()?.bounds().end;
             if expected != end {
                 let what = format!("entry {expected} appended to a log that ends at {end}");
                 return Err(io::Error::new(io::ErrorKind::InvalidInput, what));
             }
-            self.log.append_as_leader(batches, epoch, 0).map_err(io_error)?;
-            encoded.drain(..count);
-            self.state.lock().wrote(self.log.bounds().end);
+            self.log()?.append_as_leader(batches, epoch, 0).map_err(io_error)?;
+            let written = encoded.drain(..count).next_back().map(|last| last.entry.log_id);
+            let mut state = self.state.lock();
+            state.written = written;
+            state.wrote(next_index(written));
         }
         Ok(())
     }
 
     /// Lets an empty, never purged log begin at the index of its first entry.
     fn adopt_first_index(&self, index: u64) -> io::Result<()> {
-        let bounds = self.log.bounds();
+        let bounds = self.log()?.bounds();
         let empty = bounds.start == bounds.end && self.state.lock().purged.is_none();
         if empty && bounds.end != index {
-            self.log.reset_to(index).map_err(io_error)?;
+            self.log()?.reset_to(index).map_err(io_error)?;
         }
         Ok(())
     }
 
     pub(crate) fn sync(&self) -> io::Result<()> {
-        self.log.sync().map(drop).map_err(io::Error::other)
+        self.log()?.sync().map_err(io::Error::other)?;
+        let written = self.state.lock().written;
+        self.witness.advance(|witness| witness.synced = written);
+        Ok(())
     }
 
     pub(crate) fn save_vote(&self, vote: Vote) -> io::Result<()> {
-        self.write_checkpoint(VOTE_FILE, &vote)?;
+        let _writing = self.writing.lock();
+        self.dir.store(VOTE, &vote)?;
+        self.witness.advance(|witness| witness.vote = Some(vote));
         self.state.lock().vote = Some(vote);
         Ok(())
     }
@@ -424,19 +351,19 @@ impl LogFiles {
         self.state.lock().committed = committed;
     }
 
-    pub(crate) fn write_committed(&self, committed: &LogId) -> io::Result<()> {
-        self.committed.write(committed)
-    }
-
     pub(crate) fn truncate_after(&self, last: Option<LogId>) -> io::Result<()> {
-        let bounds = self.log.bounds();
+        let purged = self.writing.lock();
+        let bounds = self.log()?.bounds();
         let end = last.map_or(bounds.start, |last| last.index + 1);
         if end >= bounds.end {
             return Ok(());
         }
-        self.log.truncate_to(end).map_err(io_error)?;
+        let kept = last.or(*purged);
+        self.witness.store(|witness| witness.synced = kept)?;
+        self.log()?.truncate_to(end).map_err(io_error)?;
         let mut state = self.state.lock();
         state.forget(end..);
+        state.written = kept;
         state.last = last.or(state.purged);
         Ok(())
     }
@@ -445,8 +372,24 @@ impl LogFiles {
     pub(crate) fn purge(&self, upto: LogId) -> io::Result<()> {
         // The checkpoint goes first: after a crash the log may hold more than it claims, never
         // less.
-        self.write_checkpoint(PURGED_FILE, &upto)?;
-        self.drop_purged(&upto).map_err(io_error)
+        let mut purged = self.writing.lock();
+        self.dir.store(PURGED, &upto)?;
+        *purged = Some(upto);
+        let written = self.state.lock().written.max(*purged);
+        self.state.lock().written = written;
+        self.witness.advance(|witness| witness.synced = witness.synced.max(*purged));
+        drop_purged(&*self.log()?, &upto).map_err(io_error)
+    }
+}
+
+fn drop_purged(log: &Log, purged: &LogId) -> Result<(), LogError> {
+    let (next, bounds) = (purged.index + 1, log.bounds());
+    if next >= bounds.end && (bounds.start, bounds.end) != (next, next) {
+        log.reset_to(next)
+    } else if next > bounds.start {
+        log.delete_before(next)
+    } else {
+        Ok(())
     }
 }
 

@@ -9,15 +9,14 @@
 //! truncated.
 
 use crate::quorum::storage::disk_room::Hurry;
-use crate::quorum::storage::log_files::{Encoded, LogFiles, LogStoreError, Stopped};
+use crate::quorum::storage::log_files::{LogFiles, Stopped};
 use crate::quorum::storage::log_writer::{Write, Writer};
+use crate::quorum::storage::segments::Encoded;
 use crate::quorum::types::{Entry, LogId, TypeConfig, Vote};
 use openraft::OptionalSend;
 use openraft::storage::{IOFlushed, LogState, RaftLogReader, RaftLogStorage};
-use ottla_commitlog::Shared;
 use std::io;
 use std::ops::{Bound, Range, RangeBounds};
-use std::path::Path;
 use std::sync::Arc;
 
 /// Bytes of entries in one append to a follower, unless a single entry is larger. Small enough
@@ -26,14 +25,13 @@ const APPEND_BYTES: usize = 1024 * 1024;
 
 /// openraft's log storage.
 pub(crate) struct LogStore {
-    files: Arc<LogFiles>,
+    pub(crate) files: Arc<LogFiles>,
     writer: Writer,
 }
 
 impl LogStore {
-    /// Opens the log in `dir`, creating it if absent. Blocks on the disk.
-    pub(crate) fn open(shared: &Arc<Shared>, dir: &Path) -> Result<Self, LogStoreError> {
-        let files = Arc::new(LogFiles::open(shared, dir)?);
+    pub(crate) fn new(files: LogFiles) -> io::Result<Self> {
+        let files = Arc::new(files);
         let writer = Writer::start(Arc::clone(&files))?;
         Ok(Self { files, writer })
     }
@@ -41,11 +39,6 @@ impl LogStore {
     /// Whether this node has neither a vote nor log entries.
     pub(crate) fn is_blank(&self) -> bool {
         self.files.vote().is_none() && self.files.ends().1.is_none()
-    }
-
-    /// Whether the log accounts for an applied id. `covered` is the end of the snapshot.
-    pub(crate) fn justifies(&self, applied: &LogId, covered: Option<&LogId>) -> bool {
-        self.files.justifies(applied, covered)
     }
 
     /// The flag to set when the node stops.

@@ -9,7 +9,8 @@
 //! Writes to a full disk wait for space (`disk_room`).
 
 use crate::quorum::storage::disk_room::{Hurry, ROOM_AGAIN};
-use crate::quorum::storage::log_files::{Encoded, LogFiles};
+use crate::quorum::storage::log_files::LogFiles;
+use crate::quorum::storage::segments::Encoded;
 use crate::quorum::types::{LogId, TypeConfig, Vote};
 use openraft::storage::IOFlushed;
 use std::io;
@@ -172,9 +173,7 @@ impl Worker {
             Write::Append { entries, .. } => self.files.append(entries),
             Write::Vote(vote) => self.files.save_vote(*vote),
             Write::Committed(committed) => {
-                if let Err(error) = self.files.write_committed(committed) {
-                    tracing::debug!(%error, "how far the Raft log is committed was not written");
-                }
+                self.files.witness.advance(|it| it.committed = it.committed.max(Some(*committed)));
                 Ok(())
             }
             Write::TruncateAfter(last) => self.files.truncate_after(*last),

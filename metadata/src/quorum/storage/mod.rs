@@ -2,12 +2,15 @@
 
 pub(crate) mod applied;
 mod applied_keys;
-mod committed;
 pub(crate) mod database;
 pub(crate) mod disk_room;
+pub(crate) mod files;
+mod hint_file;
 pub(crate) mod log_files;
 pub(crate) mod log_store;
 mod log_writer;
+pub(crate) mod salvage;
+pub(crate) mod segments;
 pub(crate) mod snapshot;
 pub(crate) mod state_machine;
-mod truncated_tail;
+pub(crate) mod witness;

@@ -8,24 +8,22 @@
 
 use crate::image::Image;
 use crate::quorum::incompatible::{Fact, Incompatible};
+use crate::quorum::storage::applied::Applied;
+use crate::quorum::storage::files::{self, MetadataDir, SNAPSHOT, Stored};
 use crate::quorum::types::{self, SnapshotMeta};
 use bytes::Bytes;
-use ottla_commitlog::Shared;
 use ottla_commitlog::checkpoint;
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use std::io;
-use std::path::PathBuf;
-use std::sync::Arc;
 
 const MAGIC: &[u8; 4] = b"OTTS";
 const VERSION: u8 = 1;
 const HEADER_LEN: usize = 9;
-const FILE_NAME: &str = "snapshot";
 
 /// Largest snapshot that is accepted from another voter, in bytes. Far above what 10,000
 /// partitions need (about 2 MiB), and a bound on the memory that a peer can claim.
-pub(crate) const MAX_SNAPSHOT_BYTES: u64 = 512 * 1024 * 1024;
+pub(crate) const MAX_SNAPSHOT_BYTES: u64 = files::MAX_FILE_BYTES;
 
 /// A complete encoded snapshot.
 #[derive(Clone, Debug)]
@@ -49,12 +47,12 @@ pub(crate) fn encode(meta: &SnapshotMeta, image: &Image) -> io::Result<SnapshotB
     Ok(SnapshotBytes(bytes.into()))
 }
 
-/// Decodes what [`encode`] wrote. Anything else is `InvalidData`, or [`Incompatible`] if only
-/// another release can read it.
-///
-/// [`Incompatible`]: crate::quorum::incompatible::Incompatible
-pub(crate) fn decode(snapshot: &SnapshotBytes) -> io::Result<(SnapshotMeta, Image)> {
-    let invalid = |what: String| io::Error::new(io::ErrorKind::InvalidData, what);
+fn invalid(what: String) -> io::Error {
+    io::Error::new(io::ErrorKind::InvalidData, what)
+}
+
+/// Checks the header and the CRC, and returns the body.
+pub(crate) fn verify(snapshot: &SnapshotBytes) -> io::Result<&[u8]> {
     let bytes = &snapshot.0;
     let (Some(header), Some(body)) = (bytes.get(..HEADER_LEN), bytes.get(HEADER_LEN..)) else {
         return Err(invalid(format!("a snapshot of {} bytes", bytes.len())));
@@ -71,7 +69,13 @@ pub(crate) fn decode(snapshot: &SnapshotBytes) -> io::Result<(SnapshotMeta, Imag
     if expected != found {
         return Err(invalid(format!("snapshot CRC {found:08x}, expected {expected:08x}")));
     }
-    let body: Body = types::decode(body)?;
+    Ok(body)
+}
+
+/// Decodes what [`encode`] wrote. Anything else is `InvalidData`, or [`Incompatible`] if only
+/// another release can read it.
+pub(crate) fn decode(snapshot: &SnapshotBytes) -> io::Result<(SnapshotMeta, Image)> {
+    let body: Body = types::decode(verify(snapshot)?)?;
     let place = "the metadata snapshot";
     let records = body.records.iter().map(|fact| fact.read(&place));
     let records: Vec<_> = records.collect::<Result<_, _>>()?;
@@ -79,43 +83,46 @@ pub(crate) fn decode(snapshot: &SnapshotBytes) -> io::Result<(SnapshotMeta, Imag
     Ok((body.meta, image))
 }
 
+/// Reads the snapshot file. One that only another release can read is an error.
+pub(crate) fn load(dir: &MetadataDir) -> io::Result<Stored<Applied>> {
+    let Some(bytes) = files::read(dir.vfs(), &dir.join(SNAPSHOT))? else {
+        return Ok(Stored::Missing);
+    };
+    match decode(&SnapshotBytes(bytes)) {
+        Ok((SnapshotMeta { last_log_id: last, last_membership: membership }, image)) => {
+            Ok(Stored::Intact(Applied { image, last, membership }))
+        }
+        Err(error) if Incompatible::within(&error).is_some() => Err(error),
+        Err(_) => Ok(Stored::Corrupt),
+    }
+}
+
+/// Durably replaces the snapshot file.
+pub(crate) fn store(dir: &MetadataDir, bytes: &SnapshotBytes) -> io::Result<()> {
+    checkpoint::write_plain_atomically(dir.vfs(), &dir.join(SNAPSHOT), &bytes.0)
+}
+
+/// A [`Body`] without its records.
+#[derive(Deserialize)]
+struct Position {
+    meta: SnapshotMeta,
+}
+
 /// The one current snapshot file of a node.
 pub(crate) struct SnapshotStore {
-    shared: Arc<Shared>,
-    path: PathBuf,
+    dir: MetadataDir,
     /// Metadata of the current file. Locked during a write, so that a slow build cannot
     /// replace a newer snapshot that was installed meanwhile.
     current: Mutex<Option<SnapshotMeta>>,
 }
 
 impl SnapshotStore {
-    /// Checks the file, if there is one. A damaged file counts as none: either the log still
-    /// has its contents, or Raft refuses to start without them. A file that only another
-    /// release can read is an error.
-    pub(crate) fn open(shared: Arc<Shared>, dir: &std::path::Path) -> io::Result<Self> {
-        let store = Self { shared, path: dir.join(FILE_NAME), current: Mutex::new(None) };
-        if let Some(bytes) = store.read_file()? {
-            match decode(&bytes) {
-                Ok((meta, _)) => *store.current.lock() = Some(meta),
-                Err(error) if Incompatible::within(&error).is_some() => return Err(error),
-                Err(error) => {
-                    tracing::error!(path = %store.path.display(), %error, "ignoring a damaged snapshot");
-                }
-            }
-        }
-        Ok(store)
+    pub(crate) fn new(dir: MetadataDir, current: Option<SnapshotMeta>) -> Self {
+        Self { dir, current: Mutex::new(current) }
     }
 
-    fn read_file(&self) -> io::Result<Option<SnapshotBytes>> {
-        let file = match self.shared.vfs().open_read_only(&self.path) {
-            Ok(file) => file,
-            Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
-            Err(error) => return Err(error),
-        };
-        let len = usize::try_from(file.len()?.min(MAX_SNAPSHOT_BYTES)).map_err(io::Error::other)?;
-        let mut bytes = Vec::new();
-        file.read_at(0, len, &mut bytes)?;
-        Ok(Some(SnapshotBytes(bytes.into())))
+    pub(crate) fn set_aside(&self) -> io::Result<()> {
+        self.dir.set_aside(&[self.dir.join(SNAPSHOT)])
     }
 
     /// Metadata of the current snapshot.
@@ -123,13 +130,16 @@ impl SnapshotStore {
         self.current.lock().clone()
     }
 
-    /// The current snapshot. Blocks on the disk.
+    /// The current snapshot, or `InvalidData` if its file is damaged. Blocks on the disk.
     pub(crate) fn read(&self) -> io::Result<Option<(SnapshotMeta, SnapshotBytes)>> {
         let current = self.current.lock();
         let Some(meta) = current.clone() else { return Ok(None) };
-        let bytes = self.read_file()?.ok_or_else(|| {
-            io::Error::new(io::ErrorKind::InvalidData, "the snapshot file is damaged or missing")
-        })?;
+        let bytes = files::read(self.dir.vfs(), &self.dir.join(SNAPSHOT))?;
+        let bytes = SnapshotBytes(bytes.ok_or_else(|| invalid("its file is missing".to_owned()))?);
+        let Position { meta: found } = types::decode(verify(&bytes)?)?;
+        if found != meta {
+            return Err(invalid("its file was replaced by another version".to_owned()));
+        }
         Ok(Some((meta, bytes)))
     }
 
@@ -140,7 +150,7 @@ impl SnapshotStore {
         if current.as_ref().is_some_and(|current| current.last_log_id > meta.last_log_id) {
             return Ok(());
         }
-        checkpoint::write_plain_atomically(self.shared.vfs(), &self.path, &bytes.0)?;
+        store(&self.dir, bytes)?;
         *current = Some(meta.clone());
         Ok(())
     }

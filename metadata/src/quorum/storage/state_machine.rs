@@ -8,21 +8,17 @@
 use crate::image::Image;
 use crate::quorum::incompatible::Incompatible;
 use crate::quorum::storage::applied::{Applied, AppliedStore};
-use crate::quorum::storage::database::Databases;
 use crate::quorum::storage::disk_room::{self, Hurry};
 use crate::quorum::storage::log_files::Stopped;
 use crate::quorum::storage::snapshot::{self, SnapshotBytes, SnapshotStore};
-use crate::quorum::types::{Entry, LogId, Membership, Outcome, Proposal, SnapshotMeta, TypeConfig};
+use crate::quorum::types::{Entry, LogId, Membership, Outcome, SnapshotMeta, TypeConfig};
 use crate::records::FeatureLevels;
 use futures::{Stream, TryStreamExt};
 use openraft::storage::{EntryResponder, RaftSnapshotBuilder, RaftStateMachine, Snapshot};
 use openraft::{EntryPayload, OptionalSend};
 use std::io;
-use std::path::Path;
 use std::sync::Arc;
 use tokio::sync::watch;
-
-const SLED_DIR: &str = "image.sled";
 
 /// Entries replayed before the image is published and the callers are answered. An apply is
 /// usually a single entry; a node that catches up takes this many at a time.
@@ -36,7 +32,7 @@ pub(crate) struct StateMachine {
     applied: Applied,
     /// `None` only while a blocking task uses it.
     store: Option<AppliedStore>,
-    snapshots: Arc<SnapshotStore>,
+    pub(crate) snapshots: Arc<SnapshotStore>,
     images: watch::Sender<Arc<Image>>,
     /// Feature levels that this release supports.
     levels: FeatureLevels,
@@ -48,32 +44,19 @@ pub(crate) struct StateMachine {
 }
 
 impl StateMachine {
-    /// Opens what is on disk. `justified` tells whether the log, or the snapshot that ends at
-    /// the given id, accounts for an applied log id. If not, the applied image is wiped and
-    /// rebuilt. Blocks on the disk. Snapshots wait for disk space until `hurry` is set.
-    pub(crate) fn open(
-        dir: &Path,
-        shared: &Arc<ottla_commitlog::Shared>,
-        databases: Arc<dyn Databases>,
+    /// `applied` is the content of `store`. Snapshots wait for disk space until `hurry` is set.
+    pub(crate) fn new(
+        store: AppliedStore,
+        applied: Applied,
+        snapshots: SnapshotStore,
         levels: FeatureLevels,
         hurry: Hurry,
-        justified: impl FnOnce(&LogId, Option<&LogId>) -> bool,
-    ) -> io::Result<Self> {
-        let snapshots = Arc::new(SnapshotStore::open(Arc::clone(shared), dir)?);
-        let (mut store, mut applied) = AppliedStore::open(databases, &dir.join(SLED_DIR))?;
-        let covered = snapshots.meta().and_then(|meta| meta.last_log_id);
-        if let Some(last) = applied.last
-            && !justified(&last, covered.as_ref())
-        {
-            tracing::warn!(%last, "the applied image is ahead of the log: rebuilding it");
-            store = store.wipe();
-            applied = Applied::default();
-        }
-        Incompatible::check(&applied.image, levels, "the applied metadata")?;
+    ) -> Self {
+        let snapshots = Arc::new(snapshots);
         let (images, _) = watch::channel(Arc::new(applied.image.clone()));
         let incompatible = watch::Sender::new(None);
         let (store, open) = (Some(store), watch::Sender::new(()));
-        Ok(Self { applied, store, snapshots, images, levels, incompatible, hurry, open })
+        Self { applied, store, snapshots, images, levels, incompatible, hurry, open }
     }
 
     /// Completes when this is dropped and sled is closed.
@@ -96,39 +79,13 @@ impl StateMachine {
         self.applied.last.is_none() && self.snapshots.meta().is_none()
     }
 
-    /// Replays one entry on the image. An error must stop Raft on this node.
-    pub(crate) fn replay(&mut self, entry: Entry) -> io::Result<Outcome> {
-        match entry.payload {
-            EntryPayload::Blank => {}
-            EntryPayload::Membership(membership) => {
-                self.applied.membership = Membership::new(Some(entry.log_id), membership);
-            }
-            EntryPayload::Normal(proposal) => {
-                if proposal.decided_on != self.applied.image.offset {
-                    self.applied.last = Some(entry.log_id);
-                    return Ok(Outcome::Conflict(self.applied.image.offset));
-                }
-                let replayed = self.replay_records(&entry.log_id, &proposal);
-                replayed.inspect_err(|error| self.tell(error))?;
-            }
-        }
-        self.applied.last = Some(entry.log_id);
-        Ok(Outcome::Applied(self.applied.image.offset))
+    fn covers_snapshot(&self) -> bool {
+        self.snapshots.meta().is_none_or(|meta| meta.last_log_id <= self.applied.last)
     }
 
-    /// Applies all records of a proposal or none.
-    fn replay_records(&mut self, log_id: &LogId, proposal: &Proposal) -> io::Result<()> {
-        let mut image = self.applied.image.clone();
-        let place = format!("entry {log_id} of the metadata log");
-        for fact in &proposal.records {
-            image.replay(fact.read(&place)?).map_err(|error| {
-                let what = format!("log entry {log_id} cannot be applied to the image: {error}");
-                io::Error::new(io::ErrorKind::InvalidData, what)
-            })?;
-        }
-        Incompatible::check(&image, self.levels, &place)?;
-        self.applied.image = image;
-        Ok(())
+    /// Replays one entry on the image. An error must stop Raft on this node.
+    pub(crate) fn replay(&mut self, entry: Entry) -> io::Result<Outcome> {
+        replay(&mut self.applied, entry, self.levels).inspect_err(|error| self.tell(error))
     }
 
     fn tell(&self, error: &io::Error) {
@@ -152,6 +109,40 @@ impl StateMachine {
         self.store = Some(ottla_host::blocking(write).await.map_err(io::Error::other)?);
         Ok(())
     }
+}
+
+/// Applies all records of an entry or none.
+pub(crate) fn replay(
+    applied: &mut Applied,
+    entry: Entry,
+    levels: FeatureLevels,
+) -> io::Result<Outcome> {
+    let log_id = entry.log_id;
+    match entry.payload {
+        EntryPayload::Blank => {}
+        EntryPayload::Membership(membership) => {
+            applied.membership = Membership::new(Some(log_id), membership);
+        }
+        EntryPayload::Normal(proposal) if proposal.decided_on != applied.image.offset => {
+            applied.last = Some(log_id);
+            return Ok(Outcome::Conflict(applied.image.offset));
+        }
+        EntryPayload::Normal(proposal) => {
+            let mut image = applied.image.clone();
+            let place = format!("entry {log_id} of the metadata log");
+            for fact in &proposal.records {
+                image.replay(fact.read(&place)?).map_err(|error| {
+                    let what =
+                        format!("log entry {log_id} cannot be applied to the image: {error}");
+                    io::Error::new(io::ErrorKind::InvalidData, what)
+                })?;
+            }
+            Incompatible::check(&image, levels, &place)?;
+            applied.image = image;
+        }
+    }
+    applied.last = Some(log_id);
+    Ok(Outcome::Applied(applied.image.offset))
 }
 
 impl RaftStateMachine<TypeConfig> for StateMachine {
@@ -186,10 +177,7 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
 
     async fn get_snapshot_builder(&mut self) -> Builder {
         Builder {
-            meta: SnapshotMeta {
-                last_log_id: self.applied.last,
-                last_membership: self.applied.membership.clone(),
-            },
+            meta: self.applied.meta(),
             image: self.applied.image.clone(),
             snapshots: Arc::clone(&self.snapshots),
             hurry: self.hurry.clone(),
@@ -225,8 +213,16 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
     async fn get_current_snapshot(&mut self) -> io::Result<Option<Current>> {
         let snapshots = Arc::clone(&self.snapshots);
         let read = ottla_host::blocking(move || snapshots.read());
-        let current = read.await.map_err(io::Error::other)??;
-        Ok(current.map(|(meta, snapshot)| Snapshot { meta, snapshot }))
+        match read.await.map_err(io::Error::other)? {
+            // Raft would stop, either here or on the follower that receives the file.
+            Err(error) if error.kind() == io::ErrorKind::InvalidData && self.covers_snapshot() => {
+                tracing::error!(%error, "replacing the damaged metadata snapshot");
+                let snapshots = Arc::clone(&self.snapshots);
+                disk_room::with_room(&self.hurry, move || snapshots.set_aside()).await?;
+                self.get_snapshot_builder().await.build_snapshot().await.map(Some)
+            }
+            current => Ok(current?.map(|(meta, snapshot)| Snapshot { meta, snapshot })),
+        }
     }
 }
 
