@@ -38,6 +38,12 @@ impl Bucket {
         };
         super::trace::told(&format!("the store: {faults:?}"));
         self.store.set_faults(faults);
+        let mut objects = self.store.objects();
+        // Before the first catalog, nothing else shows whose prefix it is.
+        if rng.random_ratio(1, 4) && objects.keys().any(|name| name.starts_with("catalogs/")) {
+            super::trace::told("the store loses the `owner` object");
+            objects.remove("owner");
+        }
     }
 
     pub(super) fn heal(&self) {

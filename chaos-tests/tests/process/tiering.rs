@@ -1,6 +1,7 @@
 //! Tiered storage with a directory as the bucket. `chaos-tests/s3` runs the nemesis against a server.
 
 mod combinations;
+mod recovery;
 mod restore;
 mod settings;
 

@@ -65,6 +65,11 @@ pub(crate) fn unavailable(message: impl Into<String>) -> ApiError {
     ApiError::new(R::RemoteStorageUnavailable, message)
 }
 
+/// Whether the store has responded, but the object is missing, damaged or has an unknown key.
+pub(crate) fn is_unreadable(error: &ApiError) -> bool {
+    error.metadata.contains_key("object")
+}
+
 fn read_keys(file: &Path) -> std::result::Result<Keyring, String> {
     let text = std::fs::read(file).map_err(|it| it.to_string()).and_then(ottla_input::decode);
     let keys = text.and_then(|text| Keyring::parse(&text));
@@ -137,11 +142,17 @@ impl Bucket {
         self.request(&self.traffic.lists, self.store.list(dir)).await
     }
 
-    pub(crate) async fn delete(&self, names: Vec<String>) -> Result<()> {
-        if names.is_empty() {
-            return Ok(());
-        }
+    pub(crate) async fn delete(&self, names: Vec<String>, reason: &str) -> Result<()> {
+        let Some((first, last)) = names.first().zip(names.last()) else { return Ok(()) };
+        let objects = names.len();
+        tracing::info!(objects, first, last, reason, "tiered storage: deleting objects");
         self.request(&self.traffic.deletes, self.store.delete(names)).await
+    }
+
+    /// Writes a document, unless it exists.
+    pub(crate) async fn create_document(&self, name: &str, body: Vec<u8>) -> Result<()> {
+        let parts = self.keys().seal(name, rand::random(), body.into());
+        self.request(&self.traffic.puts, self.store.create(name, parts)).await
     }
 
     /// Returns the id of the master key that it used.
@@ -159,7 +170,8 @@ impl Bucket {
             Unreadable::UnknownKey(id) => unavailable(format!(
                 "{}/{name} is encrypted with key {id:016x}, which is not in remote_encryption_keys",
                 self.options.url
-            )),
+            ))
+            .with("object", name),
         })
     }
 

@@ -1,13 +1,15 @@
 //! The catalog: the metadata that a restore needs. The active controller's node stores it regularly,
 //! even if nothing has changed, which also shows that the cluster is alive.
 
-use crate::bucket::Bucket;
+use crate::bucket::{Bucket, is_unreadable, unavailable};
+use crate::core::history::{self, Registrations};
 use crate::core::{decode, encode, names};
 use crate::schedule::Schedule;
-use crate::{Result, Tier};
+use crate::{Result, Tier, prefix};
 use ottla_host::{blocking, wall_clock_ms};
 use ottla_metadata::image::Image;
 use ottla_metadata::records::{BucketClaim, ConfigResource, MetadataRecord};
+use ottla_proto::ApiError;
 use serde::{Deserialize, Serialize};
 
 #[derive(Serialize, Deserialize)]
@@ -15,9 +17,15 @@ struct Stored {
     interval_ms: u64,
     records: Vec<MetadataRecord>,
     mirrors: Vec<String>,
+    /// Older releases store neither of these.
+    cluster_id: Option<String>,
+    registrations: Option<Registrations>,
 }
 
 pub(crate) struct Catalog {
+    name: String,
+    pub(crate) cluster_id: Option<String>,
+    registrations: Option<Registrations>,
     pub(crate) time_ms: i64,
     /// The time after which the next one was due.
     pub(crate) interval_ms: u64,
@@ -35,6 +43,9 @@ pub(crate) async fn run(tier: &Tier) {
 }
 
 pub(crate) async fn write(tier: &Tier, claim: BucketClaim) -> Result<()> {
+    // After a divergence, a new catalog would hide the other history from a restore.
+    list_own(tier, claim).await?;
+    let cluster_id = Some(tier.cluster_id.clone());
     let (image, interval) = (tier.metadata.image(), tier.catalog_interval());
     let name = names::catalog(claim.incarnation, image.offset, wall_clock_ms());
     let encoded = blocking(move || {
@@ -53,29 +64,80 @@ pub(crate) async fn write(tier: &Tier, claim: BucketClaim) -> Result<()> {
         let mirrors = image.mirrors.links.iter().filter(|(_, link)| !link.is_promoted);
         encode(&Stored {
             interval_ms: u64::try_from(interval.as_millis()).unwrap_or(u64::MAX),
+            cluster_id,
+            registrations: Some(history::registrations(&image)),
             records: kept.to_records(),
             mirrors: mirrors.map(|(name, _)| name.clone()).collect(),
         })
     });
-    let encoded = encoded.await.map_err(|lost| crate::bucket::unavailable(lost.to_string()))?;
-    tier.bucket.put_document(&name, encoded).await.map(drop)
+    let encoded = encoded.await.map_err(|lost| unavailable(lost.to_string()))?;
+    tier.bucket.put_document(&name, encoded).await?;
+    *tier.own_catalog.lock() = name;
+    Ok(())
 }
 
-/// The names of a cluster's catalogs, oldest first.
-pub(crate) async fn list(bucket: &Bucket, incarnation: u64) -> Result<Vec<String>> {
-    let mut names = bucket.list(&names::catalog_dir(incarnation)).await?.objects;
-    names.retain(|name| names::catalog_time(name).is_some());
-    Ok(names)
+/// The names of this cluster's catalogs, oldest first. Fails if the newest is outside its history.
+pub(crate) async fn list_own(tier: &Tier, claim: BucketClaim) -> Result<Vec<String>> {
+    let bucket = &tier.bucket;
+    let dir = prefix::catalog_dir(bucket, claim.incarnation).await?;
+    if dir.has_diverged {
+        return Err(diverged(bucket, claim));
+    }
+    for name in dir.catalogs.iter().rev() {
+        if *name == *tier.own_catalog.lock() {
+            break;
+        }
+        if let Some(newest) = read_if_intact(bucket, name).await? {
+            check_history(bucket, claim, &newest, &*tier.current_image().await?).await?;
+            *tier.own_catalog.lock() = newest.name;
+            break;
+        }
+    }
+    Ok(dir.catalogs)
+}
+
+/// Records a divergence in the bucket, because later uploads and restarts erase the signs of it.
+pub(crate) async fn check_history(
+    bucket: &Bucket,
+    claim: BucketClaim,
+    catalog: &Catalog,
+    current: &Image,
+) -> Result<()> {
+    let Catalog { name, image, registrations, .. } = catalog;
+    let Some(reason) = history::divergence(image, registrations.as_ref(), current) else {
+        return Ok(());
+    };
+    tracing::error!(name, reason, "tiered storage: a catalog is outside this cluster's history");
+    bucket.put(&names::diverged(claim.incarnation), vec![format!("{name}\n").into()]).await?;
+    Err(diverged(bucket, claim))
+}
+
+fn diverged(bucket: &Bucket, claim: BucketClaim) -> ApiError {
+    unavailable(format!(
+        "the bucket has catalogs outside this cluster's history, as after a return to a disk \
+         snapshot. Run `ottla bucket restore` on a new cluster to keep that history, or delete \
+         {}/{}/ to discard it",
+        bucket.options.url,
+        names::catalog_dir(claim.incarnation)
+    ))
+}
+
+/// Returns `None` for a catalog that a retry would not make readable.
+pub(crate) async fn read_if_intact(bucket: &Bucket, name: &str) -> Result<Option<Catalog>> {
+    match read(bucket, name).await {
+        Err(error) if is_unreadable(&error) => Ok(None),
+        found => found.map(Some),
+    }
 }
 
 pub(crate) async fn read(bucket: &Bucket, name: &str) -> Result<Catalog> {
     let found = bucket.document(name).await?;
     let (_, body) = found.ok_or_else(|| bucket.corrupt(name, "it is missing"))?;
-    let time_ms = names::catalog_time(name).unwrap_or(0);
+    let (time_ms, owned) = (names::catalog_time(name).unwrap_or(0), name.to_owned());
     let decoded = blocking(move || {
-        let Stored { interval_ms, records, mirrors } = decode(&body)?;
+        let Stored { interval_ms, records, mirrors, cluster_id, registrations } = decode(&body)?;
         let image = Image::from_records(&records).map_err(|error| error.to_string())?;
-        Ok(Catalog { time_ms, interval_ms, image, mirrors })
+        Ok(Catalog { name: owned, cluster_id, registrations, time_ms, interval_ms, image, mirrors })
     });
     let decoded = decoded.await.map_err(|lost| lost.to_string()).flatten();
     decoded.map_err(|reason| bucket.corrupt(name, &reason))

@@ -13,6 +13,7 @@ mod cache;
 mod catalog;
 mod core;
 mod owner;
+mod prefix;
 mod progress;
 mod reader;
 mod restore;

@@ -3,7 +3,8 @@
 
 use crate::catalog::{self, Catalog};
 use crate::core::names;
-use crate::owner::{self, Owner};
+use crate::owner;
+use crate::prefix::{self, CatalogDir};
 use crate::{Result, Tier};
 use bytes::Bytes;
 use futures::{StreamExt as _, stream};
@@ -31,7 +32,9 @@ const CONCURRENT_MANIFESTS: usize = 32;
 
 pub struct Restore {
     tier: Arc<Tier>,
-    owner: Owner,
+    /// Of the lost cluster.
+    cluster_id: String,
+    incarnation: u64,
     catalog: Catalog,
 }
 
@@ -44,15 +47,19 @@ impl Restore {
     pub async fn open(tier: &Arc<Tier>) -> Result<Self> {
         let url = &tier.bucket.options.url;
         let nothing = || ApiError::invalid(format!("{url} contains no cluster to restore"));
-        let (_, owner) = owner::read(tier).await?.ok_or_else(nothing)?;
+        let owner = owner::read(tier).await?.map(|(_, owner)| owner);
         let image = tier.metadata.image();
-        if image.remote.claim.is_some_and(|own| own.incarnation == owner.claim.incarnation) {
+        let own = image.remote.claim.map(|claim| claim.incarnation);
+        let CatalogDir { incarnation, mut catalogs, .. } = match &owner {
+            Some(owner) => prefix::catalog_dir(&tier.bucket, owner.claim.incarnation).await?,
+            None => last_writer(tier, own).await?.ok_or_else(nothing)?,
+        };
+        if own == Some(incarnation) {
             return Err(ApiError::invalid(format!(
                 "{url} already belongs to this cluster, so there is nothing to restore"
             )));
         }
-        let newest = catalog::list(&tier.bucket, owner.claim.incarnation).await?.pop();
-        let catalog = catalog::read(&tier.bucket, &newest.ok_or_else(nothing)?).await?;
+        let catalog = catalog::read(&tier.bucket, &catalogs.pop().ok_or_else(nothing)?).await?;
         let is_foreign = |it: &&Arc<Topic>| {
             !is_internal_topic(&it.name) && !catalog.image.topics.contains_key(&it.id)
         };
@@ -62,7 +69,9 @@ impl Restore {
                 topic.name
             )));
         }
-        Ok(Self { tier: Arc::clone(tier), owner, catalog })
+        let cluster_id = owner.map(|it| it.cluster_id).or_else(|| catalog.cluster_id.clone());
+        let cluster_id = cluster_id.unwrap_or_else(|| "unknown".to_owned());
+        Ok(Self { tier: Arc::clone(tier), cluster_id, incarnation, catalog })
     }
 
     /// The lost cluster's metadata.
@@ -89,7 +98,7 @@ impl Restore {
         Err(ApiError::invalid(format!(
             "cluster `{}` wrote to the bucket {} s ago and may still be running: stop it and retry \
              in {} s, or use --force",
-            self.owner.cluster_id,
+            self.cluster_id,
             age_ms / 1000,
             left_ms.div_ceil(1000)
         )))
@@ -144,7 +153,7 @@ impl Restore {
         }
         not_restored.extend(self.catalog.mirrors.iter().map(|name| format!("mirror {name}")));
         Ok(v1::RestoreClusterResponse {
-            source_cluster_id: self.owner.cluster_id.clone(),
+            source_cluster_id: self.cluster_id.clone(),
             catalog_time_ms: self.catalog.time_ms,
             topics: self.topics().count() as u32,
             record_bytes,
@@ -220,6 +229,8 @@ impl Restore {
         let claim = self.tier.metadata.image().remote.claim;
         let claim = claim.ok_or_else(|| ApiError::invalid("the metadata is not restored yet"))?;
         catalog::write(&self.tier, claim).await?;
+        let successor = format!("{}\n", names::catalog_dir(claim.incarnation));
+        self.tier.bucket.put(&names::superseded(self.incarnation), vec![successor.into()]).await?;
         owner::write(&self.tier, claim).await
     }
 }
@@ -248,6 +259,13 @@ impl Tier {
         self.command(RemoteCommand::RaiseStart { id, epoch, start }).await?;
         Ok(Some(start.max(log.start)))
     }
+}
+
+/// The cluster to restore if `owner` is lost. There are several after an interrupted restore.
+async fn last_writer(tier: &Tier, own: Option<u64>) -> Result<Option<CatalogDir>> {
+    let others = prefix::other_clusters(&tier.bucket, own).await?.into_iter();
+    let written = |dir: &CatalogDir| names::catalog_time(dir.catalogs.last()?);
+    Ok(others.filter(CatalogDir::is_current).max_by_key(written))
 }
 
 fn factor(image: &Image, topic: &Topic) -> usize {

@@ -1,4 +1,4 @@
-//! Removes objects that no partition names.
+//! Deletes the objects that this cluster's own history proves obsolete.
 //!
 //! An object is named after the only version of a remote log that may introduce it. If a catalog has
 //! that version or a later one and does not list the object, no later version will. Using a catalog
@@ -8,66 +8,131 @@ use crate::bucket::Bucket;
 use crate::core::manifest::entries_from;
 use crate::core::names;
 use crate::schedule::Schedule;
-use crate::tier::CLUSTER_TIMEOUT;
-use crate::{Result, Tier, catalog, owner};
+use crate::{Result, Tier, catalog, owner, prefix};
 use futures::{StreamExt as _, stream};
 use ottla_host::wall_clock_ms;
-use ottla_metadata::image::Image;
+use ottla_metadata::image::{Delta, Image};
 use ottla_metadata::records::{BucketClaim, ObjectId, RemoteLog};
-use ottla_proto::PartitionId;
-use std::collections::{BTreeMap, BTreeSet};
+use ottla_proto::{PartitionId, TopicId};
+use parking_lot::Mutex;
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
-use tokio::time::Instant;
 
 const CONCURRENT_PARTITIONS: usize = 4;
 
+/// 1 MiB of topic ids.
+const MAX_OBSERVED_DELETIONS: usize = 65_536;
+
 pub(crate) async fn run(tier: &Tier) {
     let mut schedule = Schedule::new(tier, "deleting objects", tier.bucket.options.delete_delay);
-    let mut sweeper = Sweeper::default();
-    loop {
-        let claim = schedule.due().await;
-        schedule.done(sweeper.sweep(tier, claim).await);
+    let deletions = &Mutex::default();
+    let mut sweeper = Sweeper { tier, deletions, swept: BTreeMap::new(), unknown: BTreeSet::new() };
+    let sweeps = async {
+        loop {
+            let claim = schedule.due().await;
+            schedule.done(sweeper.sweep(claim).await);
+        }
+    };
+    tokio::join!(observe_deletions(tier, deletions), sweeps);
+}
+
+/// A topic that is created and deleted between two catalogs is in none of them.
+async fn observe_deletions(tier: &Tier, deletions: &Mutex<VecDeque<TopicId>>) {
+    let mut images = tier.metadata.images();
+    let topics_of = |image: &Image| Image { topics: image.topics.clone(), ..Image::default() };
+    let mut before = topics_of(&images.borrow_and_update());
+    while images.changed().await.is_ok() {
+        let after = topics_of(&images.borrow_and_update());
+        let (changes, mut deletions) = (Delta::between(&before, &after).topics, deletions.lock());
+        deletions.extend(changes.iter().filter(|it| it.after.is_none()).map(|it| it.key));
+        let excess = deletions.len().saturating_sub(MAX_OBSERVED_DELETIONS);
+        deletions.drain(..excess);
+        before = after;
     }
 }
 
-#[derive(Default)]
-struct Sweeper {
+struct Sweeper<'a> {
+    tier: &'a Tier,
+    /// The topics whose deletion this node has observed, oldest first.
+    deletions: &'a Mutex<VecDeque<TopicId>>,
     /// The version of each partition at its last sweep. An idle one needs no requests.
     swept: BTreeMap<PartitionId, u64>,
+    /// The topics in the bucket that are not known to be this cluster's, as last logged.
+    unknown: BTreeSet<TopicId>,
 }
 
-impl Sweeper {
-    async fn sweep(&mut self, tier: &Tier, claim: BucketClaim) -> Result<()> {
-        let bucket = &tier.bucket;
+impl Sweeper<'_> {
+    async fn sweep(&mut self, claim: BucketClaim) -> Result<()> {
+        let (tier, bucket) = (self.tier, &self.tier.bucket);
         // A restore may have taken the bucket over since the last check.
         if owner::read(tier).await?.is_none_or(|(_, owner)| owner.claim != claim) {
             return Ok(());
         }
         let delay_ms = i64::try_from(bucket.options.delete_delay.as_millis()).unwrap_or(i64::MAX);
         let is_old = |name: &String| names::catalog_time(name) <= Some(wall_clock_ms() - delay_ms);
-        let mut catalogs = catalog::list(bucket, claim.incarnation).await?;
-        let Some(base) = catalogs.iter().rposition(is_old) else { return Ok(()) };
-        let image = catalog::read(bucket, &catalogs[base]).await?.image;
-        catalogs.truncate(base);
-        for dir in bucket.list(names::CATALOGS).await?.dirs {
-            if dir != names::catalog_dir(claim.incarnation) {
-                catalogs.extend(bucket.list(&dir).await?.objects);
+        let mut catalogs = catalog::list_own(tier, claim).await?;
+        let Some(position) = catalogs.iter().rposition(is_old) else { return Ok(()) };
+        let base = catalog::read(bucket, &catalogs[position]).await?;
+        let dirs = bucket.list(names::TOPICS).await?.dirs;
+        // After the listing, so that it has every listed topic that still exists.
+        let current = tier.current_image().await?;
+        catalog::check_history(bucket, claim, &base, &current).await?;
+        catalogs.truncate(position);
+        let others = prefix::other_clusters(bucket, Some(claim.incarnation)).await?;
+        catalogs
+            .extend(others.into_iter().filter(|it| it.is_superseded).flat_map(|it| it.catalogs));
+        let mut absent = BTreeSet::from_iter(dirs.iter().filter_map(|dir| names::topic_of(dir)));
+        absent.retain(|id| !base.image.topics.contains_key(id) && !current.topics.contains_key(id));
+        // The catalogs are the evidence for the topics, so they are deleted afterwards.
+        self.sweep_topics(absent, &catalogs).await?;
+        bucket.delete(catalogs, "newer catalogs exist").await?;
+        self.sweep_partitions(&base.image, &current).await
+    }
+
+    /// Deletes the objects of those absent topics that the cluster is known to have had.
+    async fn sweep_topics(&mut self, absent: BTreeSet<TopicId>, catalogs: &[String]) -> Result<()> {
+        let bucket = &self.tier.bucket;
+        let mut partitions = BTreeMap::<TopicId, Vec<String>>::new();
+        for id in absent {
+            for dir in bucket.list(&names::topic_dir(id)).await?.dirs {
+                // A file system keeps the empty directories of topics that were swept.
+                if !bucket.list(&dir).await?.objects.is_empty() {
+                    partitions.entry(id).or_default().push(dir);
+                }
             }
         }
-        bucket.delete(catalogs).await?;
-        sweep_deleted_topics(tier, &image).await?;
-        self.sweep_partitions(bucket, &image).await
+        let mut unknown = BTreeSet::from_iter(partitions.keys().copied());
+        self.deletions.lock().iter().for_each(|id| _ = unknown.remove(id));
+        for name in catalogs {
+            if !unknown.is_empty()
+                && let Some(catalog) = catalog::read_if_intact(bucket, name).await?
+            {
+                unknown.retain(|id| !catalog.image.topics.contains_key(id));
+            }
+        }
+        for id in unknown.difference(&self.unknown) {
+            let dir = names::topic_dir(*id);
+            tracing::warn!(dir, "tiered storage: keeping the objects of an unknown topic");
+        }
+        partitions.retain(|id, _| !unknown.contains(id));
+        self.unknown = unknown;
+        for dir in partitions.into_values().flatten() {
+            let mut names = bucket.list(&dir).await?.objects;
+            names.retain(|name| names::object_id(name).is_some());
+            bucket.delete(names, "their topic was deleted").await?;
+        }
+        Ok(())
     }
 
     /// A partition that fails does not stop the others.
-    async fn sweep_partitions(&mut self, bucket: &Arc<Bucket>, image: &Image) -> Result<()> {
-        let logs = &image.remote.logs;
+    async fn sweep_partitions(&mut self, base: &Image, current: &Image) -> Result<()> {
+        let (bucket, logs) = (&*self.tier.bucket, &base.remote.logs);
         self.swept.retain(|id, version| logs.get(id).is_some_and(|log| log.version == *version));
         let changed = logs.iter().filter(|(id, _)| !self.swept.contains_key(id));
-        let sweeps = changed.map(|(id, log)| (*id, Arc::clone(log), Arc::clone(bucket)));
+        let sweeps = changed.map(|(id, log)| (*id, Arc::clone(log), current.remote.log(*id)));
         let mut sweeps = stream::iter(sweeps.collect::<Vec<_>>())
-            .map(|(id, log, bucket)| async move {
-                sweep_partition(&bucket, id, &log).await.map(|()| (id, log.version))
+            .map(|(id, log, current)| async move {
+                sweep_partition(bucket, id, &log, &current).await.map(|()| (id, log.version))
             })
             .buffer_unordered(CONCURRENT_PARTITIONS);
         let mut result = Ok(());
@@ -81,40 +146,30 @@ impl Sweeper {
     }
 }
 
+/// Keeps the objects of `current` too, so that even an undetected divergence loses no live records.
 pub(crate) async fn sweep_partition(
     bucket: &Bucket,
     id: PartitionId,
-    log: &RemoteLog,
+    base: &RemoteLog,
+    current: &RemoteLog,
 ) -> Result<()> {
     let mut live = BTreeSet::<ObjectId>::new();
-    if let Some(summary) = log.manifest {
+    let mut logs = [base, current];
+    // Shared manifests and pages are read once, for the log that needs more of them.
+    logs.sort_by_key(|log| log.start);
+    for log in logs {
+        let Some(summary) = log.manifest.filter(|it| live.insert(it.id)) else { continue };
         let manifest = bucket.load_manifest(id, summary).await?;
-        live.insert(summary.id);
         for page in entries_from(&manifest.pages, log.start) {
-            live.insert(page.id);
-            live.extend(
-                entries_from(&bucket.load_page(id, *page).await?, log.start).iter().map(|it| it.id),
-            );
+            if live.insert(page.id) {
+                let entries = bucket.load_page(id, *page).await?;
+                live.extend(entries_from(&entries, log.start).iter().map(|entry| entry.id));
+            }
         }
         live.extend(entries_from(&manifest.tail, log.start).iter().map(|entry| entry.id));
     }
     let mut names = bucket.list(&names::partition_dir(id)).await?.objects;
-    let is_dead = |it: ObjectId| it.version <= log.version && !live.contains(&it);
+    let is_dead = |it: ObjectId| it.version <= base.version && !live.contains(&it);
     names.retain(|name| names::object_id(name).is_some_and(is_dead));
-    bucket.delete(names).await
-}
-
-async fn sweep_deleted_topics(tier: &Tier, base: &Image) -> Result<()> {
-    let dirs = tier.bucket.list(names::TOPICS).await?.dirs;
-    // After the listing, so that it has every listed topic that still exists.
-    let current = Box::pin(tier.metadata.current_image(Instant::now() + CLUSTER_TIMEOUT)).await?;
-    let is_deleted = |id| !base.topics.contains_key(&id) && !current.topics.contains_key(&id);
-    for dir in dirs.iter().filter(|dir| names::topic_of(dir).is_some_and(is_deleted)) {
-        for partition in tier.bucket.list(dir).await?.dirs {
-            let mut names = tier.bucket.list(&partition).await?.objects;
-            names.retain(|name| names::object_id(name).is_some());
-            tier.bucket.delete(names).await?;
-        }
-    }
-    Ok(())
+    bucket.delete(names, "no manifest lists them").await
 }

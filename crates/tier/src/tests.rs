@@ -177,12 +177,22 @@ async fn a_sweep_keeps_live_objects_uploads_in_flight_and_foreign_files() {
         store.objects().insert(name, Bytes::new());
     }
     let mut removed = store.objects().clone();
-    sweep_partition(&bucket, partition(), &log).await.unwrap();
+    sweep_partition(&bucket, partition(), &log, &log).await.unwrap();
     removed.retain(|name, _| !store.objects().contains_key(name));
     assert!(removed.into_keys().eq([object_name(0), object_name(1), failed]));
     // Without its manifest, nothing shows which objects are dead.
     store.objects().retain(|name, _| !name.ends_with(".manifest"));
     let before = store.objects().len();
-    sweep_partition(&bucket, partition(), &log).await.unwrap_err();
+    sweep_partition(&bucket, partition(), &log, &log).await.unwrap_err();
     assert_eq!(store.objects().len(), before);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_catalog_of_another_history_cannot_sweep_live_objects() {
+    let (store, current) = filled().await;
+    let before = store.objects().len();
+    for base in [current.starting_at(25), current.starting_at(END)] {
+        sweep_partition(&open(&store), partition(), &base, &current).await.unwrap();
+        assert_eq!(store.objects().len(), before);
+    }
 }

@@ -30,6 +30,8 @@ pub struct Tier {
     pub(crate) replicas: Replicas,
     /// The claim that the bucket was last seen to have. Nothing is written without it.
     pub(crate) claim: Mutex<Result<BucketClaim>>,
+    /// The newest catalog that is known to be in this cluster's history.
+    pub(crate) own_catalog: Mutex<String>,
     /// What keeps failing, by the kind of work.
     pub(crate) problems: Mutex<BTreeMap<&'static str, String>>,
     pub(crate) progress: Mutex<BTreeMap<PartitionId, Progress>>,
@@ -44,7 +46,7 @@ impl Tier {
         replicas: Replicas,
     ) -> Arc<Self> {
         let claim = Mutex::new(Err(unavailable("the bucket has not been checked yet")));
-        let (problems, progress) = Default::default();
+        let (own_catalog, problems, progress) = Default::default();
         Arc::new(Self {
             bucket,
             node_id,
@@ -52,6 +54,7 @@ impl Tier {
             metadata,
             replicas,
             claim,
+            own_catalog,
             problems,
             progress,
         })
@@ -130,6 +133,11 @@ impl Tier {
 
     pub(crate) fn is_controller(&self) -> bool {
         self.metadata.quorum().leader == Some(self.node_id)
+    }
+
+    /// An image with everything that was committed before the call.
+    pub(crate) async fn current_image(&self) -> Result<Arc<Image>> {
+        Box::pin(self.metadata.current_image(Instant::now() + CLUSTER_TIMEOUT)).await
     }
 
     /// Returns once this node's image has the change.

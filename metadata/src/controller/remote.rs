@@ -54,8 +54,8 @@ fn commit(
     let is_allowed = match tiering {
         Tiering::Off => false,
         Tiering::Offload => log.start >= known.start && log.end >= known.end,
-        // A fresh copy replaces the previous one.
-        Tiering::Copy => true,
+        // A fresh copy replaces the previous one, unless it lacks some of its offsets.
+        Tiering::Copy => log.end >= known.end || known.manifest.is_none(),
     };
     if !is_allowed || log.version != known.version + 1 || image.remote.claim != Some(claim) {
         return Err(stale("the partition's remote log has changed"));

@@ -13,7 +13,9 @@ pub(super) fn check_change(image: &Image, old: &Topic, new: &Topic) -> Result<()
     if modes.0 == modes.1 || !image.remote.has_records_of(old.id) {
         return Ok(());
     }
-    if image.remote.is_restoring(old.id) {
+    // Discarding the copy is the only way to end a download from a bucket that is lost.
+    let discards = modes.1 == Tiering::Off && new.config.remote_log_delete_on_disable;
+    if image.remote.is_restoring(old.id) && !discards {
         return image.check_writable(name);
     }
     let (option, message) = match modes {

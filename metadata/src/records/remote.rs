@@ -33,7 +33,7 @@ pub struct RemoteLog {
     pub manifest: Option<ManifestSummary>,
     /// Milliseconds since the Unix epoch.
     pub uploaded_at_ms: i64,
-    /// A restored, compacted partition whose leader still downloads it.
+    /// The leader downloads this compacted partition, after a restore or an unclean election.
     pub is_restoring: bool,
 }
 

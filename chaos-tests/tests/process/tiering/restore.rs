@@ -13,7 +13,7 @@ use std::path::Path;
 const TABLE: &str = "table";
 
 /// Each catalog is written from the state after its predecessor was stored.
-async fn until_cataloged(dir: &Path) -> anyhow::Result<()> {
+pub(super) async fn until_cataloged(dir: &Path) -> anyhow::Result<()> {
     let newest = || files(&dir.join("bucket/catalogs"), "").pop();
     for _ in 0..3 {
         let known = newest();

@@ -50,11 +50,27 @@ pub(crate) fn catalog_dir(incarnation: u64) -> String {
     format!("{CATALOGS}/{incarnation:016x}")
 }
 
+pub(crate) fn incarnation_of(dir: &str) -> Option<u64> {
+    let incarnation = u64::from_str_radix(dir.rsplit_once('/')?.1, 16).ok()?;
+    (catalog_dir(incarnation) == dir).then_some(incarnation)
+}
+
+/// Exists once another cluster was restored from this one. It is never deleted.
+pub(crate) fn superseded(incarnation: u64) -> String {
+    format!("{}/superseded", catalog_dir(incarnation))
+}
+
+/// Exists once the cluster has found a catalog outside its history, until an operator removes it.
+pub(crate) fn diverged(incarnation: u64) -> String {
+    format!("{}/diverged", catalog_dir(incarnation))
+}
+
 /// Sorted by metadata offset first, so that a deposed controller's catalog is never the newest.
 pub(crate) fn catalog(incarnation: u64, offset: MetadataOffset, time_ms: i64) -> String {
     format!("{}/{:020}-{time_ms:014}", catalog_dir(incarnation), offset.0)
 }
 
 pub(crate) fn catalog_time(name: &str) -> Option<i64> {
-    name.rsplit_once('-')?.1.parse().ok()
+    let (offset, time_ms) = name.rsplit_once('/')?.1.split_once('-')?;
+    offset.parse::<u64>().ok().and(time_ms.parse().ok())
 }

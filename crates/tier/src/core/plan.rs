@@ -11,6 +11,8 @@ const COPY_GROWTH: u64 = 2;
 pub(crate) enum Step {
     /// Appends the next part of a restored, compacted partition to the local log.
     Download,
+    /// Handles a compacted log that lacks records of its copy.
+    Reconcile,
     /// Deletes the records below an offset, on disk and in the bucket.
     Delete(Offset),
     /// Applies retention to the oldest objects.
@@ -47,6 +49,9 @@ impl Situation<'_> {
         let (remote, is_copy) = (self.remote, self.tiering == Tiering::Copy);
         if remote.is_restoring {
             return Some(Step::Download);
+        }
+        if !self.continues && is_copy && remote.manifest.is_some() {
+            return Some(Step::Reconcile);
         }
         if !self.continues {
             return (is_copy && self.uploads).then_some(Step::Recopy);

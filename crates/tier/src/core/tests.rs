@@ -195,7 +195,7 @@ fn deletions_and_key_changes_reach_the_manifest() {
 }
 
 #[test]
-fn a_compacted_log_is_copied_again_when_it_has_shrunk_or_diverged() {
+fn a_compacted_log_is_copied_again_when_it_has_shrunk_but_not_when_it_has_diverged() {
     let remote = remote();
     let copy =
         || Situation { tiering: Tiering::Copy, local_start: 0, now_ms: 2_000, ..idle(&remote) };
@@ -206,5 +206,5 @@ fn a_compacted_log_is_copied_again_when_it_has_shrunk_or_diverged() {
         ..copy()
     };
     assert_eq!(large().next_step(), Some(Step::Upload));
-    assert_eq!(Situation { continues: false, ..large() }.next_step(), Some(Step::Recopy));
+    assert_eq!(Situation { continues: false, ..large() }.next_step(), Some(Step::Reconcile));
 }

@@ -67,6 +67,12 @@ impl Store for MemoryStore {
         self.request(move |objects| drop(objects.insert(name.to_owned(), parts.concat().into())))
     }
 
+    fn create<'a>(&'a self, name: &'a str, parts: Vec<Bytes>) -> Response<'a, ()> {
+        self.request(move |objects| {
+            objects.entry(name.to_owned()).or_insert_with(|| parts.concat().into());
+        })
+    }
+
     fn get<'a>(&'a self, name: &'a str, range: Option<Range<u64>>) -> Response<'a, Option<Bytes>> {
         self.request(move |objects| {
             self.record_reads.fetch_add(name.ends_with(".records").into(), Relaxed);
@@ -78,7 +84,8 @@ impl Store for MemoryStore {
 
     fn list<'a>(&'a self, dir: &'a str) -> Response<'a, Listing> {
         self.request(move |objects| {
-            let (prefix, mut listing) = (format!("{dir}/"), Listing::default());
+            let prefix = if dir.is_empty() { String::new() } else { format!("{dir}/") };
+            let mut listing = Listing::default();
             let names = objects.range(prefix.clone()..).map(|(name, _)| name);
             for rest in names.map_while(|name| name.strip_prefix(&prefix)) {
                 match rest.split_once('/') {

@@ -18,10 +18,14 @@ pub trait Store: Send + Sync + 'static {
     /// Writes an object atomically and durably.
     fn put<'a>(&'a self, name: &'a str, parts: Vec<Bytes>) -> Response<'a, ()>;
 
+    /// Like [`Self::put`], but keeps an existing object. Not every store does that atomically.
+    fn create<'a>(&'a self, name: &'a str, parts: Vec<Bytes>) -> Response<'a, ()>;
+
     /// Returns `None` if the object does not exist, and fewer bytes if it ends within the range.
     fn get<'a>(&'a self, name: &'a str, range: Option<Range<u64>>) -> Response<'a, Option<Bytes>>;
 
     /// Lists the objects and the directories that are directly in a directory, sorted by name.
+    /// The empty name is the prefix itself.
     fn list<'a>(&'a self, dir: &'a str) -> Response<'a, Listing>;
 
     /// Deletes objects. Missing ones are no error.

@@ -9,7 +9,7 @@ use object_store::path::Path;
 use object_store::prefix::PrefixStore;
 use object_store::{
     BackoffConfig, Certificate, ClientOptions, Error, GetOptions, ObjectStore, ObjectStoreExt as _,
-    RetryConfig,
+    PutMode, PutPayload, RetryConfig,
 };
 use ottla_host::DedicatedRuntime;
 use std::ops::Range;
@@ -131,6 +131,13 @@ fn s3_reason(text: &str) -> Option<String> {
     Some(format!("{}: {}", element("<Code>")?, element("<Message>")?))
 }
 
+/// Whether the store itself says that an object does not exist. A wrong bucket name, or a gateway
+/// without a backend, also results in a 404.
+fn is_absent(error: &Error) -> bool {
+    let Error::NotFound { source, .. } = error else { return false };
+    source.is::<std::io::Error>() || source.to_string().contains("<Code>NoSuchKey</Code>")
+}
+
 fn describe(error: &Error) -> String {
     let mut text = error.to_string();
     if let Some(reason) = s3_reason(&text) {
@@ -168,18 +175,27 @@ impl Store for Adapter {
         })
     }
 
+    fn create<'a>(&'a self, name: &'a str, parts: Vec<Bytes>) -> Response<'a, ()> {
+        let (path, payload) = (Path::from(name), PutPayload::from_iter(parts));
+        self.request(move |store| async move {
+            match store.put_opts(&path, payload.clone(), PutMode::Create.into()).await {
+                Ok(_) | Err(Error::AlreadyExists { .. }) => Ok(()),
+                // Stores without conditional writes reject them in different ways.
+                Err(_) => match store.get(&path).await {
+                    Err(error) if is_absent(&error) => store.put(&path, payload).await.map(drop),
+                    found => found.map(drop),
+                },
+            }
+        })
+    }
+
     fn get<'a>(&'a self, name: &'a str, range: Option<Range<u64>>) -> Response<'a, Option<Bytes>> {
         let (path, start) = (Path::from(name), range.as_ref().map(|range| range.start));
         let options = GetOptions { range: range.map(Into::into), ..GetOptions::default() };
         self.request(move |store| async move {
             let error = match async { store.get_opts(&path, options).await?.bytes().await }.await {
                 Ok(bytes) => return Ok(Some(bytes)),
-                // A wrong bucket name is a wrong setting, not a missing object.
-                Err(Error::NotFound { source, .. })
-                    if !source.to_string().contains("NoSuchBucket") =>
-                {
-                    return Ok(None);
-                }
+                Err(error) if is_absent(&error) => return Ok(None),
                 Err(error) => error,
             };
             // A range after the end of a truncated object fails like an outage.
@@ -212,8 +228,8 @@ impl Store for Adapter {
             let mut results = store.delete_stream(paths);
             while let Some(result) = results.next().await {
                 match result {
-                    Ok(_) | Err(Error::NotFound { .. }) => {}
-                    Err(error) => return Err(error),
+                    Err(error) if !is_absent(&error) => return Err(error),
+                    _ => {}
                 }
             }
             Ok(())
@@ -225,6 +241,8 @@ impl Store for Adapter {
 mod tests {
     use super::*;
     use crate::MemoryStore;
+    use std::io::{BufRead as _, BufReader, Write as _};
+    use std::thread::JoinHandle;
 
     fn open(
         url: &str,
@@ -242,6 +260,11 @@ mod tests {
             for name in ["a/2", "a/1", "a/b/1", "a/b/2", "ab/1"] {
                 store.put(name, vec!["012".into(), "345".into()]).await.unwrap();
             }
+            for name in ["a/1", "new"] {
+                store.create(name, vec!["other".into()]).await.unwrap();
+            }
+            let root = store.list("").await.unwrap();
+            assert_eq!([root.objects, root.dirs].concat(), ["new", "a", "ab"]);
             let listing = store.list("a").await.unwrap();
             assert_eq!(listing.objects, ["a/1", "a/2"]);
             assert_eq!(listing.dirs, ["a/b"]);
@@ -252,6 +275,59 @@ mod tests {
             assert_eq!(store.get("a/1", None).await.unwrap(), None);
             assert!(store.list("none").await.unwrap().objects.is_empty());
         }
+    }
+
+    const NO_SUCH_KEY: &str = "<Error><Code>NoSuchKey</Code></Error>";
+
+    /// A store whose server sends these responses, and then returns the requests' headers.
+    fn scripted(responses: Vec<(u16, &'static str)>) -> (Arc<dyn Store>, JoinHandle<Vec<String>>) {
+        let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+        let endpoint = format!("http://{}", listener.local_addr().unwrap());
+        let respond = move |(status, body): (u16, &str)| {
+            let (mut stream, length) = (listener.accept().unwrap().0, body.len());
+            let lines = BufReader::new(&stream).lines().map(Result::unwrap);
+            let request: String = lines.take_while(|line| !line.is_empty()).collect();
+            let headers = format!("content-length: {length}\r\netag: 1\r\nconnection: close");
+            write!(stream, "HTTP/1.1 {status} X\r\n{headers}\r\n\r\n{body}").unwrap();
+            request
+        };
+        let keys = tempfile::NamedTempFile::new().unwrap();
+        std::fs::write(&keys, "id:secret").unwrap();
+        let (endpoint, credentials) = (Some(&*endpoint), keys.path().to_str());
+        let options =
+            StoreOptions { url: "s3://b/p", endpoint, region: "r", credentials, ca: None };
+        let server = std::thread::spawn(|| responses.into_iter().map(respond).collect());
+        (open_store(&options).unwrap(), server)
+    }
+
+    #[tokio::test]
+    async fn only_no_such_key_means_that_an_object_is_absent() {
+        let bodies = [NO_SUCH_KEY, "404 page not found", "", "<Code>NoSuchBucket</Code>"];
+        let (store, _) = scripted(bodies.map(|body| (404, body)).into());
+        assert_eq!(store.get("owner", None).await, Ok(None));
+        for body in &bodies[1..] {
+            store.get("owner", None).await.expect_err(body);
+        }
+    }
+
+    #[tokio::test]
+    async fn creation_is_conditional_where_the_store_supports_it() {
+        let (store, server) = scripted(vec![(412, ""), (400, ""), (404, NO_SUCH_KEY), (200, "")]);
+        for _ in 0..2 {
+            store.create("owner", Vec::new()).await.unwrap();
+        }
+        let requests = server.join().unwrap();
+        let kinds = requests.iter().map(|it| (&it[..3], it.contains("if-none-match: *")));
+        assert!(kinds.eq([("PUT", true), ("PUT", true), ("GET", false), ("PUT", false)]));
+    }
+
+    #[tokio::test]
+    async fn a_folder_marker_is_listed_with_the_name_of_its_directory() {
+        let body = "<ListBucketResult><Contents><Key>p/</Key><Size>0</Size>\
+            <LastModified>2026-01-01T00:00:00Z</LastModified></Contents></ListBucketResult>";
+        let (store, server) = scripted(vec![(200, body)]);
+        assert_eq!(store.list("").await.unwrap().objects, [""]);
+        assert!(server.join().unwrap()[0].contains("prefix=p%2F"));
     }
 
     #[test]

@@ -24,11 +24,9 @@ impl Partition {
             if remote.start > self.status.local_start {
                 self.delete_before(remote.start).await?;
             }
-            let claim = self.tier.metadata.image().remote.claim;
-            let claim = claim.ok_or_else(|| unavailable("the bucket is not claimed"))?;
-            let done =
-                RemoteLog { version: remote.version + 1, is_restoring: false, ..remote.clone() };
-            return self.commit(claim, done).await.map(|()| true);
+            let last_epoch = remote.end.checked_sub(1).and_then(|last| self.log.epoch_of(last));
+            let done = RemoteLog { last_epoch, is_restoring: false, ..remote.clone() };
+            return self.commit_state(done).await.map(|()| true);
         }
         let RemoteBatches { batches, aborted } = match position.max(remote.start) {
             from if from < remote.end => self.read_copy(from).await?,

@@ -3,6 +3,7 @@
 
 mod download;
 mod partition;
+mod reconcile;
 mod write;
 
 use crate::progress::{Measured, Progress};

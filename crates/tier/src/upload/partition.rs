@@ -1,5 +1,6 @@
 //! A snapshot of a tiered partition that this node leads, and the steps that start from it.
 
+use crate::bucket::unavailable;
 use crate::core::manifest::entries_from;
 use crate::core::plan::{Situation, Step};
 use crate::progress::Measured;
@@ -88,6 +89,10 @@ impl Partition {
     /// Returns whether the step changed anything.
     pub(super) async fn take(&self, step: Step, memory: &Semaphore) -> Result<bool> {
         match step {
+            Step::Reconcile => self.reconcile().await?,
+            Step::Download if self.remote.last_epoch.is_some() => {
+                return self.start_download().await;
+            }
             Step::Download => return self.download().await,
             Step::Delete(start) => self.delete_before(start).await?,
             Step::Expire => self.expire().await?,
@@ -128,6 +133,13 @@ impl Partition {
         now.pending_bytes = self.pending_bytes;
         let start = now.situation().retained_from(oldest.iter().map(|entry| entry.span));
         now.delete_before(start).await
+    }
+
+    /// Commits the next version without new objects, which needs no access to the bucket.
+    pub(super) async fn commit_state(&self, log: RemoteLog) -> Result<()> {
+        let claim = self.tier.metadata.image().remote.claim;
+        let claim = claim.ok_or_else(|| unavailable("the bucket is not claimed"))?;
+        self.commit(claim, RemoteLog { version: self.remote.version + 1, ..log }).await
     }
 
     pub(super) async fn commit(&self, claim: BucketClaim, log: RemoteLog) -> Result<()> {

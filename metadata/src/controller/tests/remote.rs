@@ -91,3 +91,18 @@ fn an_upload_in_flight_does_not_survive_turning_tiering_off_and_on() {
         assert_eq!(commit(&mut world, log(2, 0, 20)), Err(R::InvalidUpdateVersion));
     }
 }
+
+#[test]
+fn the_copy_of_a_compacted_log_loses_offsets_only_on_request() {
+    let mut world = World::new();
+    run(&mut world, RemoteCommand::Claim(CLAIM)).unwrap();
+    set(&mut world, "cleanup.policy", "compact").unwrap();
+    set(&mut world, "remote.storage.enable", "true").unwrap();
+    assert_eq!(commit(&mut world, log(1, 0, 10)), Ok(1));
+    assert_eq!(commit(&mut world, log(2, 0, 9)), Err(R::InvalidUpdateVersion));
+    assert_eq!(commit(&mut world, RemoteLog { is_restoring: true, ..log(2, 0, 10) }), Ok(1));
+    set(&mut world, "remote.storage.enable", "false").unwrap_err();
+    set(&mut world, "remote.log.delete.on.disable", "true").unwrap();
+    set(&mut world, "remote.storage.enable", "false").unwrap();
+    world.image.check_writable(TOPIC).unwrap();
+}
