@@ -111,8 +111,12 @@ fn create(number: u64) -> Command {
 
 fn main() {
     let (image, levels) = (Image::default(), FeatureLevels::SUPPORTED);
-    let options =
-        ControllerOptions { cluster_id: CLUSTER.to_owned(), session_timeout_ms: 500, levels };
+    let options = ControllerOptions {
+        new_identity: ottla_proto::ClusterIdentity(uuid::Uuid::from_u128(1)),
+        cluster_id: CLUSTER.to_owned(),
+        session_timeout_ms: 500,
+        levels,
+    };
     let mut cluster = Cluster { controller: Controller::activate(options, &image, 0), image };
     cluster.run("register a broker", (1..=BROKERS).map(register).collect());
     cluster.run("unfence a broker", cluster.heartbeats());

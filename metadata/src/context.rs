@@ -79,6 +79,7 @@ pub(crate) struct Context {
     pub(crate) heartbeat_streams: HeartbeatStreams,
     pub(crate) last_leader: LastLeader,
     pub(crate) graces: Graces,
+    pub(crate) clock: ottla_host::ClusterClock,
     /// Set once this node is no longer part of the cluster.
     pub(crate) evicted: watch::Sender<Option<Evicted>>,
     pub(crate) stop: CancellationToken,
@@ -155,6 +156,7 @@ impl Context {
             heartbeat_streams: HeartbeatStreams::default(),
             last_leader: LastLeader::default(),
             graces: Graces::new(options.timings),
+            clock: ottla_host::ClusterClock::default(),
             evicted: watch::Sender::new(None),
             stop: CancellationToken::new(),
             tasks: TaskTracker::new(),

@@ -10,7 +10,8 @@ use crate::active_controller::client;
 use crate::active_controller::service::ControllerRpc;
 use crate::context::{Context, Way};
 use crate::controller::{
-    AlterPartition, IsrProposal, PartitionOutcome, Precondition, ReportOffline,
+    AlterPartition, IsrProposal, LogSummary, PartitionOutcome, Precondition, ReportLogs,
+    ReportOffline,
 };
 use crate::error::MetadataError;
 use crate::image::Image;
@@ -279,6 +280,24 @@ impl Metadata {
         let request = ReportOffline { node_id, broker_epoch, partitions };
         let deadline = Instant::now() + ALTER_TIMEOUT;
         client::report_offline(&self.context, request, deadline).await
+    }
+
+    /// Describes this node's logs of leaderless partitions to the controller, at most
+    /// `MAX_REPORTED_LOGS` at a time.
+    ///
+    /// # Errors
+    ///
+    /// The controller rejects the report or does not respond. Repeating it is harmless.
+    pub async fn report_logs(&self, logs: Vec<(PartitionId, LogSummary)>) -> Result<(), ApiError> {
+        let (node_id, broker_epoch) = (self.context.options.node_id, self.broker_epoch()?);
+        let request = ReportLogs { node_id, broker_epoch, logs };
+        client::report_logs(&self.context, &request, Instant::now() + ALTER_TIMEOUT).await
+    }
+
+    /// The time of day, checked against the other nodes' clocks.
+    #[must_use]
+    pub fn clock(&self) -> &ottla_host::ClusterClock {
+        &self.context.clock
     }
 
     /// Allocates a block of producer ids from the controller. No other node gets the same ids.

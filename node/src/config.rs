@@ -231,6 +231,14 @@ pub struct NodeConfig {
     pub max_requests_per_connection: u32,
     /// How often `retention.ms` and `retention.bytes` are applied.
     pub log_retention_check_ms: u64,
+    /// How long data that was set aside is kept.
+    pub deletion_grace_ms: u64,
+    /// How long after the start an election waits for absent replicas.
+    pub election_wait_ms: u64,
+    /// Interval between passes of the scrubber.
+    pub scrub_interval_ms: u64,
+    /// Least rate of the scrubber; 0 disables it.
+    pub scrub_bytes_per_second: u64,
     /// How often the logs are checked for records to compact.
     pub log_cleaner_backoff_ms: u64,
     /// Most bytes per second that compaction reads and writes.

@@ -67,6 +67,12 @@ impl InForce {
                 .disk_refuse_free_bytes
                 .unwrap_or(config.disk_refuse_free_bytes),
             journal_bytes: config.journal_bytes,
+            deletion_grace: ms(set.deletion_grace_ms, config.deletion_grace_ms),
+            election_wait: ms(set.election_wait_ms, config.election_wait_ms),
+            scrub_interval: ms(set.scrub_interval_ms, config.scrub_interval_ms),
+            scrub_bytes_per_second: set
+                .scrub_bytes_per_second
+                .unwrap_or(config.scrub_bytes_per_second),
             ..Limits::default()
         };
         let log_level = set.log_level.as_ref().map_or(&config.log_level[..], |l| l.as_str());

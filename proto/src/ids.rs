@@ -125,6 +125,10 @@ uuid! {
     /// A data directory, from one formatting to the next.
     DirectoryId
 }
+uuid! {
+    /// A cluster, from its founding on. Unlike its configured name, it is never reused.
+    ClusterIdentity
+}
 
 /// A partition, independent of the nodes that host it.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]

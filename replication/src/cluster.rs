@@ -2,8 +2,9 @@
 
 use futures::FutureExt;
 use futures::future::BoxFuture;
+use ottla_host::ClusterClock;
 use ottla_metadata::Metadata;
-use ottla_metadata::controller::{IsrProposal, PartitionOutcome};
+use ottla_metadata::controller::{IsrProposal, LogSummary, PartitionOutcome};
 use ottla_metadata::image::Image;
 use ottla_proto::{ApiError, BrokerEpoch, PartitionId};
 use std::sync::Arc;
@@ -33,6 +34,16 @@ pub trait Cluster: Send + Sync + 'static {
     /// Reports to the active controller, under this broker's registration, that the disk under
     /// these replicas of this node failed. Must end within a few seconds.
     fn report_offline(&self, partitions: Vec<PartitionId>) -> BoxFuture<'_, Result<(), ApiError>>;
+
+    /// Describes this node's logs of leaderless partitions to the active controller. Must end
+    /// within a few seconds.
+    fn report_logs(
+        &self,
+        logs: Vec<(PartitionId, LogSummary)>,
+    ) -> BoxFuture<'_, Result<(), ApiError>>;
+
+    /// The time of day, checked against the other nodes' clocks.
+    fn clock(&self) -> &ClusterClock;
 }
 
 impl Cluster for Metadata {
@@ -66,5 +77,16 @@ impl Cluster for Metadata {
 
     fn report_offline(&self, partitions: Vec<PartitionId>) -> BoxFuture<'_, Result<(), ApiError>> {
         Metadata::report_offline(self, partitions).boxed()
+    }
+
+    fn report_logs(
+        &self,
+        logs: Vec<(PartitionId, LogSummary)>,
+    ) -> BoxFuture<'_, Result<(), ApiError>> {
+        Metadata::report_logs(self, logs).boxed()
+    }
+
+    fn clock(&self) -> &ClusterClock {
+        Metadata::clock(self)
     }
 }

@@ -81,6 +81,14 @@ pub struct Limits {
     /// Size of the journal of each data directory; 0: logs sync their own segments. Read at the
     /// start.
     pub journal_bytes: u64,
+    /// How long data that was set aside is kept.
+    pub deletion_grace: Duration,
+    /// How long after the start an election waits for absent replicas.
+    pub election_wait: Duration,
+    /// Interval between passes of the scrubber.
+    pub scrub_interval: Duration,
+    /// Least rate of the scrubber; 0 disables it.
+    pub scrub_bytes_per_second: u64,
 }
 
 const GIB: u64 = 1024 * 1024 * 1024;
@@ -103,6 +111,10 @@ impl Default for Limits {
             disk_refuse_free_bytes: GIB,
             disk_check: Duration::from_secs(1),
             journal_bytes: DEFAULT_JOURNAL_BYTES,
+            deletion_grace: Duration::from_hours(24),
+            election_wait: Duration::from_secs(5),
+            scrub_interval: Duration::from_hours(7 * 24),
+            scrub_bytes_per_second: 4 * 1024 * 1024,
         }
     }
 }

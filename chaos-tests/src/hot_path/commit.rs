@@ -34,6 +34,7 @@ fn view() -> View {
         replicas: nodes.map(member).to_vec(),
         isr: nodes.into(),
         recovering: false,
+        clean_since: None,
         min_isr: 2,
         durability: Durability::Disk,
         lag_max: DEADLINE_MS,

@@ -24,6 +24,7 @@
 mod blocking_limit;
 mod boottime;
 mod channel;
+mod cluster_clock;
 mod coalescing_writer;
 mod dedicated_runtime;
 mod inline_io;
@@ -41,6 +42,7 @@ pub use channel::{
     ChannelOptions, ConnectError, HTTP2_CONNECTION_WINDOW_BYTES, HTTP2_FRAME_BYTES,
     HTTP2_STREAM_WINDOW_BYTES,
 };
+pub use cluster_clock::ClusterClock;
 pub use coalescing_writer::{CoalescingWriter, joinable};
 pub use dedicated_runtime::DedicatedRuntime;
 pub use inline_io::InlineIo;

@@ -6,7 +6,8 @@ use crate::active_controller::{service, wire};
 use crate::context::Context;
 use crate::context::controller_connection::{Client, Place, connect};
 use crate::controller::{
-    AlterPartition, Command, PartitionOutcome, Precondition, RegisterBroker, Reply, ReportOffline,
+    AlterPartition, Command, PartitionOutcome, Precondition, RegisterBroker, Reply, ReportLogs,
+    ReportOffline,
 };
 use ottla_proto::internal::v1 as internal;
 use ottla_proto::v1::ErrorReason;
@@ -274,6 +275,29 @@ pub(crate) async fn report_offline(
             }
             Reached::There(mut client) => {
                 let response = client.report_offline(wire::report_request(request)).await;
+                response.map(drop).map_err(|status| ApiError::from_status(&status))
+            }
+        }
+    };
+    call(context, deadline, Repeat::Safe, attempt).await
+}
+
+pub(crate) async fn report_logs(
+    context: &Context,
+    request: &ReportLogs,
+    deadline: Instant,
+) -> Result<(), ApiError> {
+    let attempt = |controller| async move {
+        match controller {
+            Reached::Here => context
+                .local_controller
+                .submit_here(Command::ReportLogs(request.clone()))
+                .await
+                .map(drop),
+            Reached::There(mut client) => {
+                let report =
+                    rmp_serde::to_vec_named(request).expect("plain structs serialise").into();
+                let response = client.report_logs(internal::ReportLogsRequest { report }).await;
                 response.map(drop).map_err(|status| ApiError::from_status(&status))
             }
         }

@@ -19,7 +19,7 @@ use crate::quorum::types::{LeaderId, Outcome, Proposal, TypeConfig};
 use crate::records::MetadataRecord;
 use openraft::errors::{ClientWriteError, ForwardReason};
 use openraft::impls::ProgressResponder;
-use ottla_proto::{ApiError, MetadataOffset};
+use ottla_proto::{ApiError, ClusterIdentity, MetadataOffset};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::{mpsc, watch};
@@ -94,6 +94,7 @@ impl Active {
             cluster_id: context.options.cluster_id.clone(),
             session_timeout_ms: timeout_ms,
             levels: context.options.levels,
+            new_identity: ClusterIdentity::random(),
         };
         let mut controller = Controller::activate(options, &image, 0);
         if let Some((leader, silence)) = context.last_leader.take() {

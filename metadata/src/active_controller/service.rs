@@ -6,6 +6,8 @@ use crate::active_controller::{administration, liveness, wire};
 use crate::context::Context;
 use crate::context::heartbeat_streams::OpenStream;
 use crate::controller::{Command, Heartbeat, Reply};
+use crate::quorum::config::millis;
+use crate::records::FeatureLevel;
 use openraft::ReadPolicy;
 use openraft::errors::{LinearizableReadError, RaftError};
 use ottla_proto::internal::v1 as internal;
@@ -64,7 +66,9 @@ pub(crate) async fn beat(
     context: &Context,
     beat: Heartbeat,
     grace_ms: u64,
+    clock_ms: Option<i64>,
 ) -> Result<internal::HeartbeatResponse, ApiError> {
+    let received = tokio::time::Instant::now();
     let graces = context.graces.record(&context.image(), beat.node_id, grace_ms).into_iter();
     let graces = graces
         .map(|(NodeId(node_id), grace_ms)| internal::BrokerGrace { node_id, grace_ms })
@@ -72,10 +76,31 @@ pub(crate) async fn beat(
     let submitted = context.local_controller.submit_here(Command::Heartbeat(beat)).await?;
     match submitted.reply {
         Reply::Heartbeat { fenced, should_shutdown } => {
-            Ok(internal::HeartbeatResponse { fenced, should_shutdown, graces })
+            let elapsed_ms = millis(received.elapsed());
+            let clock_ms = clock_ms.map(|ms| ms.saturating_add_unsigned(elapsed_ms));
+            observe_clocks(context, clock_ms.map(|ms| (beat.node_id.0, ms)));
+            let own = (context.options.node_id.0, ottla_host::wall_clock_ms());
+            let clocks = context.clock.readings().into_iter().chain([own]);
+            let clocks = clocks
+                .map(|(node_id, clock_ms)| internal::BrokerClock { node_id, clock_ms })
+                .collect();
+            Ok(internal::HeartbeatResponse { fenced, should_shutdown, graces, clocks })
         }
         reply => Err(wire::unexpected(&reply)),
     }
+}
+
+/// Updates the cluster clock with the current time of other nodes.
+pub(crate) fn observe_clocks(context: &Context, readings: impl IntoIterator<Item = (u64, i64)>) {
+    let image = context.image();
+    let mut peers = context.quorum.borrow().voters.clone();
+    peers.extend(image.brokers.keys());
+    // Older releases do not report their clocks.
+    let reports = |node: &NodeId| {
+        image.brokers.get(node).is_none_or(|it| it.levels.max >= FeatureLevel::SAFE_RECOVERY)
+    };
+    peers.retain(|node| *node != context.options.node_id && reports(node));
+    context.clock.observe(&peers.iter().map(|node| node.0).collect(), readings);
 }
 
 pub(crate) async fn allocate_producer_ids(
@@ -123,7 +148,7 @@ async fn serve_heartbeats(
         };
         let Ok(Some(request)) = request else { break };
         let heartbeat = wire::heartbeat(&request);
-        let answer = beat(&context, heartbeat, request.grace_ms).await;
+        let answer = beat(&context, heartbeat, request.grace_ms, request.clock_ms).await;
         if answer.is_ok() {
             let key = (heartbeat.node_id, heartbeat.broker_epoch);
             if open.as_ref().is_none_or(|(known, _)| *known != key) {
@@ -184,6 +209,16 @@ impl ControllerService for ControllerRpc {
         let command = Command::ReportOffline(wire::report(request.into_inner())?);
         self.context.local_controller.submit_here(command).await?;
         Ok(Response::new(internal::ReportOfflineResponse {}))
+    }
+
+    async fn report_logs(
+        &self,
+        request: Request<internal::ReportLogsRequest>,
+    ) -> Result<Response<internal::ReportLogsResponse>, Status> {
+        let report = rmp_serde::from_slice(&request.into_inner().report)
+            .map_err(|error| Status::invalid_argument(error.to_string()))?;
+        self.context.local_controller.submit_here(Command::ReportLogs(report)).await?;
+        Ok(Response::new(internal::ReportLogsResponse {}))
     }
 
     async fn allocate_producer_ids(

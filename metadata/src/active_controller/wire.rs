@@ -127,6 +127,7 @@ pub(crate) fn heartbeat_request(
         want_shutdown: beat.want_shutdown,
         starting,
         grace_ms,
+        clock_ms: Some(ottla_host::wall_clock_ms()),
     }
 }
 

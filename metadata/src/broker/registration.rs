@@ -307,11 +307,12 @@ impl Link {
         let (beats, answers) = match self {
             Self::Here(open) => {
                 open.said(sent.starting);
-                return service::beat(context, beat, grace_ms).await;
+                return service::beat(context, beat, grace_ms, None).await;
             }
             Self::There { beats, answers } => (beats, answers),
         };
         let exchange = async {
+            let started = Instant::now();
             let request = wire::heartbeat_request(&beat, sent.starting, grace_ms);
             beats.send(request).await.map_err(|_| ended())?;
             let answer = answers.message().await;
@@ -320,6 +321,13 @@ impl Link {
             context
                 .graces
                 .adopt(answer.graces.iter().map(|one| (NodeId(one.node_id), one.grace_ms)));
+            // After a pause the readings are stale, and would make this node's clock look fast.
+            if started.elapsed() < Duration::from_secs(1) {
+                service::observe_clocks(
+                    context,
+                    answer.clocks.iter().map(|it| (it.node_id, it.clock_ms)),
+                );
+            }
             Ok(answer)
         };
         let within = response_timeout(context);

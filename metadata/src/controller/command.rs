@@ -70,6 +70,8 @@ pub enum Command {
     AlterPartition(AlterPartition),
     /// A broker lost the disk under some of its replicas. Answered by [`Reply::Done`].
     ReportOffline(ReportOffline),
+    /// A broker describes its logs of partitions that have no leader.
+    ReportLogs(super::ReportLogs),
     /// A broker requests a block of producer ids. Answered by [`Reply::ProducerIds`].
     AllocateProducerIds {
         /// Id of the broker.

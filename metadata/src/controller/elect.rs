@@ -2,6 +2,7 @@
 
 use super::balance::go_home;
 use super::draft::Draft;
+use super::log_reports::LogReports;
 use super::partitions::{PartitionTarget, partition_change};
 use super::topics::{partition_of, unknown_topic};
 use super::{ElectLeader, Election, Reply};
@@ -11,14 +12,18 @@ use ottla_proto::v1::ErrorReason;
 use ottla_proto::{ApiError, PartitionId};
 
 /// No record is written if nothing changes, so the request can be repeated.
-pub(super) fn elect(draft: &mut Draft, request: &ElectLeader) -> Result<Reply, ApiError> {
+pub(super) fn elect(
+    draft: &mut Draft,
+    logs: &LogReports,
+    request: &ElectLeader,
+) -> Result<Reply, ApiError> {
     let image = draft.image();
     let topic = image.topic_by_name(&request.topic).ok_or_else(|| unknown_topic(&request.topic))?;
     let (id, partition) = partition_of(image, topic, request.partition)?;
     let name = format!("{}-{}", topic.name, id.index);
     let change = match request.election {
         Election::Preferred => preferred(image, id, &partition, &name)?,
-        Election::Unclean => unclean(image, id, &partition, &name)?,
+        Election::Unclean => unclean(image, logs, id, &partition, &name)?,
     };
     let changed = change.is_some();
     draft.extend(change);
@@ -47,10 +52,11 @@ fn preferred(
     })
 }
 
-/// Elects any live replica, whatever it lacks. Only while there is no leader: otherwise no
-/// record has to be given up.
+/// Elects the live replica with the best log, whatever it lacks. Only while there is no leader:
+/// otherwise no record has to be given up.
 fn unclean(
     image: &Image,
+    logs: &LogReports,
     id: PartitionId,
     partition: &Partition,
     name: &str,
@@ -58,7 +64,8 @@ fn unclean(
     if partition.leader.is_some() {
         return Ok(None);
     }
-    let target = PartitionTarget { unclean: true, ..PartitionTarget::none(partition) };
+    let winner = logs.compare(image, id, partition, true);
+    let target = PartitionTarget { unclean: true, winner, ..PartitionTarget::none(partition) };
     partition_change(image, id, partition, &target).map(Some).ok_or_else(|| {
         let message = format!(
             "no replica of {name} can lead, even with data loss: all are fenced or lost their disk"

@@ -9,8 +9,8 @@
 //! A command whose records need a higher level is refused as a whole. So decisions that must
 //! always be possible (fencing, elections) are written in records of the first level.
 
-use super::Reply;
 use super::draft::{Draft, Mark};
+use super::{ControllerOptions, Reply};
 use crate::image::Image;
 use crate::records::{FeatureLevel, FeatureLevelFinalised, FeatureLevels, MetadataRecord};
 use ottla_proto::v1::ErrorReason;
@@ -18,11 +18,18 @@ use ottla_proto::{ApiError, MetadataOffset, NodeId};
 
 /// A new cluster starts at the newest level of its first controller. The first level needs no
 /// record: it applies when no record says otherwise.
-pub(super) fn begin(draft: &mut Draft, levels: FeatureLevels) {
+pub(super) fn begin(draft: &mut Draft, options: &ControllerOptions) {
+    let levels = options.levels;
     let is_new = draft.image().offset == MetadataOffset(0);
     if is_new && levels.max > FeatureLevel::FIRST {
-        draft.push(FeatureLevelFinalised { level: levels.max });
+        raise(draft, options, levels.max);
     }
+}
+
+fn raise(draft: &mut Draft, options: &ControllerOptions, level: FeatureLevel) {
+    let identity = draft.image().identity.unwrap_or(options.new_identity);
+    let identity = (level >= FeatureLevel::SAFE_RECOVERY).then_some(identity);
+    draft.push(FeatureLevelFinalised { level, identity });
 }
 
 /// Reverts a command's records if the cluster's level does not allow them.
@@ -74,9 +81,10 @@ pub(super) fn check_supported(
 
 pub(super) fn finalise(
     draft: &mut Draft,
-    levels: FeatureLevels,
+    options: &ControllerOptions,
     level: Option<FeatureLevel>,
 ) -> Result<Reply, ApiError> {
+    let levels = options.levels;
     let (image, level) = (draft.image(), level.unwrap_or(levels.max));
     let finalised = image.feature_level;
     if level == finalised {
@@ -90,7 +98,7 @@ pub(super) fn finalise(
         return Err(ApiError::invalid(message));
     }
     check_all_support(image, levels, level)?;
-    draft.push(FeatureLevelFinalised { level });
+    raise(draft, options, level);
     Ok(Reply::FeaturesUpgraded { level, changed: true })
 }
 

@@ -30,7 +30,7 @@ pub fn leaderships_moved_by(image: &Image, command: &Command) -> Vec<Leadership>
     let before = draft.mark();
     let decided = match command {
         Command::BalanceLeaders => Ok(balance::give_back(&mut draft)),
-        Command::ElectLeader(request) => elect::elect(&mut draft, request),
+        Command::ElectLeader(request) => elect::elect(&mut draft, &Default::default(), request),
         Command::Reassign(request) => reassign::begin(&mut draft, request),
         Command::CancelReassignment(request) => reassign::cancel(&mut draft, request),
         Command::CancelDrain { node_id } => drain::cancel(&mut draft, *node_id),

@@ -2,6 +2,7 @@
 //! because every node would replay a wrong record. A check costs as much as its decision: it
 //! looks at the changed partitions, and at all of them only if a broker changed.
 
+use super::log_comparison::compares_logs;
 use crate::image::{Image, Partition};
 use crate::records::MetadataRecord;
 use ottla_proto::{NodeId, PartitionId, TopicId};
@@ -109,7 +110,7 @@ fn check_topic(after: &Image, topic: TopicId) {
 
 /// Every member of an ISR can serve, or it is the only one and leads in controlled shutdown. A
 /// leader is neither fenced nor offline. If a replica with all committed records can serve,
-/// there is a leader. The ELR is empty while the ISR can commit.
+/// there is a leader, unless logs must be compared first. The ELR is empty while the ISR can commit.
 fn check_candidates(after: &Image, id: PartitionId, partition: &Partition) {
     let Partition { isr, elr, leader, .. } = partition;
     for &member in isr {
@@ -126,7 +127,9 @@ fn check_candidates(after: &Image, id: PartitionId, partition: &Partition) {
     );
     let complete = if isr.is_empty() { elr } else { isr };
     assert!(
-        leader.is_some() || !complete.iter().any(|&node| after.can_serve(node, id)),
+        leader.is_some()
+            || compares_logs(after, partition)
+            || !complete.iter().any(|&node| after.can_serve(node, id)),
         "{id}: no leader, though a replica could lead: {partition:?}"
     );
     let can_commit = after.effective_min_isr(id).is_some_and(|min| isr.len() >= min);

@@ -29,6 +29,8 @@ mod group_configs;
 mod hand_over;
 mod heartbeat;
 mod invariants;
+mod log_comparison;
+mod log_reports;
 mod members;
 mod mirror_command;
 mod mirrors;
@@ -65,6 +67,8 @@ pub use command::{
     RegisterBroker, Reply, ReportOffline, Requested,
 };
 pub use hand_over::{Leadership, leaderships_moved_by};
+pub use log_comparison::{LogCondition, LogSummary, MAX_REPORTED_EPOCHS};
+pub use log_reports::{MAX_REPORTED_LOGS, ReportLogs};
 pub use members::{
     MAX_MEMBER_LAG, MAX_VOTERS, Member, Quorum, check_departure, check_gone, check_promotion,
     unknown as unknown_node,
@@ -84,7 +88,8 @@ pub use voters::{check_removable, check_replaceable};
 use crate::image::Image;
 use crate::records::{FeatureLevels, MetadataRecord};
 use draft::Draft;
-use ottla_proto::{ApiError, MetadataOffset, NodeId};
+use log_reports::LogReports;
+use ottla_proto::{ApiError, ClusterIdentity, MetadataOffset, NodeId};
 use sessions::Sessions;
 
 /// What a controller needs besides the image.
@@ -96,14 +101,17 @@ pub struct ControllerOptions {
     pub session_timeout_ms: u64,
     /// The feature levels that this release supports.
     pub levels: FeatureLevels,
+    /// A random value, used if the cluster has no identity yet.
+    pub new_identity: ClusterIdentity,
 }
 
-/// The active controller. Its only soft state is the broker sessions; everything else is in
-/// the image.
+/// The active controller. Its only soft state is the broker sessions and the log reports;
+/// everything else is in the image.
 #[derive(Clone, Debug)]
 pub struct Controller {
     options: ControllerOptions,
     sessions: Sessions,
+    logs: LogReports,
 }
 
 /// The outcome of one command.
@@ -137,7 +145,7 @@ impl Controller {
     #[must_use]
     pub fn activate(options: ControllerOptions, image: &Image, now_ms: u64) -> Self {
         let sessions = Sessions::fresh(image, options.session_timeout_ms, now_ms);
-        Self { options, sessions }
+        Self { options, sessions, logs: LogReports::default() }
     }
 
     /// Shortens a broker's session by the time for which it was already silent.
@@ -176,7 +184,7 @@ impl Controller {
         let mut draft = Draft::on(image);
         let mut replies = Vec::with_capacity(commands.len());
         if !commands.is_empty() {
-            features::begin(&mut draft, self.options.levels);
+            features::begin(&mut draft, &self.options);
         }
         for command in commands {
             let before = draft.mark();
@@ -195,6 +203,7 @@ impl Controller {
     /// to continue drains. A command is returned again at each tick until the committed image
     /// shows its result.
     pub fn tick(&mut self, image: &Image, now_ms: u64) -> Vec<Command> {
+        self.logs.prune(image);
         let silent = self.sessions.silent(image, now_ms).into_iter();
         let expired =
             silent.map(|(node_id, broker_epoch)| Command::SessionExpired { node_id, broker_epoch });
@@ -227,7 +236,8 @@ impl Controller {
             }
             Command::Reassign(request) => reassign::begin(draft, &request),
             Command::CancelReassignment(request) => reassign::cancel(draft, &request),
-            Command::ElectLeader(request) => elect::elect(draft, &request),
+            Command::ElectLeader(request) => elect::elect(draft, &self.logs, &request),
+            Command::ReportLogs(request) => self.logs.receive(draft, request),
             Command::AlterPartition(request) => alter_partition::alter(draft, &request),
             Command::ReportOffline(request) => offline::report(draft, &request),
             Command::AllocateProducerIds { node_id, broker_epoch } => {
@@ -242,9 +252,7 @@ impl Controller {
             Command::Drain { node_id } => drain::begin(draft, node_id),
             Command::CancelDrain { node_id } => drain::cancel(draft, node_id),
             Command::ContinueDrains => Ok(drain::go_on(draft)),
-            Command::UpgradeFeatures { level } => {
-                features::finalise(draft, self.options.levels, level)
-            }
+            Command::UpgradeFeatures { level } => features::finalise(draft, &self.options, level),
             Command::AlterUser(request) => access::alter_user(draft, &request),
             Command::DeleteUser { name } => access::delete_user(draft, &name),
             Command::AlterAcls(request) => access::alter_acls(draft, &request),

@@ -22,9 +22,10 @@
 //!   alone after a shrink that made others eligible.
 
 use super::draft::Draft;
+use super::log_comparison::Winner;
 use crate::controller::assignment::{Assignment, complete};
 use crate::image::{Image, Partition, Topic};
-use crate::records::{Durability, PartitionChanged, TopicConfig};
+use crate::records::{Durability, FeatureLevel, PartitionChanged, TopicConfig};
 use ottla_proto::{BrokerEpoch, NodeId, PartitionId, TopicId};
 
 /// What a broker's replicas may have lost since its last registration.
@@ -49,6 +50,8 @@ pub(super) struct PartitionTarget<'a> {
     pub(super) recovered: bool,
     /// An operator allows any live replica to lead, as a last resort.
     pub(super) unclean: bool,
+    /// The result of a comparison of logs.
+    pub(super) winner: Option<Winner>,
     /// The new assignment; `None` keeps the current one.
     pub(super) assignment: Option<&'a Assignment>,
 }
@@ -56,7 +59,14 @@ pub(super) struct PartitionTarget<'a> {
 impl<'a> PartitionTarget<'a> {
     /// A target that changes nothing by itself; the rules may still change something.
     pub(super) fn none(partition: &'a Partition) -> Self {
-        Self { isr: &partition.isr, lost: None, recovered: false, unclean: false, assignment: None }
+        Self {
+            isr: &partition.isr,
+            lost: None,
+            recovered: false,
+            unclean: false,
+            winner: None,
+            assignment: None,
+        }
     }
 }
 
@@ -114,7 +124,7 @@ pub(super) fn partition_change(
     after.isr = serving_isr(image, id, &after, target.isr);
     complete(&mut after);
     track_eligible(partition, &mut after, config, lost_replica);
-    elect(&Electorate { image, id, config, by_hand: target.unclean }, &mut after);
+    elect(&Electorate { image, id, config, by_hand: target.unclean }, target.winner, &mut after);
     // A leader that was elected without an ISR may be the last member that a reassignment
     // waits for.
     complete(&mut after);
@@ -157,6 +167,7 @@ pub(super) fn changed(
         last_known_elr: list(&before.last_known_elr, &after.last_known_elr),
         last_leader: who(before.last_leader, after.last_leader),
         recovering: (before.recovering != after.recovering).then_some(after.recovering),
+        unclean_epoch: after.unclean_epoch.filter(|_| after.unclean_epoch != before.unclean_epoch),
         replicas: list(&before.replicas, &after.replicas),
         reassignment: moved.then(|| after.reassignment.clone().into()),
         leader,
@@ -178,6 +189,7 @@ pub(super) fn confirmed(id: PartitionId, partition: &Partition) -> PartitionChan
         last_known_elr: None,
         last_leader: None,
         recovering: None,
+        unclean_epoch: None,
         replicas: None,
         reassignment: None,
         leader: None,
@@ -293,6 +305,13 @@ impl Electorate<'_> {
         among.iter().copied().find(|&node| self.can_serve(node))
     }
 
+    fn winner_by_metadata(&self, partition: &Partition) -> Option<Winner> {
+        let complete = self.complete(partition);
+        let node =
+            complete.or_else(|| self.last_leader(partition)).or_else(|| self.anybody(partition))?;
+        Some(Winner { node, is_complete: complete.is_some() })
+    }
+
     /// A replica that has every committed record.
     fn complete(&self, partition: &Partition) -> Option<NodeId> {
         self.first(if partition.isr.is_empty() { &partition.elr } else { &partition.isr })
@@ -324,22 +343,25 @@ impl Electorate<'_> {
 ///    operator.
 ///
 /// In the cases 3 and 4 the leader may lack committed records, so it starts as recovering.
-fn elect(among: &Electorate<'_>, after: &mut Partition) {
+fn elect(among: &Electorate<'_>, winner: Option<Winner>, after: &mut Partition) {
     if among.goes_on(after) {
         return;
     }
-    let complete = among.complete(after);
-    let incomplete = || among.last_leader(after).or_else(|| among.anybody(after));
-    after.leader = complete.or_else(incomplete);
-    let Some(leader) = after.leader else { return };
-    if complete.is_none() {
+    let winner = winner.or_else(|| among.winner_by_metadata(after));
+    after.leader = winner.map(|winner| winner.node);
+    let Some(Winner { node: leader, is_complete }) = winner else { return };
+    if !is_complete {
         forget_eligible(after);
         after.recovering = true;
+        if among.image.feature_level >= FeatureLevel::SAFE_RECOVERY {
+            after.unclean_epoch = Some(after.leader_epoch.next());
+        }
     }
     if !after.isr.contains(&leader) {
         after.isr = vec![leader];
     }
     after.elr.retain(|node| *node != leader);
+    after.last_known_elr.retain(|node| *node != leader);
     after.last_leader = None;
     if after.isr.len() >= among.config.effective_min_isr(after.replication_factor()) {
         forget_eligible(after);

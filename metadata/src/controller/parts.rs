@@ -36,6 +36,7 @@ impl Command {
             | Self::SessionExpired { .. }
             | Self::AlterPartition(_)
             | Self::ReportOffline(_)
+            | Self::ReportLogs(_)
             | Self::RetireDirectory { .. }
             | Self::FinishLeftOver => true,
             Self::CreateTopic(_)

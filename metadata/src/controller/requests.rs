@@ -91,6 +91,7 @@ fn subject(command: &Command) -> Option<String> {
         | Command::SessionExpired { .. }
         | Command::AlterPartition(_)
         | Command::ReportOffline(_)
+        | Command::ReportLogs(_)
         | Command::AllocateProducerIds { .. }
         | Command::RecordVoterDirectory { .. }
         | Command::RetireDirectory { .. }

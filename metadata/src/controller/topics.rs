@@ -262,6 +262,7 @@ pub(super) fn first_state(image: &Image, replicas: Vec<NodeId>) -> Partition {
         last_known_elr: Vec::new(),
         last_leader: None,
         recovering: false,
+        unclean_epoch: None,
         replicas,
         reassignment: None,
         leader_epoch: LeaderEpoch(0),

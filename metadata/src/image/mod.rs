@@ -26,8 +26,8 @@ use crate::records::{
 use imbl::{OrdMap, OrdSet};
 use ottla_access::Access;
 use ottla_proto::{
-    DirectoryId, LeaderEpoch, MetadataOffset, NodeId, PartitionEpoch, PartitionId, RequestId,
-    TopicId,
+    ClusterIdentity, DirectoryId, LeaderEpoch, MetadataOffset, NodeId, PartitionEpoch, PartitionId,
+    RequestId, TopicId,
 };
 use std::sync::Arc;
 
@@ -61,6 +61,8 @@ pub struct Image {
     pub next_producer_id: i64,
     /// The cluster's feature level, which limits its records.
     pub feature_level: FeatureLevel,
+    /// Drawn when the cluster reaches [`FeatureLevel::SAFE_RECOVERY`].
+    pub identity: Option<ClusterIdentity>,
     /// Brokers that are being drained: they get no new replicas.
     pub draining: OrdSet<NodeId>,
     /// Users and ACLs.
@@ -105,6 +107,9 @@ pub struct Partition {
     /// The leader was elected without proof that it has all committed records, and has not
     /// reported yet that it has recovered. Until then it is alone in the ISR.
     pub recovering: bool,
+    /// The leader epoch that the last unclean election started.
+    /// Followers may truncate only records that were committed before it.
+    pub unclean_epoch: Option<LeaderEpoch>,
     /// The leader, if there is one; a member of the ISR.
     pub leader: Option<NodeId>,
     /// Epoch of the current leadership.

@@ -267,6 +267,7 @@ impl Image {
             return Err(format!("feature level {} after {}", r.level, self.feature_level));
         }
         self.feature_level = r.level;
+        self.identity = self.identity.or(r.identity);
         Ok(())
     }
 
@@ -290,6 +291,7 @@ impl Image {
             last_known_elr: r.last_known_elr.clone(),
             last_leader: r.last_leader,
             recovering: r.recovering,
+            unclean_epoch: r.unclean_epoch,
             leader: r.leader,
             leader_epoch: r.leader_epoch,
             partition_epoch: r.partition_epoch,
@@ -331,6 +333,7 @@ impl Image {
                 .unwrap_or_else(|| known.last_known_elr.clone()),
             last_leader: r.last_leader.map_or(known.last_leader, Into::into),
             recovering: r.recovering.unwrap_or(known.recovering),
+            unclean_epoch: r.unclean_epoch.or(known.unclean_epoch),
             leader: r.leader.map_or(known.leader, Into::into),
             leader_epoch: r.leader_epoch,
             partition_epoch: r.partition_epoch,

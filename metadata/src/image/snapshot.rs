@@ -15,7 +15,8 @@ impl Image {
     #[must_use]
     pub fn to_records(&self) -> Vec<MetadataRecord> {
         let level = Some(self.feature_level).filter(|level| *level > FeatureLevel::FIRST);
-        let level = level.map(|level| FeatureLevelFinalised { level }.into());
+        let level =
+            level.map(|level| FeatureLevelFinalised { level, identity: self.identity }.into());
         let voters = self
             .voter_directories
             .iter()
@@ -108,6 +109,7 @@ pub(crate) fn partition_creation(id: PartitionId, partition: &Partition) -> Part
         last_known_elr: partition.last_known_elr.clone(),
         last_leader: partition.last_leader,
         recovering: partition.recovering,
+        unclean_epoch: partition.unclean_epoch,
         leader: partition.leader,
         leader_epoch: partition.leader_epoch,
         partition_epoch: partition.partition_epoch,

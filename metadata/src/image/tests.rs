@@ -51,6 +51,7 @@ fn partition(topic: TopicId, index: u32) -> PartitionCreated {
         last_known_elr: vec![],
         last_leader: None,
         recovering: false,
+        unclean_epoch: None,
         reassignment: None,
     }
 }
@@ -66,6 +67,7 @@ fn change(index: u32) -> PartitionChanged {
         last_known_elr: None,
         last_leader: None,
         recovering: None,
+        unclean_epoch: None,
         replicas: None,
         reassignment: None,
     }

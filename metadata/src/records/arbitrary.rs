@@ -191,6 +191,7 @@ fn partition_created() -> impl Strategy<Value = MetadataRecord> {
                 leader: leaders.0,
                 last_leader: leaders.1,
                 recovering: leaders.2,
+                unclean_epoch: leaders.0.map(|_| LeaderEpoch(epochs.0)),
                 reassignment,
                 leader_epoch: LeaderEpoch(epochs.0),
                 partition_epoch: PartitionEpoch(epochs.1),
@@ -217,6 +218,7 @@ fn partition_changed() -> impl Strategy<Value = MetadataRecord> {
                 leader: leaders.0,
                 last_leader: leaders.1,
                 recovering: leaders.2,
+                unclean_epoch: leaders.0.map(|_| LeaderEpoch(epochs.0)),
                 replicas: moves.0,
                 reassignment: moves.1,
                 leader_epoch: LeaderEpoch(epochs.0),
@@ -404,7 +406,7 @@ pub(crate) fn record() -> impl Strategy<Value = MetadataRecord> {
         }
         .into()),
         any::<i64>().prop_map(|next_producer_id| ProducerIdsAllocated { next_producer_id }.into()),
-        level().prop_map(|level| FeatureLevelFinalised { level }.into()),
+        level().prop_map(|level| FeatureLevelFinalised { level, identity: None }.into()),
         (".*", user()).prop_map(|(name, user)| UserChanged { name, user }.into()),
         ".*".prop_map(|name| UserDeleted { name }.into()),
         (".*", any::<Option<u32>>(), any::<Option<u32>>()).prop_map(

@@ -9,13 +9,14 @@
 //! Not its job: who may raise the level, and when (`controller::features`).
 
 use super::RECORD_VERSION;
+use ottla_proto::ClusterIdentity;
 use serde::{Deserialize, Serialize};
 use std::fmt;
 
 /// The newest record version of each level, starting with level 1. A new record version gets a
 /// new entry, unless no release contains the last entry yet. A level that only changes the
 /// coordinators' records repeats the previous version.
-const NEWEST_VERSIONS: [u8; 5] = [6, 9, 10, 12, 13];
+const NEWEST_VERSIONS: [u8; 6] = [6, 9, 10, 12, 13, 14];
 
 /// A feature level of a cluster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
@@ -70,6 +71,10 @@ impl FeatureLevel {
 
     /// From this level on there is tiered storage.
     pub const TIERING: Self = Self(5);
+
+    /// From this level on the cluster has an identity, elections without an ISR compare logs, and
+    /// damaged segments are repaired.
+    pub const SAFE_RECOVERY: Self = Self(6);
 
     /// The newest level that this release supports.
     #[expect(clippy::cast_possible_truncation, reason = "a handful")]
@@ -135,4 +140,7 @@ impl fmt::Display for FeatureLevels {
 pub struct FeatureLevelFinalised {
     /// The new level, higher than the previous one.
     pub level: FeatureLevel,
+    /// The cluster's identity, from [`FeatureLevel::SAFE_RECOVERY`] on.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub identity: Option<ClusterIdentity>,
 }

@@ -78,7 +78,7 @@ use std::io::Cursor;
 /// The newest version that this release reads. A record is written in the oldest version that
 /// can express it, so that older nodes refuse only what they would misread. A new version
 /// needs an entry in `feature` too.
-pub const RECORD_VERSION: u8 = 13;
+pub const RECORD_VERSION: u8 = 14;
 
 /// The oldest version that this release reads.
 pub const OLDEST_RECORD_VERSION: u8 = 1;
@@ -136,6 +136,9 @@ const GROUP_CONFIG_VERSION: u8 = 13;
 
 /// First version with tiered storage.
 const TIERING_VERSION: u8 = 13;
+
+/// First version with a cluster identity, and with the epoch of the last unclean election.
+const SAFE_RECOVERY_VERSION: u8 = 14;
 
 /// One record of the metadata log.
 ///
@@ -279,6 +282,11 @@ impl MetadataRecord {
             Self::GroupConfigChanged(_) => GROUP_CONFIG_VERSION,
             Self::RemoteChanged(_) => TIERING_VERSION,
             Self::TopicGrown(_) => GROWTH_VERSION,
+            Self::FeatureLevelFinalised(FeatureLevelFinalised { identity: Some(_), .. })
+            | Self::PartitionCreated(PartitionCreated { unclean_epoch: Some(_), .. })
+            | Self::PartitionChanged(PartitionChanged { unclean_epoch: Some(_), .. }) => {
+                SAFE_RECOVERY_VERSION
+            }
             Self::PartitionCreated(record) if record.needs_reassignment() => REASSIGNMENT_VERSION,
             Self::PartitionChanged(record) if record.needs_reassignment() => REASSIGNMENT_VERSION,
             Self::PartitionCreated(record) if record.needs_elr() => ELR_VERSION,

@@ -30,6 +30,9 @@ pub struct PartitionCreated {
     /// reported yet that it has recovered.
     #[serde(default, skip_serializing_if = "is_false")]
     pub recovering: bool,
+    /// The leader epoch that the last unclean election started.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub unclean_epoch: Option<LeaderEpoch>,
     /// The reassignment that is under way, if any.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub reassignment: Option<Reassignment>,
@@ -96,6 +99,9 @@ pub struct PartitionChanged {
     /// Whether the leader is recovering; absent if unchanged.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub recovering: Option<bool>,
+    /// The new leader epoch, if this change is an unclean election.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub unclean_epoch: Option<LeaderEpoch>,
     /// The new assignment; absent if unchanged. When a node leaves it, the leader is set too,
     /// if necessary to the same node: messages to and from the removed node then belong to an
     /// old epoch.

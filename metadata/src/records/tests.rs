@@ -17,6 +17,7 @@ fn sample() -> MetadataRecord {
         last_known_elr: None,
         last_leader: None,
         recovering: None,
+        unclean_epoch: None,
         replicas: None,
         reassignment: None,
     }
@@ -78,6 +79,7 @@ fn eligible_replicas_take_a_version_of_their_own() {
         last_known_elr: vec![],
         last_leader: None,
         recovering: false,
+        unclean_epoch: None,
         reassignment: None,
         leader: Some(node),
         leader_epoch: LeaderEpoch(0),

@@ -91,6 +91,7 @@ impl World {
 #[test]
 fn what_concerns_ten_thousand_partitions_is_one_proposal() {
     let options = ControllerOptions {
+        new_identity: ottla_proto::ClusterIdentity(uuid::Uuid::from_u128(1)),
         cluster_id: "c".to_owned(),
         session_timeout_ms: 1000,
         levels: FeatureLevels::SUPPORTED,

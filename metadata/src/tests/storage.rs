@@ -184,6 +184,7 @@ async fn every_kind_of_fact_survives_a_restart() {
         last_known_elr: vec![NodeId(2)],
         last_leader: Some(NodeId(2)),
         recovering: true,
+        unclean_epoch: None,
         reassignment: Some(Reassignment {
             from: vec![NodeId(2), NodeId(3)],
             to: vec![NodeId(1), NodeId(2)],
@@ -220,7 +221,7 @@ async fn every_kind_of_fact_survives_a_restart() {
         .into(),
         created.into(),
         ReplicasOffline { node_id, epoch, partitions: vec![partition] }.into(),
-        FeatureLevelFinalised { level: FeatureLevel(2) }.into(),
+        FeatureLevelFinalised { level: FeatureLevel(2), identity: None }.into(),
         ProducerIdsAllocated { next_producer_id: 1000 }.into(),
         ProducerIdsAllocated { next_producer_id: 2000 }.into(),
         BrokerDraining { node_id, draining: true }.into(),

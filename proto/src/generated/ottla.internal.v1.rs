@@ -476,6 +476,9 @@ pub struct HeartbeatRequest {
     /// How much longer than the session timeout to wait for this broker, because it lacks CPU.
     #[prost(uint64, tag = "7")]
     pub grace_ms: u64,
+    /// The broker's own clock, since the Unix epoch.
+    #[prost(int64, optional, tag = "8")]
+    pub clock_ms: ::core::option::Option<i64>,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct HeartbeatResponse {
@@ -487,6 +490,16 @@ pub struct HeartbeatResponse {
     /// Of all brokers that request one.
     #[prost(message, repeated, tag = "3")]
     pub graces: ::prost::alloc::vec::Vec<BrokerGrace>,
+    /// The current time by each broker's clock.
+    #[prost(message, repeated, tag = "4")]
+    pub clocks: ::prost::alloc::vec::Vec<BrokerClock>,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct BrokerClock {
+    #[prost(uint64, tag = "1")]
+    pub node_id: u64,
+    #[prost(int64, tag = "2")]
+    pub clock_ms: i64,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct BrokerGrace {
@@ -587,6 +600,14 @@ pub struct OfflineReplica {
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ReportOfflineResponse {}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ReportLogsRequest {
+    /// A `ReportLogs` as MessagePack.
+    #[prost(bytes = "bytes", tag = "1")]
+    pub report: ::prost::bytes::Bytes,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ReportLogsResponse {}
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct AllocateProducerIdsRequest {
     #[prost(uint64, tag = "1")]
@@ -975,6 +996,33 @@ pub mod controller_service_client {
                 );
             self.inner.unary(req, path, codec).await
         }
+        /// The caller's logs of partitions that have no leader.
+        pub async fn report_logs(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ReportLogsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ReportLogsResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/ottla.internal.v1.ControllerService/ReportLogs",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(
+                    GrpcMethod::new("ottla.internal.v1.ControllerService", "ReportLogs"),
+                );
+            self.inner.unary(req, path, codec).await
+        }
         /// Ids for the producers that ask the caller for one.
         pub async fn allocate_producer_ids(
             &mut self,
@@ -1107,6 +1155,14 @@ pub mod controller_service_server {
             request: tonic::Request<super::ReportOfflineRequest>,
         ) -> std::result::Result<
             tonic::Response<super::ReportOfflineResponse>,
+            tonic::Status,
+        >;
+        /// The caller's logs of partitions that have no leader.
+        async fn report_logs(
+            &self,
+            request: tonic::Request<super::ReportLogsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ReportLogsResponse>,
             tonic::Status,
         >;
         /// Ids for the producers that ask the caller for one.
@@ -1384,6 +1440,51 @@ pub mod controller_service_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = ReportOfflineSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/ottla.internal.v1.ControllerService/ReportLogs" => {
+                    #[allow(non_camel_case_types)]
+                    struct ReportLogsSvc<T: ControllerService>(pub Arc<T>);
+                    impl<
+                        T: ControllerService,
+                    > tonic::server::UnaryService<super::ReportLogsRequest>
+                    for ReportLogsSvc<T> {
+                        type Response = super::ReportLogsResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ReportLogsRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as ControllerService>::report_logs(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ReportLogsSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
@@ -2892,6 +2993,28 @@ pub mod refused {
         }
     }
 }
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ReadReplicaRequest {
+    #[prost(string, tag = "1")]
+    pub cluster_id: ::prost::alloc::string::String,
+    #[prost(message, optional, tag = "2")]
+    pub partition: ::core::option::Option<PartitionKey>,
+    #[prost(uint64, tag = "3")]
+    pub offset: u64,
+    /// The first batch is returned even if it is larger.
+    #[prost(uint32, tag = "4")]
+    pub max_bytes: u32,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ReadReplicaResponse {
+    /// Verified batches, starting with the one that contains the offset. Empty if the replica does not
+    /// have that offset on disk.
+    #[prost(bytes = "bytes", tag = "1")]
+    pub batches: ::prost::bytes::Bytes,
+    /// Records below this offset were deleted from the partition.
+    #[prost(uint64, tag = "2")]
+    pub log_start: u64,
+}
 /// Generated client implementations.
 pub mod replication_service_client {
     #![allow(
@@ -3046,6 +3169,36 @@ pub mod replication_service_client {
                 );
             self.inner.unary(req, path, codec).await
         }
+        /// Reads a replica in any role, for a node that repairs its own.
+        pub async fn read_replica(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ReadReplicaRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ReadReplicaResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/ottla.internal.v1.ReplicationService/ReadReplica",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(
+                    GrpcMethod::new(
+                        "ottla.internal.v1.ReplicationService",
+                        "ReadReplica",
+                    ),
+                );
+            self.inner.unary(req, path, codec).await
+        }
     }
 }
 /// Generated server implementations.
@@ -3080,6 +3233,14 @@ pub mod replication_service_server {
             request: tonic::Request<super::HoldWritesRequest>,
         ) -> std::result::Result<
             tonic::Response<super::HoldWritesResponse>,
+            tonic::Status,
+        >;
+        /// Reads a replica in any role, for a node that repairs its own.
+        async fn read_replica(
+            &self,
+            request: tonic::Request<super::ReadReplicaRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ReadReplicaResponse>,
             tonic::Status,
         >;
     }
@@ -3245,6 +3406,52 @@ pub mod replication_service_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = HoldWritesSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/ottla.internal.v1.ReplicationService/ReadReplica" => {
+                    #[allow(non_camel_case_types)]
+                    struct ReadReplicaSvc<T: ReplicationService>(pub Arc<T>);
+                    impl<
+                        T: ReplicationService,
+                    > tonic::server::UnaryService<super::ReadReplicaRequest>
+                    for ReadReplicaSvc<T> {
+                        type Response = super::ReadReplicaResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ReadReplicaRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as ReplicationService>::read_replica(&inner, request)
+                                    .await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ReadReplicaSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(

@@ -4458,6 +4458,27 @@ pub struct GetClusterInfoResponse {
     /// The coordinators on this node that repeatedly fail to load or write their state.
     #[prost(string, repeated, tag = "15")]
     pub stuck_coordinators: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// The state of the responding node's stored data.
+    #[prost(message, optional, tag = "30")]
+    pub integrity: ::core::option::Option<NodeIntegrity>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct NodeIntegrity {
+    #[prost(uint64, tag = "1")]
+    pub node_id: u64,
+    /// Unrepaired damage, replicas that refuse to truncate, and a wrong clock, a sentence each.
+    #[prost(string, repeated, tag = "2")]
+    pub problems: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// Progress of the scrubber's current or last pass.
+    #[prost(uint64, tag = "3")]
+    pub scrubbed_bytes: u64,
+    #[prost(uint64, tag = "4")]
+    pub scrub_total_bytes: u64,
+    /// Since the node started.
+    #[prost(uint64, tag = "5")]
+    pub scrub_passes: u64,
+    #[prost(uint64, tag = "6")]
+    pub repairs: u64,
 }
 /// The number of replicas on one node, by current state.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -4734,6 +4755,9 @@ pub struct GetClusterHealthResponse {
     /// See `GetClusterInfoResponse`.
     #[prost(string, repeated, tag = "13")]
     pub stuck_coordinators: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// Of each node that responded. Any problem makes the cluster unhealthy.
+    #[prost(message, repeated, tag = "14")]
+    pub integrity: ::prost::alloc::vec::Vec<NodeIntegrity>,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct CheckRestartRequest {

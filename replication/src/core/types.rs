@@ -60,6 +60,9 @@ pub struct View {
     /// The leader was elected without proof that it has all committed records, and has not
     /// reported yet that it has recovered.
     pub recovering: bool,
+    /// Records that were committed in this epoch or later must never be truncated: it is that of
+    /// the last unclean election, or 0. `None` if the cluster's feature level does not track it.
+    pub clean_since: Option<LeaderEpoch>,
     /// Effective min.insync.replicas: never above the number of replicas.
     pub min_isr: usize,
     /// When a record counts as acknowledged.

@@ -212,6 +212,8 @@ pub(crate) fn view(
         replicas: partition.replicas.iter().map(member).collect(),
         isr: partition.isr.iter().copied().collect(),
         recovering: partition.recovering,
+        clean_since: (image.feature_level >= FeatureLevel::SAFE_RECOVERY)
+            .then(|| partition.unclean_epoch.unwrap_or(ottla_proto::LeaderEpoch(0))),
         min_isr: topic.config.effective_min_isr(partition.replication_factor()),
         durability: match topic.config.durability {
             records::Durability::Disk => Durability::Disk,

@@ -60,6 +60,7 @@ impl World {
     /// Three replicas in sync of a topic with a minimum of two, just started.
     pub(super) fn new(memory: bool, retry_backoff: Millis) -> Self {
         let options = ControllerOptions {
+            new_identity: ottla_proto::ClusterIdentity(uuid::Uuid::from_u128(1)),
             cluster_id: "c".to_owned(),
             session_timeout_ms: 1000,
             levels: FeatureLevels::SUPPORTED,

@@ -78,6 +78,7 @@ impl Words {
             replicas: [1, 2, 3].map(NodeId).map(first_member).to_vec(),
             isr: [1, 2, 3].map(NodeId).into(),
             recovering: false,
+            clean_since: None,
             min_isr: 2,
             durability: Durability::Disk,
             lag_max: 10_000,

@@ -14,7 +14,7 @@ use ottla_commitlog::vfs::{RealVfs, SimVfs, Space, Vfs, create_dir_durably};
 use ottla_commitlog::{DEFAULT_HOT_TAIL_BYTES, Shared};
 use ottla_metadata::controller::{
     AlterPartition, Command, Controller, ControllerOptions, CreateTopic, Heartbeat, IsrProposal,
-    PartitionOutcome, RegisterBroker, Reply, ReportOffline,
+    LogSummary, PartitionOutcome, RegisterBroker, Reply, ReportLogs, ReportOffline,
 };
 use ottla_metadata::image::Image;
 use ottla_metadata::records::FeatureLevels;
@@ -48,11 +48,13 @@ pub(super) struct Quorum {
     images: watch::Sender<Arc<Image>>,
     /// Whether a linearizable read of the metadata succeeds.
     pub(super) has_majority: Arc<AtomicBool>,
+    pub(super) clock: ottla_host::ClusterClock,
 }
 
 impl Quorum {
     pub(super) fn new() -> Self {
         let options = ControllerOptions {
+            new_identity: ottla_proto::ClusterIdentity(uuid::Uuid::from_u128(1)),
             cluster_id: CLUSTER.to_owned(),
             session_timeout_ms: 1000,
             levels: FeatureLevels::SUPPORTED,
@@ -60,7 +62,9 @@ impl Quorum {
         let image = Arc::new(Image::default());
         let controller = Controller::activate(options, &image, 0);
         let (controller, images) = (Arc::new(Mutex::new(controller)), watch::Sender::new(image));
-        Self { controller, images, has_majority: Arc::new(AtomicBool::new(true)) }
+        let clock = ottla_host::ClusterClock::default();
+        clock.observe(&[].into(), []);
+        Self { controller, images, clock, has_majority: Arc::new(AtomicBool::new(true)) }
     }
 
     pub(super) fn submit(&self, command: Command) -> Result<Reply, ApiError> {
@@ -191,6 +195,18 @@ impl Cluster for Process {
         let command = ReportOffline { node_id, broker_epoch, partitions };
         let reply = self.quorum.submit(Command::ReportOffline(command));
         std::future::ready(reply.map(drop)).boxed()
+    }
+
+    fn report_logs(
+        &self,
+        logs: Vec<(PartitionId, LogSummary)>,
+    ) -> BoxFuture<'_, Result<(), ApiError>> {
+        let command = ReportLogs { node_id: self.node_id, broker_epoch: self.epoch, logs };
+        std::future::ready(self.quorum.submit(Command::ReportLogs(command)).map(drop)).boxed()
+    }
+
+    fn clock(&self) -> &ottla_host::ClusterClock {
+        &self.quorum.clock
     }
 }
 

@@ -302,6 +302,8 @@ fn table() -> Vec<(&'static str, Bytes, Needs)> {
         ("ottla.internal.v1.ControllerService/Heartbeat", nothing(), ToBeNode),
         ("ottla.internal.v1.ControllerService/AlterPartition", nothing(), ToBeNode),
         ("ottla.internal.v1.ControllerService/ReportOffline", nothing(), ToBeNode),
+        ("ottla.internal.v1.ControllerService/ReportLogs", nothing(), ToBeNode),
+        ("ottla.internal.v1.ReplicationService/ReadReplica", nothing(), ToBeNode),
         ("ottla.internal.v1.ControllerService/AllocateProducerIds", nothing(), ToBeNode),
         ("ottla.internal.v1.ControllerService/Administer", nothing(), ToBeNode),
         ("ottla.internal.v1.ControllerService/ReadIndex", nothing(), ToBeNode),

@@ -30,6 +30,7 @@ impl Operation for v1::GetClusterInfoRequest {
         let image = broker.image(self.local, deadline).await?;
         let quorum = broker.metadata.quorum();
         Ok(v1::GetClusterInfoResponse {
+            integrity: Default::default(),
             header: broker.header(),
             controller_id: quorum.leader.map(|id| id.0),
             controller_term: quorum.term,
@@ -126,6 +127,7 @@ impl Operation for v1::GetClusterHealthRequest {
             && leaderless.is_empty()
             && under_replicated.is_empty();
         Ok(v1::GetClusterHealthResponse {
+            integrity: Default::default(),
             header: broker.header(),
             healthy,
             controller_id: controller_id.filter(|_| has_controller),

@@ -9,7 +9,8 @@ use ottla_proto::internal::v1::replication_service_server::{
     ReplicationService, ReplicationServiceServer,
 };
 use ottla_proto::internal::v1::{
-    Hello, HoldWritesRequest, HoldWritesResponse, PartitionKey, ReplicateRequest, ReplicateResponse,
+    Hello, HoldWritesRequest, HoldWritesResponse, PartitionKey, ReadReplicaRequest,
+    ReadReplicaResponse, ReplicateRequest, ReplicateResponse,
 };
 use std::net::SocketAddr;
 use tokio::net::TcpListener;
@@ -55,6 +56,13 @@ impl ReplicationService for Service {
         let topic_id = request.into_inner().cluster_id.into_bytes().into();
         let finished = vec![PartitionKey { topic_id, partition: 1 }];
         Ok(Response::new(HoldWritesResponse { finished }))
+    }
+
+    async fn read_replica(
+        &self,
+        _: Request<ReadReplicaRequest>,
+    ) -> Result<Response<ReadReplicaResponse>, Status> {
+        Err(Status::unimplemented("not used by these tests"))
     }
 }
 

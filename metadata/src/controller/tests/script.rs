@@ -29,7 +29,12 @@ pub(super) const CLUSTER: &str = "ottla-test";
 pub(super) const SESSION_MS: u64 = 1000;
 
 pub(super) fn options(levels: FeatureLevels) -> ControllerOptions {
-    ControllerOptions { cluster_id: CLUSTER.to_owned(), session_timeout_ms: SESSION_MS, levels }
+    ControllerOptions {
+        new_identity: ottla_proto::ClusterIdentity(uuid::Uuid::from_u128(1)),
+        cluster_id: CLUSTER.to_owned(),
+        session_timeout_ms: SESSION_MS,
+        levels,
+    }
 }
 
 /// Runs a script and checks its expected output.
@@ -169,6 +174,7 @@ impl Stage {
             last_known_elr: step.nodes("once").unwrap_or_default(),
             last_leader: None,
             recovering: step.has("recovering"),
+            unclean_epoch: None,
             reassignment: None,
             leader,
             replicas,

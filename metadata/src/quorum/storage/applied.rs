@@ -209,7 +209,7 @@ mod tests {
     fn what_only_another_release_reads_is_left_alone() {
         let dir = tempfile::tempdir().expect("a temporary directory");
         let path = dir.path().join("image.sled");
-        let level = FeatureLevelFinalised { level: FeatureLevel(2) };
+        let level = FeatureLevelFinalised { level: FeatureLevel(2), identity: None };
         let mut theirs = MetadataRecord::from(level).encode();
         theirs[0] = 200;
         for whole in [true, false] {

@@ -257,6 +257,7 @@ pub(crate) fn changes(before: &Image, after: &Image) -> BTreeMap<Vec<u8>, Option
     // These values only increase.
     changed.next_producer_id = after.next_producer_id;
     changed.feature_level = after.feature_level;
+    changed.identity = after.identity;
     for record in changed.to_records() {
         if let Some(key) = key_of(&record) {
             writes.insert(key, Some(record.encode()));

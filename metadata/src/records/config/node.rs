@@ -48,6 +48,8 @@ const FIRST: [&str; 12] = [
 
 const MIB: u64 = 1024 * 1024;
 const GIB: u64 = 1024 * MIB;
+const DAY_MS: u64 = 86_400_000;
+const YEAR_MS: u64 = 365 * DAY_MS;
 
 /// Generates [`NodeOptions`] and its part of the table: field, type, valid values, default.
 /// The doc comments are shown to users.
@@ -136,6 +138,9 @@ dynamic_options! {
     /// `*:producer_byte_rate=10485760,batch:request_rate=50`. A client above its quota is
     /// throttled, and a gRPC client that ignores this gets OVERLOADED.
     client_quotas: ClientQuotas = NodeValue::ClientQuotas, NodeDefault::Text("");
+    /// How long deleted topics, stray logs and truncated tails are kept. They are removed earlier
+    /// when a disk fills.
+    deletion_grace_ms: u64 = NodeValue::Number(0, YEAR_MS), NodeDefault::Number(DAY_MS);
     /// The free space below which the log, `ottla cluster disk` and `/metrics` report a data
     /// directory. Capped at 15 % of the disk. 0 disables the alert.
     disk_alert_free_bytes: u64 = DISK_ROOM, NodeDefault::Number(20 * GIB);
@@ -143,6 +148,9 @@ dynamic_options! {
     /// more than this. Below half of it, replication to the disk stops too. Capped at 5 % of the
     /// disk. With 0, writes continue until the disk is full.
     disk_refuse_free_bytes: u64 = DISK_ROOM, NodeDefault::Number(GIB);
+    /// How long after its start a node waits for absent replicas, before a partition without
+    /// in-sync replicas elects a leader among those that are up.
+    election_wait_ms: u64 = NodeValue::Number(0, YEAR_MS), NodeDefault::Number(5_000);
     /// The size of the cache for the newest records. 0 disables it.
     hot_tail_bytes: u64 = NodeValue::Number(0, MAX_NODE_MEMORY_BYTES),
         NodeDefault::Number(DEFAULT_HOT_TAIL_BYTES as u64);
@@ -169,6 +177,12 @@ dynamic_options! {
     reassignment_bytes_per_second: u64 = COPY_SPEED, NodeDefault::Number(0);
     /// A follower that has not caught up for this long leaves the ISR.
     replica_lag_max_ms: u64 = MS, NodeDefault::Number(10_000);
+    /// The rate at which the scrubber verifies logs. It reads faster if a pass would otherwise take
+    /// longer than `scrub_interval_ms`. 0 disables it.
+    scrub_bytes_per_second: u64 = NodeValue::Number(0, MAX_LONG), NodeDefault::Number(4 * MIB);
+    /// The interval between the starts of two passes of the scrubber. A pass also starts with the
+    /// node.
+    scrub_interval_ms: u64 = NodeValue::Number(1, YEAR_MS), NodeDefault::Number(7 * DAY_MS);
     /// How long a stopping node tries to transfer its leaderships, which usually takes
     /// milliseconds. The default is below the ten-second grace period of container engines.
     shutdown_timeout_ms: u64 = NodeValue::Number(0, MAX_NODE_MS), NodeDefault::Number(8_000);

@@ -78,7 +78,7 @@ enum Woken {
 }
 
 impl Actor {
-    pub(super) fn new(
+    pub(super) async fn new(
         context: Arc<Context>,
         partition: Arc<Partition>,
         log: Arc<Log>,

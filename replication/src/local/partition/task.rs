@@ -85,7 +85,8 @@ async fn take_part(
             if let Directive::Run(view, remote) = directive {
                 let view = (View::clone(&view), remote);
                 let actor =
-                    Actor::new(Arc::clone(context), Arc::clone(partition), log, commits, view);
+                    Actor::new(Arc::clone(context), Arc::clone(partition), log, commits, view)
+                        .await;
                 actor.run(messages, directives).await;
             }
         }

@@ -1,10 +1,15 @@
-//! Reads records for a follower.
+//! Reads records for a follower, or for a replica that repairs its log.
 
 use crate::local::serve::session::{Read, Turn};
+use crate::local::{Context, wire};
 use bytes::Bytes;
 use ottla_commitlog::format::batch_headers;
 use ottla_commitlog::{Log, LogError};
+use ottla_host::blocking;
 use ottla_proto::Offset;
+use ottla_proto::internal::v1::{ReadReplicaRequest, ReadReplicaResponse};
+use std::sync::Arc;
+use tonic::Status;
 
 /// Small batches are joined into messages of at most this size. The allocator keeps megabytes per
 /// thread for every size class of larger buffers.
@@ -62,6 +67,27 @@ fn read(
         Some(next) => records(batches, next, next < status.log_end),
         None => records(Bytes::new(), turn.next, false),
     }
+}
+
+/// Reads in any role. The caller checks that the batches belong to its own history.
+pub(super) async fn for_repair(
+    context: &Context,
+    request: &ReadReplicaRequest,
+) -> Result<ReadReplicaResponse, Status> {
+    let not_open = || Status::unavailable("the replica is not open");
+    let partition = wire::partition_id(request.partition.as_ref())
+        .and_then(|id| context.partition(id))
+        .ok_or_else(not_open)?;
+    let log_start = partition.state().borrow().status().ok_or_else(not_open)?.log_start;
+    let log = Arc::clone(partition.log().ok_or_else(not_open)?);
+    let (offset, max_bytes) = (request.offset, request.max_bytes as usize);
+    let read = blocking(move || log.read(offset, Offset::MAX, max_bytes)).await;
+    let batches = match read.map_err(|lost| Status::internal(lost.to_string()))? {
+        Ok(batches) => batches,
+        Err(LogError::OutOfRange { .. }) => Bytes::new(),
+        Err(error) => return Err(Status::data_loss(error.to_string())),
+    };
+    Ok(ReadReplicaResponse { batches, log_start })
 }
 
 fn end_of(batches: &Bytes) -> Option<Offset> {

@@ -3,8 +3,8 @@
 use crate::core::{Event, FollowRefusal, Peer};
 use crate::local::partition::Message;
 use crate::local::serve::outgoing::{Queues, queues};
-use crate::local::serve::push;
 use crate::local::serve::session::Session;
+use crate::local::serve::{push, read};
 use crate::local::{Context, quiesce, wire};
 use futures::future::join_all;
 use ottla_grpc::{Answers, answer};
@@ -12,7 +12,8 @@ use ottla_metadata::controller::MAX_LEADER_MOVES;
 use ottla_proto::internal::v1::replicate_request::Message as Body;
 use ottla_proto::internal::v1::replication_service_server::ReplicationService;
 use ottla_proto::internal::v1::{
-    Follow, Hello, HoldWritesRequest, HoldWritesResponse, ReplicateRequest, ReplicateResponse,
+    Follow, Hello, HoldWritesRequest, HoldWritesResponse, ReadReplicaRequest, ReadReplicaResponse,
+    ReplicateRequest, ReplicateResponse,
 };
 use ottla_proto::v1::ErrorReason as R;
 use ottla_proto::{
@@ -73,6 +74,17 @@ impl ReplicationService for ReplicationRpc {
         });
         let finished = join_all(held).await.into_iter().flatten().collect();
         Ok(Response::new(HoldWritesResponse { finished }))
+    }
+
+    async fn read_replica(
+        &self,
+        request: Request<ReadReplicaRequest>,
+    ) -> Result<Response<ReadReplicaResponse>, Status> {
+        let request = request.into_inner();
+        if request.cluster_id != self.context.cluster_id {
+            return Err(wrong_cluster(&self.context, "the caller", &request.cluster_id).into());
+        }
+        read::for_repair(&self.context, &request).await.map(Response::new)
     }
 }
 
