@@ -3,9 +3,9 @@
 use futures::FutureExt;
 use futures::future::BoxFuture;
 use ottla_host::ClusterClock;
-use ottla_metadata::Metadata;
 use ottla_metadata::controller::{IsrProposal, LogSummary, PartitionOutcome};
 use ottla_metadata::image::Image;
+use ottla_metadata::{Metadata, ScrubReport};
 use ottla_proto::{ApiError, BrokerEpoch, PartitionId};
 use std::sync::Arc;
 use tokio::sync::watch;
@@ -44,6 +44,9 @@ pub trait Cluster: Send + Sync + 'static {
 
     /// The time of day, checked against the other nodes' clocks.
     fn clock(&self) -> &ClusterClock;
+
+    /// Verifies and repairs this node's metadata files.
+    fn scrub(&self) -> BoxFuture<'_, ScrubReport>;
 }
 
 impl Cluster for Metadata {
@@ -88,5 +91,9 @@ impl Cluster for Metadata {
 
     fn clock(&self) -> &ClusterClock {
         Metadata::clock(self)
+    }
+
+    fn scrub(&self) -> BoxFuture<'_, ScrubReport> {
+        Metadata::scrub(self)
     }
 }

@@ -88,6 +88,7 @@ pub use cluster::Cluster;
 pub use flow::{Bucket, Micros};
 pub use local::disks::{DiskStatus, LocalLog};
 pub use local::holds::{HoldReport, Needs};
+pub use local::integrity::Integrity;
 pub use local::leader_in;
 pub use local::opening::OpeningProgress;
 pub use local::partition::LocalPartition;

@@ -6,7 +6,8 @@
 //! | `manager` | starts and stops partitions as the metadata says |
 //! | `partition` | the task that owns a replica, and the order of operations on its log |
 //! | `follow`, `serve` | the follower's and the leader's end of the replication stream |
-//! | `isr_proposals`, `offline_replicas` | reports to the controller |
+//! | `isr_proposals`, `offline_replicas`, `log_reports` | reports to the controller |
+//! | `integrity` | scrubs logs, and repairs them from other copies |
 //! | `quiesce` | finishes writes before a planned change of the leader |
 //! | `opening`, `leaving` | opens logs at the start, deletes them after an assignment ends |
 //! | `small_appends`, `journals` | write and sync the logs of a data directory together |
@@ -17,9 +18,11 @@ mod batch_queue;
 pub(crate) mod disks;
 pub(crate) mod follow;
 pub(crate) mod holds;
+pub(crate) mod integrity;
 pub(crate) mod isr_proposals;
 pub(crate) mod journals;
 pub(crate) mod leaving;
+pub(crate) mod log_reports;
 pub(crate) mod maintenance;
 pub(crate) mod manager;
 pub(crate) mod offline_replicas;
@@ -53,15 +56,15 @@ use ottla_host::{BlockingLimit, InlineIo, Network};
 use ottla_metadata::image::Image;
 use ottla_proto::v1::ErrorReason;
 use ottla_proto::{
-    ApiError, BrokerEpoch, Leader, LeaderEpoch, NodeId, Offset, PartitionId, is_internal_topic,
+    ApiError, BrokerEpoch, Leader, LeaderEpoch, NodeId, PartitionId, is_internal_topic,
 };
 use ottla_trace::Tracer;
-use parking_lot::RwLock;
+use parking_lot::{Mutex, RwLock};
 use std::collections::HashMap;
 use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
-use tokio::sync::watch;
+use tokio::sync::{Notify, watch};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
@@ -98,7 +101,10 @@ pub(crate) struct Context {
     pub(crate) images: watch::Sender<Arc<Image>>,
     pub(crate) partitions: RwLock<HashMap<PartitionId, Arc<Partition>>>,
     /// High watermarks from the last run.
-    pub(crate) old_watermarks: HashMap<PartitionId, Offset>,
+    pub(crate) old_watermarks: HashMap<PartitionId, watermarks::Watermark>,
+    /// Notified when a replica has lost its leader.
+    pub(crate) leaderless: Notify,
+    pub(crate) integrity: Mutex<integrity::Integrity>,
     pub(crate) opening: Opening,
     pub(crate) journals: Journals,
     pub(crate) sessions: Sessions,

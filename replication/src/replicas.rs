@@ -14,6 +14,7 @@ mod ticket;
 mod tiered;
 mod traffic;
 
+use crate::Integrity;
 use crate::api::{FetchOptions, Fetched, INVALID_RECORDS, ProduceOptions, ReplicaCounts};
 use crate::budget::{Budget, Share};
 use crate::core::ReplicaStatus;
@@ -28,13 +29,13 @@ use crate::local::opening::{self, Opening, OpeningProgress};
 use crate::local::partition::{Admission, LocalPartition, Message, Partition, ProduceRequest};
 use crate::local::serve::{ReplicationRpc, Sessions, Traffics};
 use crate::local::{Clock, Context, THREADS_PER_DIRECTORY, maintenance, manager, watermarks};
+use crate::local::{integrity, log_reports};
 use crate::options::{Limits, ReplicasError, ReplicasOptions};
 use bytes::Bytes;
 use confirm::Confirmations;
 use isolation::Found;
 use ottla_commitlog::format::{Record, ValidBatch, decode_records};
 use ottla_commitlog::{Log, LogError, MAX_APPEND_BYTES};
-use ottla_host::wall_clock_ms;
 use ottla_host::{BlockingLimit, InlineIo, blocking};
 use ottla_metadata::image::Image;
 use ottla_metadata::records::FeatureLevel;
@@ -122,6 +123,8 @@ impl Replicas {
             leaving: Leaving::default(),
             proposals: IsrProposals::default(),
             offline: Arc::default(),
+            leaderless: Default::default(),
+            integrity: Default::default(),
             stop: CancellationToken::new(),
             tasks: TaskTracker::new(),
         });
@@ -131,6 +134,8 @@ impl Replicas {
         context.tasks.spawn(isr_proposals::run(Arc::clone(&context)));
         context.tasks.spawn(offline_replicas::run(Arc::clone(&context)));
         context.tasks.spawn(opening::run(Arc::clone(&context)));
+        context.tasks.spawn(log_reports::run(Arc::clone(&context)));
+        context.tasks.spawn(integrity::run(Arc::clone(&context)));
         context.tasks.spawn(watermarks::run(Arc::clone(&context)));
         context.tasks.spawn(maintenance::run(Arc::clone(&context)));
         if watch_disks {
@@ -154,6 +159,12 @@ impl Replicas {
         self.limit_catch_up(limits.catch_up_bytes_per_second);
         self.limit_reassignment(limits.reassignment_bytes_per_second);
         self.context.limits.send_replace(limits);
+    }
+
+    /// The scrubber's progress, repairs, and the problems that remain.
+    #[must_use]
+    pub fn integrity(&self) -> Integrity {
+        integrity::report(&self.context)
     }
 
     /// The gRPC service that followers connect to; the node mounts it.
@@ -377,7 +388,7 @@ impl Replicas {
         }
         // The options can only be set from this feature level on.
         if image.feature_level >= FeatureLevel::DATES {
-            dates::check(topic, &found.config, batch, wall_clock_ms())?;
+            dates::check(topic, &found.config, batch, self.context.cluster.clock().now_ms())?;
         }
         Ok(())
     }
@@ -421,9 +432,7 @@ impl Replicas {
                 Err(out_of_range(&name, requested, start, high_watermark))
             }
             Ok(Err(error)) => {
-                if matches!(error, LogError::Corrupt { .. }) {
-                    target.is_damaged(&error);
-                }
+                target.note_corruption(&error);
                 Err(offline(&self.context.name(target.id), &error.to_string()))
             }
             Err(error) => Err(offline(&self.context.name(target.id), &error.to_string())),

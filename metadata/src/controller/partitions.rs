@@ -9,8 +9,8 @@
 //!
 //! - After an unclean shutdown Kafka drops a broker from ISR and ELR. Here that depends on
 //!   what an acknowledgement meant ([`Loss`]): with `durability=disk` everything acknowledged
-//!   was synced, so the replica stays eligible. After a power loss of the whole cluster the
-//!   first eligible node that returns leads; by Kafka's rule none would be eligible.
+//!   was synced, so the replica stays eligible. It leads once its log has been compared with
+//!   the others (`log_comparison`).
 //! - When `durability` changes from `memory` to `disk`, older records may still be in page
 //!   caches. The leader could report when all are synced, but that would need one more record
 //!   per partition. Instead `Topic::memory_until` stores the offset of the change, and
@@ -22,7 +22,7 @@
 //!   alone after a shrink that made others eligible.
 
 use super::draft::Draft;
-use super::log_comparison::Winner;
+use super::log_comparison::{Winner, compares_logs};
 use crate::controller::assignment::{Assignment, complete};
 use crate::image::{Image, Partition, Topic};
 use crate::records::{Durability, FeatureLevel, PartitionChanged, TopicConfig};
@@ -306,6 +306,11 @@ impl Electorate<'_> {
     }
 
     fn winner_by_metadata(&self, partition: &Partition) -> Option<Winner> {
+        if compares_logs(self.image, partition) {
+            // An operator need not wait for a report.
+            let node = self.complete(partition).or_else(|| self.anybody(partition));
+            return node.filter(|_| self.by_hand).map(|node| Winner { node, is_complete: false });
+        }
         let complete = self.complete(partition);
         let node =
             complete.or_else(|| self.last_leader(partition)).or_else(|| self.anybody(partition))?;
@@ -343,6 +348,8 @@ impl Electorate<'_> {
 ///    operator.
 ///
 /// In the cases 3 and 4 the leader may lack committed records, so it starts as recovering.
+///
+/// From feature level 6, `winner` decides instead if the ISR of a replicated partition is empty.
 fn elect(among: &Electorate<'_>, winner: Option<Winner>, after: &mut Partition) {
     if among.goes_on(after) {
         return;

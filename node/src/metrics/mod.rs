@@ -13,6 +13,7 @@ mod disks;
 mod encoder;
 mod groups;
 mod histogram;
+mod integrity;
 mod logs;
 mod machine;
 mod mirrors;
@@ -70,6 +71,7 @@ impl Metrics {
             transactions::encode(to, &coordinator)?;
             logs::encode(to, &shared)?;
             tier.iter().try_for_each(|tier| tiering::encode_requests(to, tier))?;
+            integrity::encode(to, &replicas.integrity())?;
             replication::encode(to, &replicas.figures())
         });
 

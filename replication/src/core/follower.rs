@@ -99,12 +99,15 @@ impl Follower {
                 self.hear_start(local, log_start, out);
             }
             Event::Diverging { of, epoch, end, local: known } if self.belongs(of) => {
-                self.on_diverging(local, epoch, end, known, out);
+                self.on_diverging(local, epoch, end, known, now, out);
             }
             Event::FollowRefused { of, refusal } if self.is_session(of.session) => {
                 match refusal {
                     // Only the leader of the current epoch may cause a reset of the log.
                     FollowRefusal::OutOfRange { log_start } if self.belongs(of) => {
+                        if self.rejects_truncation(local, log_start, now, out) {
+                            return;
+                        }
                         self.phase = Phase::Settling;
                         out.push(Effect::Reset { stage: local.next_stage(), start: log_start });
                     }
@@ -185,6 +188,7 @@ impl Follower {
     fn advance_high_watermark(&mut self, local: &mut Local, watermark: Offset) {
         self.leader_high_watermark = self.leader_high_watermark.max(watermark);
         local.watermark = local.watermark.max(self.leader_high_watermark.min(local.log.end));
+        local.confirm_watermark();
     }
 
     /// Deletes what the leader has deleted from the start of the log, as far as this log
@@ -198,6 +202,23 @@ impl Follower {
         }
     }
 
+    /// A leader that lacks committed records after a clean election has lost data. This replica may
+    /// have the last copy, so it keeps them and retries.
+    fn rejects_truncation(
+        &mut self,
+        local: &mut Local,
+        to: Offset,
+        now: Millis,
+        out: &mut Vec<Effect>,
+    ) -> bool {
+        let loses_committed = to.max(local.log.start) < local.protected();
+        local.rejected_truncation = loses_committed.then_some(to);
+        if loses_committed {
+            self.pause(local, now, out);
+        }
+        loses_committed
+    }
+
     /// Truncates the log to the end of the newest common epoch, in whichever log it ends
     /// earlier. If the leader's epoch is unknown here, the next session asks with an older one
     /// (KIP-279). Epochs are truncated even if no record is.
@@ -207,6 +228,7 @@ impl Follower {
         epoch: Option<LeaderEpoch>,
         end: Offset,
         known: Option<EpochEnd>,
+        now: Millis,
         out: &mut Vec<Effect>,
     ) {
         let own = match (epoch, known) {
@@ -216,6 +238,9 @@ impl Follower {
             (None, _) => local.log.end,
         };
         let to = own.min(end).min(local.log.end);
+        if self.rejects_truncation(local, to, now, out) {
+            return;
+        }
         let stage = local.next_stage();
         self.phase = Phase::Settling;
         out.push(if to < local.log.start {

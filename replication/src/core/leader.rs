@@ -330,6 +330,7 @@ impl Leader {
     /// Updates watermark, ISR and waiting requests after any event.
     pub(super) fn maintain(&mut self, local: &mut Local, now: Millis, out: &mut Vec<Effect>) {
         if self.has_started() {
+            local.confirm_watermark();
             self.forget_laggards(local, now);
             // Before the ISR: a removed member is then compared with what is committed without
             // it. A growing ISR does not move the watermark.

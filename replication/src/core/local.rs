@@ -19,13 +19,30 @@ pub(super) struct Local {
     pub(super) log: LogState,
     /// High watermark: records below are committed. May be too low.
     pub(super) watermark: Offset,
+    /// The last epoch whose leader confirmed that the records below the watermark are in its log.
+    pub(super) watermark_epoch: Option<LeaderEpoch>,
+    /// The replica has been in the ISR since it was opened.
+    pub(super) was_in_sync: bool,
+    /// The offset to which the leader wants committed records truncated.
+    pub(super) rejected_truncation: Option<Offset>,
     pub(super) stage: Stage,
     last_session: u64,
 }
 
 impl Local {
     pub(super) fn new(config: ReplicaConfig, log: LogState, watermark: Offset, view: View) -> Self {
-        let mut local = Self { config, view, log, watermark, stage: Stage(0), last_session: 0 };
+        let was_in_sync = view.isr.contains(&config.me);
+        let mut local = Self {
+            config,
+            view,
+            log,
+            watermark,
+            watermark_epoch: None,
+            was_in_sync,
+            rejected_truncation: None,
+            stage: Stage(0),
+            last_session: 0,
+        };
         local.settle(log);
         local
     }
@@ -59,6 +76,20 @@ impl Local {
     /// Whether appended records have to be synced before they are acknowledged.
     pub(super) fn owes_sync(&self) -> bool {
         self.view.durability == Durability::Disk && self.log.synced < self.log.end
+    }
+
+    pub(super) fn confirm_watermark(&mut self) {
+        self.watermark_epoch = self.view.clean_since.map(|_| self.epoch());
+        self.rejected_truncation = None;
+    }
+
+    /// Every leader must have the records below this offset, because no unclean election has
+    /// happened since they were committed.
+    pub(super) fn protected(&self) -> Offset {
+        match self.watermark_epoch.zip(self.view.clean_since) {
+            Some((epoch, clean_since)) if epoch >= clean_since => self.watermark,
+            _ => 0,
+        }
     }
 
     pub(super) fn appended_to(&mut self, end: Offset) {

@@ -56,6 +56,11 @@ impl Replica {
         (replica, out)
     }
 
+    /// Restores [`ReplicaStatus::watermark_epoch`] of the watermark that the replica was opened with.
+    pub fn restore_watermark_epoch(&mut self, epoch: Option<LeaderEpoch>) {
+        self.local.watermark_epoch = epoch;
+    }
+
     /// Handles one event at time `now`, which never goes back, and returns the effects.
     pub fn step(&mut self, event: Event, now: Millis) -> Vec<Effect> {
         let mut out = Vec::new();
@@ -141,6 +146,10 @@ impl Replica {
             high_watermark: local.watermark,
             watermark_is_current: leader.is_some_and(|l| l.watermark_is_current(local)),
             can_commit: leader.is_some_and(|l| l.can_commit(local)),
+            watermark_epoch: local.watermark_epoch,
+            protected: local.protected(),
+            was_in_sync: local.was_in_sync,
+            rejected_truncation: local.rejected_truncation,
         }
     }
 
@@ -175,6 +184,7 @@ impl Replica {
     fn on_metadata(&mut self, view: View, now: Millis, out: &mut Vec<Effect>) {
         let known = self.local.epoch();
         assert!(view.leader_epoch >= known, "the metadata's leader epoch went back");
+        self.local.was_in_sync |= view.isr.contains(&self.local.me());
         let before = std::mem::replace(&mut self.local.view, view);
         if matches!(self.role, Role::Offline) {
             return;

@@ -277,6 +277,14 @@ pub struct ReplicaStatus {
     /// Leader only: new records will be committed. The ISR has its minimum size, and every
     /// member follows in this epoch.
     pub can_commit: bool,
+    /// The last epoch whose leader confirmed the high watermark.
+    pub watermark_epoch: Option<LeaderEpoch>,
+    /// Records below were committed since the last unclean election, and are never truncated.
+    pub protected: Offset,
+    /// The replica has been in the ISR since it was opened.
+    pub was_in_sync: bool,
+    /// Follower only: the leader lacks committed records from this offset on.
+    pub rejected_truncation: Option<Offset>,
 }
 
 impl ReplicaStatus {

@@ -39,7 +39,8 @@ impl Journals {
             let (shared, bytes) = (Arc::clone(&context.shared), context.limits().journal_bytes);
             let path = context.data_dirs.statuses().swap_remove(directory).path;
             let threads = context.disk_threads[directory].clone();
-            match blocking(move || Journal::open(&shared, &path, bytes)).await {
+            let now_ms = context.cluster.clock().now_ms();
+            match blocking(move || Journal::open(&shared, &path, bytes, now_ms)).await {
                 Ok(Ok(journal)) => Ok(Ok(Arc::new(GroupCommit::new(journal, threads)))),
                 Ok(Err(full @ LogError::DiskFull { .. })) => Err(full),
                 Ok(Err(error)) => Ok(Err(error.to_string())),

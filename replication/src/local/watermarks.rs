@@ -1,15 +1,16 @@
 //! The node's high watermarks on disk, in one small file for all partitions.
 //!
-//! The file is a hint: every offset in it was once committed. So records below it can be read
-//! at once after a restart, even while too few replicas are available to commit more. Without
-//! the file, readers wait for a new high watermark.
+//! Every offset in it was once committed. So records below it can be read immediately after a
+//! restart, a log that no longer has them is known to be damaged, and a follower does not truncate
+//! them. Without the file, readers wait for a new high watermark.
 
+use crate::core::ReplicaStatus;
 use crate::local::Context;
-use ottla_commitlog::checkpoint;
 use ottla_commitlog::vfs::Vfs;
+use ottla_commitlog::{Log, checkpoint};
 use ottla_proto::PartitionId;
-use ottla_proto::{Offset, TopicId};
-use std::collections::HashMap;
+use ottla_proto::{LeaderEpoch, Offset, TopicId};
+use std::collections::{BTreeMap, HashMap};
 use std::fmt::Write;
 use std::path::Path;
 use std::sync::Arc;
@@ -22,8 +23,56 @@ pub(crate) const FILE: &str = "replication-offset-checkpoint";
 /// replicas.
 const WRITE_EVERY: Duration = Duration::from_secs(5);
 
+/// One partition's line of the file.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Watermark {
+    pub(crate) offset: Offset,
+    /// The epoch in which it was confirmed. Stored from feature level 6.
+    pub(crate) epoch: Option<LeaderEpoch>,
+    /// The epoch of the record before it, which an older copy of the log may not have.
+    record_epoch: Option<LeaderEpoch>,
+}
+
+impl Watermark {
+    fn of((status, log): (ReplicaStatus, &Arc<Log>)) -> Self {
+        let (offset, epoch) = (status.high_watermark, status.watermark_epoch);
+        Self { offset, epoch, record_epoch: epoch.and(epoch_before(log, offset)) }
+    }
+}
+
+fn epoch_before(log: &Log, offset: Offset) -> Option<LeaderEpoch> {
+    log.epoch_of(offset.checked_sub(1)?)
+}
+
+/// The watermark that a newly opened log starts with. Marks the log as suspect if it lacks records
+/// that it had committed.
+pub(crate) async fn restore(
+    context: &Context,
+    id: PartitionId,
+    log: &Arc<Log>,
+    clean_since: Option<LeaderEpoch>,
+) -> Watermark {
+    let stored = context.old_watermarks.get(&id).copied().unwrap_or_default();
+    let (end, offset) = (log.bounds().end, stored.offset);
+    let epochs = stored.record_epoch.zip(epoch_before(log, offset));
+    if end >= offset && epochs.is_none_or(|(stored, found)| stored == found) {
+        return if log.is_suspect() { Watermark { epoch: None, ..stored } } else { stored };
+    }
+    // An unclean election since then explains it.
+    if stored.epoch.is_none() || stored.epoch >= clean_since {
+        let (log, reason) = (
+            Arc::clone(log),
+            format!("it lacks committed records below offset {offset}, and ends at {end}"),
+        );
+        if let Ok(Err(error)) = ottla_host::blocking(move || log.mark_suspect(&reason)).await {
+            tracing::warn!(partition = %id, %error, "failed to record that a log is suspect");
+        }
+    }
+    Watermark::default()
+}
+
 /// The high watermarks of the last run; empty if the file is missing or damaged.
-pub(crate) fn load(vfs: &dyn Vfs, dir: &Path) -> HashMap<PartitionId, Offset> {
+pub(crate) fn load(vfs: &dyn Vfs, dir: &Path) -> HashMap<PartitionId, Watermark> {
     match checkpoint::read(vfs, &dir.join(FILE)) {
         Ok(Some(bytes)) => decode(&bytes),
         Ok(None) => HashMap::new(),
@@ -72,31 +121,40 @@ pub(crate) async fn store(context: &Arc<Context>, written: String) -> String {
 }
 
 fn encode(context: &Context) -> String {
-    let mut lines: Vec<(PartitionId, Offset)> = context
-        .partitions
-        .read()
-        .values()
-        .filter_map(|partition| {
-            Some((partition.id, partition.state().borrow().status()?.high_watermark))
-        })
-        .collect();
-    lines.sort_unstable();
-    lines.iter().fold(String::new(), |mut text, (id, offset)| {
+    let mut lines = BTreeMap::new();
+    // A log that is not open keeps its line, which may be the only evidence of a loss.
+    if context.image().offset.0 == 0 {
+        lines.extend(context.old_watermarks.clone());
+    }
+    for partition in context.all_partitions() {
+        let old = || context.old_watermarks.get(&partition.id).copied();
+        let current = partition.status().zip(partition.log()).map(Watermark::of);
+        lines.extend(current.or_else(old).map(|line| (partition.id, line)));
+    }
+    let mut text = String::new();
+    for (id, line) in lines {
         // Writing to a string cannot fail.
-        let _ = writeln!(text, "{id} {offset}");
-        text
-    })
+        let _ = write!(text, "{id} {}", line.offset);
+        for epoch in line.epoch.iter().chain(&line.record_epoch) {
+            let _ = write!(text, " {epoch}");
+        }
+        text.push('\n');
+    }
+    text
 }
 
-fn decode(bytes: &[u8]) -> HashMap<PartitionId, Offset> {
+fn decode(bytes: &[u8]) -> HashMap<PartitionId, Watermark> {
     String::from_utf8_lossy(bytes).lines().filter_map(decode_line).collect()
 }
 
-fn decode_line(line: &str) -> Option<(PartitionId, Offset)> {
-    let (id, offset) = line.split_once(' ')?;
-    let (topic, index) = id.rsplit_once('-')?;
+fn decode_line(line: &str) -> Option<(PartitionId, Watermark)> {
+    let mut words = line.split(' ');
+    let (topic, index) = words.next()?.rsplit_once('-')?;
     let topic: TopicId = topic.parse().ok()?;
-    Some((PartitionId { topic, index: index.parse().ok()? }, offset.parse().ok()?))
+    let offset = words.next()?.parse().ok()?;
+    let mut epochs = words.map_while(|word| word.parse().ok().map(LeaderEpoch));
+    let watermark = Watermark { offset, epoch: epochs.next(), record_epoch: epochs.next() };
+    Some((PartitionId { topic, index: index.parse().ok()? }, watermark))
 }
 
 #[cfg(test)]
@@ -109,11 +167,13 @@ mod tests {
     fn lines_are_read_as_written() {
         let topic = "6f9619ff-8b86-d011-b42d-00cf4fc964ff";
         let text =
-            format!("{topic}-0 17\n{topic}-12 18446744073709551615\nnonsense\n{topic}-x 1\n");
+            format!("{topic}-0 17 4 3\n{topic}-12 18446744073709551615\nnonsense\n{topic}-x 1\n");
         let read = decode(text.as_bytes());
         let id = |index| PartitionId { topic: topic.parse().expect("a uuid"), index };
         assert_eq!(read.len(), 2);
-        assert_eq!((read[&id(0)], read[&id(12)]), (17, u64::MAX));
+        let (epoch, record_epoch) = (Some(LeaderEpoch(4)), Some(LeaderEpoch(3)));
+        assert_eq!(read[&id(0)], Watermark { offset: 17, epoch, record_epoch });
+        assert_eq!(read[&id(12)], Watermark { offset: u64::MAX, ..Watermark::default() });
         assert_eq!(format!("{}", id(12)), format!("{topic}-12"));
     }
 }

@@ -137,6 +137,7 @@ impl Node {
         if let Some(process) = &mut self.process {
             let is_tick = matches!(event, Event::Tick);
             let effects = process.replica.step(event, now);
+            assert_eq!(process.replica.status().rejected_truncation, None, "no disk is damaged");
             let due = process.replica.next_deadline().is_some_and(|at| at <= now);
             assert!(!(is_tick && due), "a tick leaves something due: it would go on for ever");
             self.apply(effects, records, now);

@@ -4,10 +4,11 @@ use super::disk::Record;
 use super::node::{LAG_MAX, Node, Process};
 use super::said::{Call, Message, Said};
 use crate::core::{Acks, AlterOutcome, Millis, RequestId};
+use crate::local::log_reports::summary;
 use crate::local::manager::view;
 use ottla_metadata::controller::{
     AlterPartition, AlterTopicConfig, Command, Controller, ControllerOptions, CreateTopic,
-    Heartbeat, IsrProposal, RegisterBroker, Reply,
+    Heartbeat, IsrProposal, MAX_REPORTED_EPOCHS, RegisterBroker, Reply, ReportLogs,
 };
 use ottla_metadata::image::Image;
 use ottla_metadata::records::FeatureLevels;
@@ -262,7 +263,24 @@ impl World {
         }
     }
 
+    /// Reports reach the controller as soon as their replica knows that there is no leader.
+    fn report_log(&mut self, index: usize) {
+        let Node { id, disk, process: Some(process), .. } = &self.nodes[index] else { return };
+        let status = process.replica.status();
+        if status.leader.is_some() || self.partition().leader.is_some() {
+            return;
+        }
+        let mut epochs: Vec<_> = disk.log.iter().map(|record| record.0).zip(0..).collect();
+        epochs.dedup_by_key(|(epoch, _)| *epoch);
+        epochs.drain(..epochs.len().saturating_sub(MAX_REPORTED_EPOCHS));
+        let logs =
+            vec![(self.partition, summary(&status, (epochs, disk.state().end), false, true))];
+        let report = ReportLogs { node_id: *id, broker_epoch: process.broker_epoch, logs };
+        self.submit(Command::ReportLogs(report)).expect("a current registration");
+    }
+
     pub(super) fn collect(&mut self) {
+        (0..3).for_each(|index| self.report_log(index));
         for index in 0..3 {
             let said = std::mem::take(&mut self.nodes[index].outbox);
             self.network.extend(said);

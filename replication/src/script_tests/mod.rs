@@ -121,8 +121,9 @@ impl Story {
         words.change(&mut view);
         let config = ReplicaConfig { me: NodeId(words.number("me", 1)), retry_backoff: 50 };
         let watermark = words.number("watermark", 0);
-        let (replica, effects) =
+        let (mut replica, effects) =
             Replica::open(config, words.log(), watermark, view.clone(), self.now);
+        replica.restore_watermark_epoch(words.epoch("confirmed"));
         self.replica = Some(replica);
         self.view = Some(view);
         effects

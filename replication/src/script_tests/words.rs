@@ -41,7 +41,7 @@ impl Words {
         self.optional(name).unwrap_or_else(|| panic!("`{}` needs {name}=", self.command))
     }
 
-    fn epoch(&self, name: &str) -> Option<LeaderEpoch> {
+    pub(super) fn epoch(&self, name: &str) -> Option<LeaderEpoch> {
         self.optional(name).map(|epoch| LeaderEpoch(u32::try_from(epoch).expect("an epoch")))
     }
 
@@ -103,6 +103,7 @@ impl Words {
         if let Some(min) = self.optional("min") {
             view.min_isr = usize::try_from(min).expect("a count");
         }
+        view.clean_since = self.epoch("clean").or(view.clean_since);
         view.lag_max = self.number("lag", view.lag_max);
         for (word, durability) in [("memory", Durability::Memory), ("disk", Durability::Disk)] {
             if self.plain.iter().any(|plain| plain == word) {

@@ -208,6 +208,10 @@ impl Cluster for Process {
     fn clock(&self) -> &ottla_host::ClusterClock {
         &self.quorum.clock
     }
+
+    fn scrub(&self) -> BoxFuture<'_, ottla_metadata::ScrubReport> {
+        std::future::ready(Default::default()).boxed()
+    }
 }
 
 fn owner(node_id: NodeId) -> Owner {

@@ -156,3 +156,34 @@ async fn a_compacted_topic_asks_for_keys() {
     assert!(leader.read_all("t").await.is_empty());
     three.end().await;
 }
+
+/// Records expire only once the other nodes' clocks agree, and then on every replica.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_clock_that_is_ahead_expires_nothing() {
+    let three = Three::start(quick()).await;
+    let set_others = |ms| three.quorum.clock.observe(&[8, 9].into(), [(8, ms), (9, ms)]);
+    let by_time = three.quorum.create_topic("t", &[("retention.ms", "1")]);
+    let by_size = three.quorum.create_topic("canary", &[("retention.bytes", "0")]);
+    let starts_at = async |node, id, start| {
+        let mut state = three.node(node).partition(id).state();
+        let reached = state.wait_for(|it| it.status().is_some_and(|it| it.log_start == start));
+        tokio::time::timeout(PATIENCE, reached).await.expect("in time").map(drop).expect("runs");
+    };
+    let leader = three.quorum.leader(by_time);
+    // With one other clock, this one is not corrected, but it is not confirmed either.
+    three.quorum.clock.observe(&[8, 9].into(), [(8, -86_400_000)]);
+    three.node(leader).produce("t", "kept").await.expect("acknowledged");
+    // Each deletion by size shows that retention has run.
+    for round in 1..=3 {
+        let node = three.node(three.quorum.leader(by_size));
+        node.produce("canary", "gone").await.expect("acknowledged");
+        starts_at(leader, by_size, round).await;
+    }
+    assert_eq!(three.node(leader).partition(by_time).log().expect("open").bounds().start, 0);
+    assert!(three.node(leader).replicas.integrity().problems[0].contains("ahead of"));
+    set_others(ottla_host::wall_clock_ms());
+    for node in NODES {
+        starts_at(node, by_time, 1).await;
+    }
+    three.end().await;
+}

@@ -10,7 +10,7 @@ use ottla_metadata::controller::MAX_MEMBER_LAG;
 use ottla_metadata::image::{Image, Partition};
 use ottla_metadata::{QuorumStatus, listener_to_wire};
 use ottla_proto::{ApiError, Leader, LeaderEpoch, NodeId, PartitionId, restart, v1};
-use ottla_replication::{DiskStatus, LocalLog, ReplicaCounts, Room};
+use ottla_replication::{DiskStatus, Integrity, LocalLog, ReplicaCounts, Room};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
@@ -30,7 +30,7 @@ impl Operation for v1::GetClusterInfoRequest {
         let image = broker.image(self.local, deadline).await?;
         let quorum = broker.metadata.quorum();
         Ok(v1::GetClusterInfoResponse {
-            integrity: Default::default(),
+            integrity: Some(integrity(broker)),
             header: broker.header(),
             controller_id: quorum.leader.map(|id| id.0),
             controller_term: quorum.term,
@@ -103,8 +103,8 @@ impl Operation for v1::GetClusterHealthRequest {
         });
         let deadline = Instant::now() + QUORUM_TIMEOUT;
         let described = broker.metadata.administer(v1::DescribeQuorumRequest {}, deadline);
-        let (described, stuck_coordinators) =
-            tokio::join!(described, stuck_coordinators(broker, &image));
+        let (described, (stuck_coordinators, integrity)) =
+            tokio::join!(described, local_problems(broker, &image));
         // False if there is no active controller, or it does not respond.
         let has_controller = controller_id.is_some() && described.is_ok();
         let described = described.unwrap_or_default();
@@ -119,6 +119,7 @@ impl Operation for v1::GetClusterHealthRequest {
         let healthy = has_controller
             && address_problems.is_empty()
             && stuck_coordinators.is_empty()
+            && integrity.iter().all(|node| node.problems.is_empty())
             && silent.is_empty()
             && behind.is_empty()
             && starting.is_empty()
@@ -127,7 +128,7 @@ impl Operation for v1::GetClusterHealthRequest {
             && leaderless.is_empty()
             && under_replicated.is_empty();
         Ok(v1::GetClusterHealthResponse {
-            integrity: Default::default(),
+            integrity,
             header: broker.header(),
             healthy,
             controller_id: controller_id.filter(|_| has_controller),
@@ -145,13 +146,30 @@ impl Operation for v1::GetClusterHealthRequest {
     }
 }
 
-/// Collects the stuck coordinators of all nodes that respond in time.
-async fn stuck_coordinators(broker: &Broker, image: &Image) -> Vec<String> {
+fn integrity(broker: &Broker) -> v1::NodeIntegrity {
+    let Integrity {
+        scrubbed_bytes, scrub_total_bytes, scrub_passes, repairs, mut problems, ..
+    } = broker.replicas.integrity();
+    let quorum = broker.metadata.quorum();
+    let abstention = quorum.abstention.filter(|_| quorum.voters.contains(&broker.node_id));
+    problems.extend(abstention.map(|reason| format!("it does not vote: {reason}")));
+    v1::NodeIntegrity {
+        node_id: broker.node_id.0,
+        problems,
+        scrubbed_bytes,
+        scrub_total_bytes,
+        scrub_passes,
+        repairs,
+    }
+}
+
+/// Collects the stuck coordinators and the integrity of all nodes that respond in time.
+async fn local_problems(broker: &Broker, image: &Image) -> (Vec<String>, Vec<v1::NodeIntegrity>) {
     let nodes = image.brokers.values().filter(|node| !node.fenced).map(|node| async move {
         let (node_id, host, port, epoch) =
             (node.node_id, node.host.clone(), node.port, LeaderEpoch(0));
-        let stuck = if node_id == broker.node_id {
-            broker.stuck_coordinators()
+        let (stuck, integrity) = if node_id == broker.node_id {
+            (broker.stuck_coordinators(), Some(integrity(broker)))
         } else {
             let (peer, request) =
                 (Leader { node_id, epoch, host, port }, v1::GetClusterInfoRequest { local: true });
@@ -160,11 +178,15 @@ async fn stuck_coordinators(broker: &Broker, image: &Image) -> Vec<String> {
                 broker.peers.get_cluster_info(&peer, request, QUORUM_TIMEOUT),
             )
             .await;
-            info.ok().and_then(Result::ok).map(|info| info.stuck_coordinators).unwrap_or_default()
+            info.ok()
+                .and_then(Result::ok)
+                .map(|info| (info.stuck_coordinators, info.integrity))
+                .unwrap_or_default()
         };
-        stuck.into_iter().map(move |problem| format!("node {node_id}: {problem}"))
+        (stuck.into_iter().map(move |problem| format!("node {node_id}: {problem}")), integrity)
     });
-    join_all(nodes).await.into_iter().flatten().collect()
+    let (stuck, integrity): (Vec<_>, Vec<_>) = join_all(nodes).await.into_iter().unzip();
+    (stuck.into_iter().flatten().collect(), integrity.into_iter().flatten().collect())
 }
 
 /// Returns the data directories of this node, and its logs.

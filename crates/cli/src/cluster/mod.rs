@@ -6,6 +6,7 @@ mod disk;
 mod drain;
 mod features;
 mod info;
+mod integrity;
 mod members;
 mod rebalance;
 mod restart;
@@ -273,6 +274,7 @@ impl Status {
         lines.extend(self.nodes.iter().flat_map(bad_directories));
         let problems = self.health.address_problems.iter().chain(&self.health.stuck_coordinators);
         lines.extend(problems.map(|problem| format!("  {problem}")));
+        lines.extend(self.health.integrity.iter().flat_map(integrity::lines));
         for probe in &self.nodes {
             lines.extend(
                 warnings(probe).map(|text| format!("  node {}: {text}", probe.node.node_id)),
@@ -294,6 +296,7 @@ impl Status {
             "learners_behind": self.health.learners_behind,
             "address_problems": self.health.address_problems,
             "stuck_coordinators": self.health.stuck_coordinators,
+            "integrity": self.health.integrity.iter().map(integrity::json).collect::<Vec<_>>(),
             "leaderless_partitions": names(&self.health.leaderless_partitions),
             "under_min_isr_partitions": names(&self.health.under_min_isr_partitions),
             "under_replicated_partitions": names(&self.health.under_replicated_partitions),

@@ -101,6 +101,8 @@ fn kind_name(kind: FileKind) -> &'static str {
         FileKind::Start => "log start offset",
         FileKind::Cleaner => "cleaner offset",
         FileKind::RecoveryPoint => "recovery point",
+        FileKind::TxnChecksum => "checksum of aborted transactions",
+        FileKind::Suspect => "marker of a possible loss",
         FileKind::Leftover => "leftover",
         FileKind::Unknown => "unknown",
     }

@@ -19,8 +19,8 @@ const CHECKPOINTS: [(&str, Severity, &str); 5] = [
         "readers wait until the watermarks are known again",
     ),
     ("partition-directories", Severity::Derived, "rebuilt from the directory contents"),
-    ("metadata/vote", Severity::Damage, REFUSES),
-    ("metadata/purged", Severity::Damage, REFUSES),
+    ("metadata/vote", Severity::Damage, "repaired by the next start"),
+    ("metadata/purged", Severity::Damage, "repaired by the next start"),
 ];
 
 /// Checks the identity of a data directory, its checkpoints, and unknown entries of

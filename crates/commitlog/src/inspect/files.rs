@@ -23,6 +23,10 @@ pub enum FileKind {
     Cleaner,
     /// The recovery point of the last segment.
     RecoveryPoint,
+    /// The checksum of a transaction index.
+    TxnChecksum,
+    /// Marks a replica that may have lost records.
+    Suspect,
     /// Left by an interrupted change.
     Leftover,
     /// Not a file of a log.
@@ -38,6 +42,7 @@ impl FileKind {
             crate::log::START_FILE => return Self::Start,
             crate::log::CLEANER_FILE => return Self::Cleaner,
             crate::log::RECOVERY_POINT_FILE => return Self::RecoveryPoint,
+            crate::log::SUSPECT_FILE => return Self::Suspect,
             _ => {}
         }
         let Some((stem, extension)) = name.rsplit_once('.') else {
@@ -55,6 +60,7 @@ impl FileKind {
             "index" => Self::OffsetIndex(base),
             "timeindex" => Self::TimeIndex(base),
             "txnindex" => Self::TxnIndex(base),
+            "txncrc" => Self::TxnChecksum,
             "snapshot" => Self::Snapshot(base),
             _ => Self::Unknown,
         }

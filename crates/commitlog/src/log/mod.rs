@@ -35,6 +35,7 @@ mod aborted;
 mod append;
 mod compact;
 pub(crate) mod epochs;
+mod evidence;
 mod held;
 mod index;
 pub(crate) mod journal;
@@ -47,6 +48,8 @@ mod recovery;
 mod recovery_point;
 mod retention;
 mod roll;
+mod salvage;
+mod scrub;
 pub(crate) mod segment;
 pub(crate) mod snapshots;
 mod sync;
@@ -64,12 +67,14 @@ mod tests;
 pub use crate::config::MAX_OFFSET;
 pub use append::{MAX_APPEND_BYTES, detach};
 pub(crate) use compact::CLEANER_FILE;
-pub use compact::{Cleaner, Compacted, CompactionEnd, DEFAULT_KEY_MAP_BYTES, Dirtiness};
+pub use compact::{Cleaner, Compacted, CompactionEnd, DEFAULT_KEY_MAP_BYTES, Dirtiness, Repair};
+pub(crate) use evidence::SUSPECT_FILE;
 pub use held::Held;
 pub use opening::Recovery;
 pub use producer_state::Placement;
 pub(crate) use recovery_point::{RECOVERY_POINT_FILE, RecoveryPoint};
 pub use retention::Retained;
+pub use scrub::{Damage, Scrubbed};
 
 use crate::checkpoint::{write_atomically, write_plain_atomically};
 use crate::producers::Producers;
@@ -82,8 +87,10 @@ use ottla_proto::{LeaderEpoch, Offset};
 use parking_lot::{Mutex, RwLock};
 use recovery_point::Points;
 use segment::Segment;
+use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
 
 /// Largest segment, in bytes: positions in it have 31 bits, as in Kafka.
 pub(crate) const MAX_SEGMENT_BYTES: u64 = i32::MAX as u64;
@@ -149,6 +156,10 @@ pub struct Log {
     /// The newest records, in memory.
     tail: Tail,
     journal: Option<Membership>,
+    /// Unrepaired damage, by the base offset of its segment.
+    damage: Mutex<BTreeMap<Offset, Damage>>,
+    /// Whether the directory has the marker of `evidence`.
+    is_suspect: AtomicBool,
 }
 
 /// State that only a change of the log needs.
@@ -251,6 +262,14 @@ impl Log {
         let state = self.state.read();
         let (epoch, end) = state.epochs.end_of(epoch)?;
         Some(EpochEnd { epoch, end_offset: end.unwrap_or(state.end) })
+    }
+
+    /// The newest `count` epochs that have records, with their start offsets, and the log end offset.
+    #[must_use]
+    pub fn recent_epochs(&self, count: usize) -> (Vec<(LeaderEpoch, Offset)>, Offset) {
+        let state = self.state.read();
+        let mut epochs: Vec<_> = state.epochs.iter().filter(|(_, at)| *at < state.end).collect();
+        (epochs.split_off(epochs.len().saturating_sub(count)), state.end)
     }
 
     /// Why the log refuses changes, if it does.

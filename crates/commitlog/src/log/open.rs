@@ -47,13 +47,25 @@ impl Log {
         config: LogConfig,
         mode: OpenMode,
     ) -> Result<(Self, Recovery), LogError> {
+        Self::open_as(shared, dir, config, mode, None)
+    }
+
+    /// With `set_aside`, the log is a partition's replica: evidence of a loss is recorded, and bytes
+    /// that recovery truncates are copied to that directory.
+    pub(super) fn open_as(
+        shared: &Arc<Shared>,
+        dir: &Path,
+        config: LogConfig,
+        mode: OpenMode,
+        set_aside: Option<&Path>,
+    ) -> Result<(Self, Recovery), LogError> {
         let vfs = shared.vfs();
         if let Some(slot) = blank(vfs, dir)? {
             let state = State::blank(slot);
             let log = Self::of(shared, dir, config, state, false, Points::none());
             return Ok((log, Recovery::default()));
         }
-        let mut opening = Opening::find(vfs, dir, config)?;
+        let mut opening = Opening::find(vfs, dir, config, set_aside)?;
         let tail = match mode {
             OpenMode::Clean => match opening.clean_tail() {
                 Err(LogError::Corrupt { path, position, reason }) => {
@@ -90,6 +102,9 @@ impl Log {
             offline: None,
         };
         let log = Self::of(shared, dir, config, state, true, Points::of(point));
+        if set_aside.is_some() {
+            log.load_suspicion()?;
+        }
         if recovery.segments_scanned > 0 {
             log.keep_recovered();
         }
@@ -117,6 +132,8 @@ impl Log {
             state: RwLock::new(state),
             tail: shared.tail(),
             journal: None,
+            damage: Mutex::default(),
+            is_suspect: false.into(),
         }
     }
 }

@@ -3,7 +3,7 @@
 //!
 //! Not its job: the order of the steps (`open`), and checking batches (`recovery`).
 
-use super::compact;
+use super::{compact, evidence};
 use crate::LogError;
 use crate::checkpoint;
 use crate::checkpoint::{CheckpointError, write_plain_atomically};
@@ -35,6 +35,8 @@ pub(super) struct Opening<'a> {
     pub(super) producers: Option<Producers>,
     /// The recovery point at which the scan began.
     pub(super) point: Option<At>,
+    /// Where truncated bytes are kept, if the log is a partition's replica.
+    pub(super) set_aside: Option<&'a Path>,
 }
 
 impl<'a> Opening<'a> {
@@ -42,10 +44,14 @@ impl<'a> Opening<'a> {
         vfs: &'a dyn Vfs,
         dir: &'a Path,
         config: LogConfig,
+        set_aside: Option<&'a Path>,
     ) -> Result<Self, LogError> {
         compact::settle(vfs, dir)?;
-        let bases = segment::bases(vfs, dir, "log")?;
+        let mut bases = segment::bases(vfs, dir, "log")?;
         let recorded = read_start(vfs, dir)?;
+        if set_aside.is_some() {
+            evidence::keep_lost_start(vfs, dir, recorded, &mut bases)?;
+        }
         let start = recorded.max(bases.first().copied()).unwrap_or(0);
         let recovery = Recovery::default();
         let mut this = Self {
@@ -57,9 +63,14 @@ impl<'a> Opening<'a> {
             recovery,
             producers: None,
             point: None,
+            set_aside,
         };
         // Segments below the recorded log start are already deleted.
         let first = bases.partition_point(|base| *base <= start).saturating_sub(1);
+        if first > 0 {
+            // The new start may be visible without being durable.
+            this.sync_dir()?;
+        }
         for base in &bases[..first] {
             this.remove(*base)?;
         }
@@ -120,6 +131,7 @@ impl<'a> Opening<'a> {
         let fits = |epochs: &Epochs| {
             let from_the_start = tail.end <= self.start || epochs.covers(self.start);
             from_the_start
+                && (self.set_aside.is_none() || self.confirms_last_boundaries(epochs, tail.end))
                 && match &tail.seen {
                     Some(seen) => epochs.agree_with(seen, tail.end),
                     None => tail.last_epoch.is_none_or(|last| {
@@ -133,6 +145,14 @@ impl<'a> Opening<'a> {
         let mut epochs = match believed {
             Some(epochs) => epochs,
             None => {
+                if self.set_aside.is_some() {
+                    // No CRC covers either, so the batches may be what is wrong.
+                    evidence::write_marker(
+                        self.vfs,
+                        self.dir,
+                        "its leader epochs had to be rebuilt",
+                    )?;
+                }
                 self.recovery.epochs_rebuilt = true;
                 self.walk_epochs()?
             }

@@ -31,23 +31,27 @@ impl Log {
     /// `OutOfRange` for a `from` below the log start or above the log end; `Io`; `Corrupt`.
     /// None of them takes the log offline.
     pub fn read(&self, from: Offset, up_to: Offset, max_bytes: usize) -> Result<Bytes, LogError> {
-        self.consistently(from, 2, |view| {
+        let read = self.consistently(from, 1, |view| {
             let limit = up_to.min(view.end);
             if from < limit
                 && let Some(bytes) = self.tail.read(from, limit, max_bytes.min(MAX_READ_BYTES))
             {
                 return Ok(bytes);
             }
-            for slot in &view.slots {
-                if let Some(bytes) = self.read_slot(view, slot, from..limit, max_bytes)? {
-                    return Ok(bytes);
-                }
-            }
-            Ok(Bytes::new())
-        })
+            self.read_slot(view, from..limit, max_bytes)
+        });
+        if let Err(error @ (LogError::Corrupt { .. } | LogError::Io { .. })) = &read {
+            self.record_damage(from, error);
+        }
+        read
     }
 
-    /// The same, but only from memory, for a caller that must not wait for a disk. `None` if
+    /// Reads one segment, bypassing the cache of recent records.
+    pub(super) fn read_from_disk(&self, from: Offset, max_bytes: usize) -> Result<Bytes, LogError> {
+        self.consistently(from, 1, |view| self.read_slot(view, from..view.end, max_bytes))
+    }
+
+    /// Reads only from memory, for a caller that must not wait for a disk. `None` if
     /// the records are not in memory.
     ///
     /// # Errors
@@ -160,19 +164,23 @@ impl Log {
     fn read_slot(
         &self,
         view: &View,
-        slot: &Slot,
         wanted: Range<Offset>,
         max_bytes: usize,
-    ) -> Result<Option<Bytes>, LogError> {
+    ) -> Result<Bytes, LogError> {
+        let slot = &view.slots[0];
         let segment = &slot.segment;
         let Range { start: from, end: limit } = wanted;
         if from >= limit {
-            return Ok(Some(Bytes::new()));
+            return Ok(Bytes::new());
         }
         let interval = self.config().index_interval_bytes;
         let found = segment.locate_exactly(self.vfs(), from, view.start, slot.size, interval)?;
         let Some((first, position)) = found else {
-            return Ok(None);
+            return Err(LogError::corrupt(
+                &segment.path,
+                slot.size,
+                format!("offset {from} is missing"),
+            ));
         };
         if first.base_offset > from || first.last_offset() >= view.end {
             let (base, last) = (first.base_offset, first.last_offset());
@@ -180,7 +188,7 @@ impl Log {
             return Err(LogError::corrupt(&segment.path, position, reason));
         }
         if first.last_offset() >= limit {
-            return Ok(Some(Bytes::new()));
+            return Ok(Bytes::new());
         }
         let left = usize::try_from(slot.size - position).unwrap_or(usize::MAX);
         let want = max_bytes.min(MAX_READ_BYTES).max(first.total_len()).min(left);
@@ -213,7 +221,7 @@ impl Log {
             };
             return Err(LogError::corrupt(&segment.path, position, reason));
         }
-        Ok(Some(bytes.slice(..take)))
+        Ok(bytes.slice(..take))
     }
 }
 

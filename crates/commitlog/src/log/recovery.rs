@@ -8,11 +8,12 @@
 //! explains. Nothing after it is cut, because it can still be read and may be the only copy.
 //! The damage is reported here, and to readers of what is missing.
 
-use super::Slot;
 use super::epochs::Epochs;
 use super::index::Index;
 use super::recovery_point::{self, At};
+use super::segment::log_path;
 use super::walk::{SCAN_CHUNK_BYTES, WalkedBatch};
+use super::{Slot, salvage};
 use crate::LogError;
 use crate::format::check_batch;
 use crate::log::opening::{Opening, Recovery, Tail};
@@ -54,6 +55,14 @@ pub(super) fn recover(opening: &mut Opening<'_>) -> Result<Tail, LogError> {
     opening.recovery.segments_scanned += 1;
     opening.recovery.bytes_scanned += slot.size - begun_at;
     if let Some(reason) = scan.bad {
+        if let Some(dir) = opening.set_aside {
+            salvage::copy(
+                opening.vfs,
+                &*slot.segment.file,
+                scan.good_bytes..slot.size,
+                &log_path(dir, scan.next),
+            )?;
+        }
         cut(&mut opening.recovery, &mut slot, scan.good_bytes, scan.next, reason)?;
         sync(&slot)?;
     }

@@ -174,6 +174,14 @@ impl Log {
                 plan.future_timestamp_ms = newest.filter(|newest| *newest > now_ms);
                 break;
             }
+            if !too_much && ends_at > self.bounds().start {
+                // A segment whose end is lost or corrupt looks older than it is.
+                match self.read_from_disk(ends_at - 1, 1) {
+                    Err(LogError::OutOfRange { .. }) => break,
+                    Err(_) if plan.segments > 0 => break,
+                    last => drop(last?),
+                }
+            }
             excess = excess.map(|excess| excess.saturating_sub(slot.size));
             plan.start = ends_at;
             plan.segments += 1;

@@ -35,7 +35,11 @@ impl Log {
         let too_far = last - segment.base > i32::MAX as u64;
         let too_large = active.size + size as u64 > limit;
         let newest = headers.iter().map(|header| header.max_timestamp).max();
-        let first = segment.first_timestamp(active.size)?;
+        let first = match segment.first_timestamp(active.size) {
+            // Writes continue in a new segment while this one is repaired.
+            Err(error) if self.note_corruption(&error) => return self.roll(),
+            first => first?,
+        };
         let age = newest.zip(first).map_or(0, |(newest, first)| newest.saturating_sub(first));
         let too_old = u64::try_from(age).unwrap_or(0) > config.longest_segment_ms();
         if too_large || too_far || index_full || too_old { self.roll() } else { Ok(active) }

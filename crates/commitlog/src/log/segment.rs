@@ -43,7 +43,7 @@ pub(crate) fn log_path(dir: &Path, base: Offset) -> PathBuf {
 
 /// Extensions of a segment's index files, which have the name of its `.log`: offset index,
 /// time index, aborted transactions. All can be rebuilt from the log.
-const INDEXES: [&str; 3] = ["index", "timeindex", "txnindex"];
+const INDEXES: [&str; 4] = ["index", "timeindex", "txnindex", "txncrc"];
 
 /// Extension of the file with the producers' state at the segment's start.
 const SNAPSHOT: &str = "snapshot";

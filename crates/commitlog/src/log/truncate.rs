@@ -59,12 +59,24 @@ impl Log {
     fn cut(&self, slot: &Slot, target: Offset, start: Offset) -> Result<(), LogError> {
         let segment = &slot.segment;
         let interval = self.config().index_interval_bytes;
-        let Some((header, position)) = segment.locate(self.vfs(), target, slot.size, interval)?
-        else {
-            return Err(LogError::corrupt(&segment.path, slot.size, "ends before its successor"));
+        let locate = |offset| {
+            let found = segment.locate_exactly(self.vfs(), offset, start, slot.size, interval)?;
+            found.ok_or_else(|| {
+                LogError::corrupt(&segment.path, slot.size, "ends before its successor")
+            })
+        };
+        let (position, end) = match locate(target) {
+            Ok((header, position)) => (position, header.base_offset),
+            // No other replica can repair a diverged batch, so it is located by its predecessor.
+            Err(LogError::Corrupt { .. }) if target <= segment.base.max(start) => (0, target),
+            Err(LogError::Corrupt { .. }) => {
+                let (before, position) = locate(target - 1)?;
+                (position + before.total_len() as u64, before.next_offset())
+            }
+            Err(error) => return Err(error),
         };
         // The batch may have begun below the log start; it is removed all the same.
-        self.cut_at(segment, position, header.base_offset.max(start))
+        self.cut_at(segment, position, end.max(start))
     }
 
     /// Cuts `segment` at `position` and removes the segments after it. Durable.

@@ -3,7 +3,12 @@
 //!
 //! Derived data: rebuilt from the batch headers if it is missing or damaged. A log that has
 //! never seen a transaction has none of these files.
+//!
+//! A wrong entry would hide committed records from consumers, and let compaction delete them.
+//! Kafka's format has no checksum, so `.txncrc` stores the index's synced length and its CRC.
 
+use super::walk::HEADERS_CHUNK_BYTES;
+use crate::checkpoint;
 use crate::producers::{ABORTED_TXN_LEN, AbortedTxn};
 use crate::vfs::{Vfs, VfsFile};
 use ottla_proto::Offset;
@@ -46,8 +51,9 @@ impl TxnIndex {
             if self.detached {
                 return Err(io::ErrorKind::NotFound.into());
             }
-            let len = vfs.open_read_only(&self.path)?.len()?;
-            if len % ENTRY_LEN != 0 {
+            let file = vfs.open_read_only(&self.path)?;
+            let len = file.len()?;
+            if len % ENTRY_LEN != 0 || !self.matches_checksum(vfs, &*file)? {
                 return Err(io::ErrorKind::InvalidData.into());
             }
             self.written = Some(len / ENTRY_LEN);
@@ -93,15 +99,15 @@ impl TxnIndex {
         self.flush(vfs)?;
         if self.written == Some(0) {
             vfs.create(&self.path)?;
-            return Ok(());
+            return remove(vfs, &self.checksum_path());
         }
-        vfs.open(&self.path)?.sync_data()
+        self.sync(vfs)
     }
 
     /// Makes existing entries durable; does nothing if there are none.
     pub(super) fn close(&mut self, vfs: &dyn Vfs) -> io::Result<()> {
         self.flush(vfs)?;
-        if self.written > Some(0) { vfs.open(&self.path)?.sync_data() } else { Ok(()) }
+        if self.written > Some(0) { self.sync(vfs) } else { Ok(()) }
     }
 
     /// The file name is about to belong to another segment's index: loads the entries for
@@ -124,10 +130,27 @@ impl TxnIndex {
     pub(super) fn clear(&mut self, vfs: &dyn Vfs) -> io::Result<()> {
         self.waiting.clear();
         self.written = Some(0);
-        match vfs.remove_file(&self.path) {
-            Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
-            _ => Ok(()),
-        }
+        remove(vfs, &self.path)
+    }
+
+    fn checksum_path(&self) -> PathBuf {
+        self.path.with_extension("txncrc")
+    }
+
+    fn sync(&self, vfs: &dyn Vfs) -> io::Result<()> {
+        let file = vfs.open(&self.path)?;
+        file.sync_data()?;
+        let checksum = checksum(&*file, self.written.unwrap_or(0) * ENTRY_LEN)?;
+        checkpoint::write_in_place(vfs, &self.checksum_path(), &checksum).map(drop)
+    }
+
+    /// An index without a readable checksum is trusted, and a stale checksum only costs a rebuild.
+    fn matches_checksum(&self, vfs: &dyn Vfs, file: &dyn VfsFile) -> io::Result<bool> {
+        let Ok(Some(stored)) = checkpoint::read(vfs, &self.checksum_path()) else {
+            return Ok(true);
+        };
+        let len = stored.first_chunk().map_or(0, |len| u64::from_be_bytes(*len));
+        Ok(len <= file.len()? && checksum(file, len)? == stored)
     }
 
     /// Adds the transactions with records in `from..upper` to `into`. Returns whether no later
@@ -214,4 +237,49 @@ fn read(file: &dyn VfsFile, first: u64, count: u64) -> io::Result<Vec<AbortedTxn
     entries
         .filter(|entries| entries.len() as u64 == count)
         .ok_or_else(|| io::ErrorKind::InvalidData.into())
+}
+
+/// `len`, and the CRC of the file's first `len` bytes.
+fn checksum(file: &dyn VfsFile, len: u64) -> io::Result<Vec<u8>> {
+    let mut crc = 0;
+    for position in (0..len).step_by(HEADERS_CHUNK_BYTES) {
+        let mut chunk = Vec::new();
+        file.read_at(position, HEADERS_CHUNK_BYTES.min((len - position) as usize), &mut chunk)?;
+        crc = crc32c::crc32c_append(crc, &chunk);
+    }
+    Ok([&len.to_be_bytes()[..], &crc.to_be_bytes()].concat())
+}
+
+fn remove(vfs: &dyn Vfs, path: &Path) -> io::Result<()> {
+    match vfs.remove_file(path) {
+        Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
+        _ => Ok(()),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::vfs::SimVfs;
+
+    #[test]
+    fn a_changed_or_shortened_index_does_not_load() {
+        let (vfs, log) = (SimVfs::new(), Path::new("/0.log"));
+        let mut index = TxnIndex::empty(log);
+        index.note(AbortedTxn {
+            producer_id: 1,
+            first_offset: 2,
+            last_offset: 3,
+            last_stable_offset: 4,
+        });
+        index.seal(&vfs).expect("seals");
+        for position in 0..ENTRY_LEN {
+            for loads in [false, true] {
+                vfs.corrupt(&index.path, position, 1).expect("exists");
+                assert_eq!(TxnIndex::on_disk(log).load(&vfs).is_ok(), loads);
+            }
+        }
+        vfs.create(&index.path).expect("empties");
+        assert!(TxnIndex::on_disk(log).load(&vfs).is_err());
+    }
 }

@@ -85,6 +85,10 @@ fn check_partition(image: &Image, id: PartitionId, partition: &Partition) {
         }
         None => {
             assert!(isr.is_empty(), "{id}: {isr:?} could lead");
+            if replicas.len() > 1 {
+                // Its logs are compared first.
+                return;
+            }
             let able = |node: &NodeId| image.can_serve(*node, id);
             assert!(!elr.iter().any(able), "{id}: {elr:?} could lead");
             let last = partition.last_leader.filter(|_| elr.is_empty());

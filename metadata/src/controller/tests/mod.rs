@@ -2,6 +2,7 @@
 
 mod acts;
 mod checks;
+mod log_comparison;
 mod members;
 mod mirrors;
 mod parts;

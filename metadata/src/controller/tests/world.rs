@@ -9,6 +9,7 @@ use crate::controller::{
     Controller, CreatePartitions, CreateTopic, ElectLeader, Election, Heartbeat, IsrProposal,
     Reassign, RegisterBroker, Reply, ReportOffline, Requested,
 };
+use crate::controller::{LogCondition, LogSummary, ReportLogs};
 use crate::image::{Delta, Image, Partition};
 use crate::records::{ConfigResource, FeatureLevels, MetadataRecord};
 use ottla_proto::{
@@ -345,10 +346,36 @@ impl World {
         }
     }
 
+    /// Every node reports the same log for each partition.
+    fn report_logs(&mut self) {
+        for node_id in (1..=NODES).map(NodeId) {
+            let logs = self.image.partitions.iter().map(|(id, partition)| {
+                (
+                    *id,
+                    LogSummary {
+                        leader_epoch: partition.leader_epoch,
+                        end: 0,
+                        epochs: Vec::new(),
+                        committed: 0,
+                        condition: LogCondition::Reopened,
+                        has_waited: false,
+                    },
+                )
+            });
+            let report = ReportLogs {
+                node_id,
+                broker_epoch: self.epoch_of(node_id, false),
+                logs: logs.collect(),
+            };
+            self.decide_and_commit(vec![Command::ReportLogs(report)]);
+        }
+    }
+
     /// Without further failures every partition is led by its preferred replica, with all
     /// replicas in sync.
     pub(super) fn heal(&mut self) {
         self.revive_all();
+        self.report_logs();
         for (id, partition) in &self.image.partitions {
             // Only if every complete replica returned blank.
             let nobody = partition.elr.is_empty() && partition.last_leader.is_none();
@@ -362,6 +389,7 @@ impl World {
             ))
         });
         self.decide_and_commit(unclean.collect());
+        self.report_logs();
         for (id, partition) in &self.image.partitions {
             assert!(partition.leader.is_some(), "{id}: somebody may lead");
         }

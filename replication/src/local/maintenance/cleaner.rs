@@ -9,7 +9,6 @@ use crate::local::partition::Partition;
 use crate::options::Limits;
 use ottla_commitlog::{Cleaner, Dirtiness, Log, LogError};
 use ottla_host::blocking;
-use ottla_host::wall_clock_ms;
 use ottla_proto::Offset;
 use postponed::Postponed;
 use std::ops::ControlFlow;
@@ -43,13 +42,14 @@ pub(super) async fn run(context: Arc<Context>) {
             if !postponed.is_due(partition.id, Instant::now()) {
                 continue;
             }
+            let Some(now_ms) = context.cluster.clock().confirmed_ms() else { break };
             let memory = context.limits().cleaner_key_map_bytes;
             let same = cleaner.take().filter(|(known, _)| *known == memory);
             let (_, mut lent) = same.unwrap_or_else(|| (memory, Cleaner::new(memory)));
             let mut pace = Pace::new(context.limits.subscribe(), context.stop.clone());
             let done = blocking(move || {
                 let mut pace = |bytes| pace.did(bytes);
-                let done = log.compact(wall_clock_ms(), up_to, &mut lent, &mut pace);
+                let done = log.compact(now_ms, up_to, &mut lent, &mut pace);
                 (done, lent)
             });
             let result = done.await.map(|(done, lent)| {
@@ -80,7 +80,7 @@ fn due(context: &Context, partition: Arc<Partition>) -> Option<Due> {
     if !log.config().cleanup.compact {
         return None;
     }
-    let now_ms = wall_clock_ms();
+    let now_ms = context.cluster.clock().confirmed_ms()?;
     // A tombstone that is removed before its upload would leave its key alive in the bucket.
     let (image, id) = (context.image(), partition.id);
     let is_copied = image.topics.get(&id.topic).is_some_and(|topic| topic.uploads());
@@ -106,6 +106,7 @@ async fn conclude(partition: &Partition, result: Result<Result<(), LogError>, St
     let offline = partition.log().is_some_and(|log| log.offline_reason().is_some());
     match &result {
         Ok(Err(error)) if !offline => {
+            partition.note_corruption(error);
             tracing::warn!(partition = %partition.id, %error, "compaction failed");
         }
         _ => settle(partition, "compaction", result).await,

@@ -1,6 +1,6 @@
 //! Periodic work on logs: due syncs, retention, compaction, and expiry of idle producers.
-//! Every replica does it for itself, leader or not, and only below the high watermark that it
-//! knows.
+//! Only the leader applies retention; followers delete up to its log start. Each replica does the
+//! rest for itself, below its high watermark. Nothing expires until a majority of clocks agrees.
 //!
 //! Not its job: which records are old (the log's configuration decides that), and deleting
 //! what the leader has deleted (the partition's task does that at once).
@@ -12,7 +12,6 @@ use crate::local::partition::{Message, Partition};
 use crate::options::Limits;
 use ottla_commitlog::{Held, Log, LogError, Retention};
 use ottla_host::blocking;
-use ottla_host::wall_clock_ms;
 use ottla_metadata::image::Image;
 use ottla_metadata::records::Tiering;
 use ottla_proto::{GROUPS_TOPIC, Offset, PartitionId, SHARES_TOPIC, TRANSACTIONS_TOPIC};
@@ -28,19 +27,31 @@ const MAX_INITIAL_DELAY: Duration = Duration::from_secs(30);
 /// Maintains the logs until the node stops. Work in progress is finished first, so nothing
 /// here touches a log after this returns.
 pub(crate) async fn run(context: Arc<Context>) {
-    let flushing = every(&context, |limits| limits.flush_check, flush);
+    let flushing = every(
+        &context,
+        |limits| limits.flush_check,
+        |partition, log| flush(&context, partition, log),
+    );
     let retaining = every(
         &context,
         |limits| limits.retention_check,
         |partition, log| retain(&context, partition, log),
     );
-    let forgetting = every(&context, |limits| limits.producer_check, forget);
+    let forgetting = every(
+        &context,
+        |limits| limits.producer_check,
+        |partition, log| forget(&context, partition, log),
+    );
     tokio::join!(flushing, retaining, forgetting, cleaner::run(Arc::clone(&context)));
 }
 
 /// Waits until `length` has passed since `since`, and follows changes of the limits meanwhile.
 /// Returns false when the node stops.
-async fn pause(context: &Context, since: Instant, length: impl Fn(&Limits) -> Duration) -> bool {
+pub(super) async fn pause(
+    context: &Context,
+    since: Instant,
+    length: impl Fn(&Limits) -> Duration,
+) -> bool {
     let mut limits = context.limits.subscribe();
     loop {
         let until = since + length(&limits.borrow_and_update());
@@ -78,8 +89,8 @@ async fn every<F: Future<Output = ()>>(
 
 /// Syncs by `flush.ms` and `flush.messages`, and moves the recovery point, from which a start
 /// after a crash scans the log.
-async fn flush(partition: Arc<Partition>, log: Arc<Log>) {
-    if log.flush_due(wall_clock_ms()) {
+async fn flush(context: &Context, partition: Arc<Partition>, log: Arc<Log>) {
+    if log.flush_due(context.cluster.clock().now_ms()) {
         let log = Arc::clone(&log);
         let synced = blocking(move || log.sync().map(drop)).await;
         settle(&partition, "flush", synced.map_err(|lost| lost.to_string())).await;
@@ -91,8 +102,9 @@ async fn flush(partition: Arc<Partition>, log: Arc<Log>) {
 }
 
 /// Removes producers that have been idle for too long.
-async fn forget(partition: Arc<Partition>, log: Arc<Log>) {
-    let forgotten = log.expire_producers(wall_clock_ms());
+async fn forget(context: &Context, partition: Arc<Partition>, log: Arc<Log>) {
+    let Some(now_ms) = context.cluster.clock().confirmed_ms() else { return };
+    let forgotten = log.expire_producers(now_ms);
     if forgotten > 0 {
         tracing::debug!(partition = %partition.id, forgotten, "silent producers are forgotten");
     }
@@ -105,13 +117,15 @@ async fn retain(context: &Context, partition: Arc<Partition>, log: Arc<Log>) {
     if eviction.is_none() && !log.config().cleanup.delete {
         return;
     }
+    let Some(now_ms) = context.cluster.clock().confirmed_ms() else { return };
+    let leads = partition.leading().is_some();
     let before = log.bounds().start;
     let (held, stop) = (held(context, partition.id), context.stop.clone());
     let retained = blocking({
         let log = Arc::clone(&log);
         move || match eviction {
-            Some((retention, uploaded)) => evict(&log, retention, up_to.min(uploaded)),
-            None => retain_all(&log, up_to, held.as_ref(), &stop),
+            Some((retention, uploaded)) => evict(&log, retention, now_ms, up_to.min(uploaded)),
+            None => retain_all(&log, leads, now_ms, up_to, held.as_ref(), &stop),
         }
     })
     .await;
@@ -136,9 +150,14 @@ fn eviction(image: &Image, id: PartitionId) -> Option<(Retention, Offset)> {
 }
 
 /// Deletes uploaded segments. Queues do not hold them, because they can read the bucket.
-fn evict(log: &Log, retention: Retention, up_to: Offset) -> Result<Option<i64>, LogError> {
+fn evict(
+    log: &Log,
+    retention: Retention,
+    now_ms: i64,
+    up_to: Offset,
+) -> Result<Option<i64>, LogError> {
     loop {
-        let done = log.retain_by(retention, wall_clock_ms(), up_to, None)?;
+        let done = log.retain_by(retention, now_ms, up_to, None)?;
         if !done.more {
             return Ok(done.future_timestamp_ms);
         }
@@ -160,18 +179,23 @@ pub(crate) fn held(context: &Context, id: PartitionId) -> Option<Held> {
 /// Deletes old records. Returns a timestamp in the future if it prevents retention by time.
 fn retain_all(
     log: &Log,
+    leads: bool,
+    now_ms: i64,
     up_to: Offset,
     held: Option<&Held>,
     stop: &CancellationToken,
 ) -> Result<Option<i64>, LogError> {
     let future_timestamp_ms = loop {
-        let done = log.retain_but(wall_clock_ms(), up_to, held)?;
+        if !leads {
+            break None;
+        }
+        let done = log.retain_but(now_ms, up_to, held)?;
         if !done.more {
             break done.future_timestamp_ms;
         }
     };
     let mut pace = |_| if stop.is_cancelled() { Break(()) } else { Continue(()) };
-    match held.map(|held| log.thin(wall_clock_ms(), up_to, held, &mut pace)) {
+    match held.map(|held| log.thin(now_ms, up_to, held, &mut pace)) {
         // As after a failed compaction, the log is unchanged and usable.
         Some(Err(error)) if log.offline_reason().is_none() => {
             tracing::warn!(%error, "failed to remove finished jobs");
@@ -195,6 +219,7 @@ async fn settle(partition: &Partition, what: &str, result: Result<Result<(), Log
             );
             return;
         }
+        Ok(Err(error)) if partition.note_corruption(&error) => return,
         Ok(Err(error)) => error.to_string(),
         Err(lost) => lost,
     };

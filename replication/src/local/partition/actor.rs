@@ -8,7 +8,6 @@ mod reset;
 use crate::core::{
     Event, FollowRefusal, LogState, Replica, ReplicaConfig, ReplicaStatus, RoleKind, View,
 };
-use crate::local::Context;
 use crate::local::journals::{GroupCommit, Syncing};
 use crate::local::partition::ops::{
     self, CopiedBatches, Done, Op, OpQueue, Placed, Running, Write,
@@ -19,6 +18,7 @@ use crate::local::partition::{
     DeleteRequest, Directive, LocalPartition, Message, Partition, ProduceRequest,
 };
 use crate::local::serve::Session;
+use crate::local::{Context, watermarks};
 use bytes::Bytes;
 use effects::Payload;
 use ottla_commitlog::format::batch_headers;
@@ -86,9 +86,11 @@ impl Actor {
         (view, remote): (View, Option<Arc<RemoteLog>>),
     ) -> Self {
         let config = ReplicaConfig { me: context.node_id, retry_backoff: millis(RETRY_BACKOFF) };
-        let watermark = context.old_watermarks.get(&partition.id).copied().unwrap_or_default();
+        let watermark = watermarks::restore(&context, partition.id, &log, view.clean_since).await;
         let state = ops::inspect(&log);
-        let (replica, effects) = Replica::open(config, state, watermark, view, context.clock.now());
+        let (mut replica, effects) =
+            Replica::open(config, state, watermark.offset, view, context.clock.now());
+        replica.restore_watermark_epoch(watermark.epoch);
         let mut actor = Self {
             published: replica.status(),
             context,
@@ -352,7 +354,7 @@ impl Actor {
                 self.step(Event::CopyRejected { stage });
             }
             Done::Blocked(op) => {
-                tracing::warn!(partition = %self.partition.id, "no disk space; will retry");
+                tracing::warn!(partition = %self.partition.id, "waiting for disk space or a repair");
                 self.ops.push_front(op);
                 self.blocked_until = Some(Instant::now() + FULL_DISK_BACKOFF);
             }
@@ -388,6 +390,12 @@ impl Actor {
             self.copying.start_over();
         }
         self.copying.synced(status.synced);
+        if let (None, Some(to)) = (before.rejected_truncation, status.rejected_truncation) {
+            tracing::error!(
+                partition = %self.partition.id, to, committed = status.protected,
+                "LEADER_LACKS_RECORDS: keeping committed records instead of following the leader"
+            );
+        }
         if status.role != RoleKind::Leader || status.leader_epoch != before.leader_epoch {
             for session in self.served.drain(..) {
                 session.forget(self.partition.id);
@@ -417,6 +425,9 @@ impl Actor {
             };
             *state = LocalPartition::Running { status, isr };
         });
+        if status.leader.is_none() {
+            self.context.leaderless.notify_one();
+        }
     }
 
     /// Ends the task in order: waits for operations in progress, then closes the log.

@@ -17,7 +17,6 @@ use crate::budget::Share;
 use crate::core::{Acks, Event, Follow, Peer, ReplicaStatus, RoleKind, SessionRef, Stage, View};
 use crate::flow::Traffic;
 use crate::local::Context;
-use crate::local::offline_replicas::OfflineReports;
 use crate::local::outbox::Credit;
 use bytes::Bytes;
 use followers::Followers;
@@ -185,9 +184,6 @@ pub(crate) struct Partition {
     followers: Followers,
     /// Number of the data directory that holds the log, if it can be used.
     directory: Option<usize>,
-    node: NodeId,
-    /// Where failed disks are reported.
-    offline: Arc<OfflineReports>,
     /// Counts writes in progress; closed to quiesce the partition.
     pub(crate) writes: Gate,
     /// Leader only: the spans of recent writes.
@@ -221,8 +217,7 @@ impl Partition {
             remote: Mutex::new(remote),
             followers: Followers::default(),
             directory,
-            node: context.node_id,
-            offline: Arc::clone(&context.offline),
+
             writes,
             traced: Traced::default(),
         });
@@ -352,17 +347,14 @@ impl Partition {
         }
     }
 
-    /// Reports corrupt records. If the ISR has other members, this replica is reported
-    /// offline, so that one of them leads. If not, the readable records here are all there is,
-    /// and it keeps leading.
-    pub(crate) fn is_damaged(&self, found: &LogError) {
-        let directive = self.directive.borrow().clone();
-        let Directive::Run(view, _) = directive else { return };
-        let others = view.isr.iter().any(|member| *member != self.node);
-        tracing::error!(partition = %self.id, %found, others, "this replica is damaged");
-        if others {
-            self.offline.add(self.id);
-        }
+    /// Schedules a repair if `error` says that a segment is corrupt. Returns whether it does.
+    pub(crate) fn note_corruption(&self, error: &LogError) -> bool {
+        self.log().is_some_and(|log| log.note_corruption(error))
+    }
+
+    /// The replica's status, while it is in operation.
+    pub(crate) fn status(&self) -> Option<ReplicaStatus> {
+        self.state.borrow().status().copied()
     }
 
     /// The log is deleted from this node. Wakes everything that waits for its records.

@@ -11,7 +11,7 @@ use bytes::Bytes;
 use futures::future::Either;
 use ottla_commitlog::format::{ValidBatch, batch_headers};
 use ottla_commitlog::{Log, LogError, Placement, ProducerRefusal};
-use ottla_host::{Blocking, wall_clock_ms};
+use ottla_host::Blocking;
 use ottla_metadata::records::RemoteLog;
 use ottla_proto::{LeaderEpoch, Offset};
 use std::collections::VecDeque;
@@ -41,7 +41,8 @@ pub(super) enum Op {
     Inspect(Stage),
     /// With the remote log that the local one must continue.
     StartEpoch(Stage, LeaderEpoch, Option<Arc<RemoteLog>>),
-    Truncate(Stage, Offset),
+    /// With whether the removed records are set aside.
+    Truncate(Stage, Offset, bool),
     /// With the producers at the new start.
     Reset(Stage, Offset, Bytes),
     RaiseStart(Stage, Offset),
@@ -77,7 +78,7 @@ pub(super) enum Done {
     },
     /// Records were removed from the start of the log, as far as free space allowed.
     StartRaised,
-    /// The disk was full for an operation that cannot be skipped. It is retried.
+    /// An operation that cannot be skipped found a full disk or a corrupt segment. It is retried.
     Blocked(Op),
     Failed(String),
 }
@@ -96,7 +97,7 @@ impl Op {
         match self {
             Self::Inspect(stage)
             | Self::StartEpoch(stage, ..)
-            | Self::Truncate(stage, _)
+            | Self::Truncate(stage, ..)
             | Self::Reset(stage, ..)
             | Self::RaiseStart(stage, _)
             | Self::Write(stage, ..)
@@ -184,7 +185,8 @@ impl Running {
         };
         let brief = op.plain_append_bytes(log).filter(|bytes| *bytes <= inline_bytes);
         let (removes, log) = (op.removes(), Arc::clone(log));
-        let work = move || carry_out(&log, op);
+        let now_ms = context.cluster.clock().now_ms();
+        let work = move || carry_out(&log, op, now_ms);
         let elsewhere = |work| context.disk_threads[directory].run(work);
         let work = match brief {
             Some(..=small_appends::MAX_BYTES) => {
@@ -215,35 +217,53 @@ pub(super) fn inspect(log: &Log) -> LogState {
     }
 }
 
-fn carry_out(log: &Log, op: Op) -> Done {
+fn carry_out(log: &Log, op: Op, now_ms: i64) -> Done {
     let (stage, result) = match op {
-        Op::Write(stage, epoch, writes) => return write(log, stage, epoch, writes),
+        Op::Write(stage, epoch, writes) => return write(log, stage, epoch, writes, now_ms),
         Op::Copy(stage, copies) => return copy(log, stage, copies),
         Op::RaiseStart(_, to) => return raise_start(log, to),
         Op::Inspect(stage) => (stage, Ok(())),
-        Op::StartEpoch(stage, epoch, ref remote) => (stage, lead(log, epoch, remote.as_deref())),
-        Op::Truncate(stage, to) => (stage, log.truncate_to(to)),
-        Op::Reset(stage, start, ref producers) => (stage, log.reset_with(start, producers)),
+        Op::StartEpoch(stage, epoch, ref remote) => {
+            (stage, lead(log, epoch, remote.as_deref(), now_ms))
+        }
+        Op::Truncate(stage, to, sets_aside) => {
+            let kept = if sets_aside { log.set_aside_tail(to, now_ms) } else { Ok(()) };
+            (stage, kept.and_then(|()| log.truncate_to(to)))
+        }
+        Op::Reset(stage, start, ref producers) => (
+            stage,
+            log.set_aside_tail(start, now_ms).and_then(|()| log.reset_with(start, producers)),
+        ),
     };
     match result {
         Ok(()) => Done::Settled { stage, log: inspect(log) },
         Err(error) if is_full(&error) => Done::Blocked(op),
+        Err(error) if log.note_corruption(&error) => Done::Blocked(match op {
+            Op::Truncate(stage, to, _) => Op::Truncate(stage, to, false),
+            op => op,
+        }),
         Err(error) => Done::Failed(error.to_string()),
     }
 }
 
 /// After a restore or an unclean election the local log may lack or contradict uploaded records.
 /// Readers may have seen those, so the bucket wins.
-fn lead(log: &Log, epoch: LeaderEpoch, remote: Option<&RemoteLog>) -> Result<(), LogError> {
+fn lead(
+    log: &Log,
+    epoch: LeaderEpoch,
+    remote: Option<&RemoteLog>,
+    now_ms: i64,
+) -> Result<(), LogError> {
     if let Some(remote) = remote.filter(|remote| !continues(log, remote)) {
         let (dir, start) = (log.dir().display(), remote.end);
         tracing::info!(%dir, start, "log reset to the end of the records in the bucket");
+        log.set_aside_tail(0, now_ms)?;
         log.reset_to(start)?;
     }
     log.start_epoch(epoch)
 }
 
-fn write(log: &Log, stage: Stage, epoch: LeaderEpoch, writes: Vec<Write>) -> Done {
+fn write(log: &Log, stage: Stage, epoch: LeaderEpoch, writes: Vec<Write>, now_ms: i64) -> Done {
     let mut places = Vec::with_capacity(writes.len());
     let mut batches = Vec::with_capacity(writes.len());
     let mut admissions = Vec::with_capacity(writes.len());
@@ -252,7 +272,7 @@ fn write(log: &Log, stage: Stage, epoch: LeaderEpoch, writes: Vec<Write>) -> Don
         batches.push(batch);
         admissions.push(admission);
     }
-    match log.append_as_leader(batches, epoch, wall_clock_ms()) {
+    match log.append_as_leader(batches, epoch, now_ms) {
         Ok(appended) => {
             assert_eq!(appended.placed.len(), places.len(), "one place a batch");
             let placed = places.into_iter().zip(appended.placed);

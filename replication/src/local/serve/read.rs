@@ -22,7 +22,16 @@ pub(super) fn from_memory(turn: &Turn) -> Read {
 
 /// Call on a blocking thread: this may wait for the disk.
 pub(super) fn from_disk(turn: &Turn) -> Read {
-    read(turn, |log, up_to| log.read(turn.next, up_to, turn.max_bytes).map(Some))
+    read(turn, |log, up_to| verified(log, turn.next, up_to, turn.max_bytes).map(Some))
+}
+
+/// Another replica would take a corrupt leader epoch for the start of a new one.
+fn verified(log: &Log, from: Offset, up_to: Offset, max_bytes: usize) -> Result<Bytes, LogError> {
+    let batches = log.read(from, up_to, max_bytes)?;
+    log.check_epochs(&batches).inspect_err(|error| {
+        log.note_corruption(error);
+    })?;
+    Ok(batches)
 }
 
 fn read(
@@ -54,9 +63,7 @@ fn read(
         }
         Err(error) => {
             tracing::error!(partition = %turn.id, %error, "failed to read records for a follower");
-            if matches!(error, LogError::Corrupt { .. }) {
-                turn.partition.is_damaged(&error);
-            }
+
             return Read::Failed;
         }
     };
@@ -81,7 +88,7 @@ pub(super) async fn for_repair(
     let log_start = partition.state().borrow().status().ok_or_else(not_open)?.log_start;
     let log = Arc::clone(partition.log().ok_or_else(not_open)?);
     let (offset, max_bytes) = (request.offset, request.max_bytes as usize);
-    let read = blocking(move || log.read(offset, Offset::MAX, max_bytes)).await;
+    let read = blocking(move || verified(&log, offset, Offset::MAX, max_bytes)).await;
     let batches = match read.map_err(|lost| Status::internal(lost.to_string()))? {
         Ok(batches) => batches,
         Err(LogError::OutOfRange { .. }) => Bytes::new(),

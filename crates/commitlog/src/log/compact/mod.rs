@@ -31,6 +31,7 @@ mod follow;
 mod keymap;
 mod map;
 mod range;
+mod repair;
 mod rewrite;
 mod spill;
 mod superseded;
@@ -42,6 +43,7 @@ pub(in crate::log) use checkpoint::read as read_clean;
 pub(in crate::log) use follow::rest_of_placeholder;
 pub use keymap::{Cleaner, DEFAULT_KEY_MAP_BYTES};
 pub use range::Dirtiness;
+pub use repair::Repair;
 pub(in crate::log) use swap::settle;
 pub(in crate::log) use thin::Thinned;
 

@@ -98,6 +98,27 @@ impl<'a> Frame<'a> {
             .then(|| Self { sequence, records: &frame[HEADER_BYTES..] })
     }
 
+    /// The second frame of a file whose first has one corrupt field, and its position. A frame that
+    /// was only torn is followed by nothing or by stale frames, which do not match its header.
+    pub(super) fn after_corrupt_first(bytes: &'a [u8]) -> Option<(usize, Self)> {
+        let mut header =
+            bytes.get(..HEADER_BYTES).filter(|header| **header != [0; HEADER_BYTES])?;
+        let (crc, sequence, length) = (header.get_u32(), header.get_u64(), header.get_u32());
+        let end = HEADER_BYTES + length as usize;
+        (HEADER_BYTES..bytes.len()).find_map(|at| {
+            let is_next = |found: u64| found == sequence.wrapping_add(1);
+            let frame = Self::parse(&bytes[at..], |found| at == end || is_next(found))?;
+            let records = &bytes[HEADER_BYTES..at];
+            let fields = [
+                &frame.sequence.wrapping_sub(1).to_be_bytes()[..],
+                &(records.len() as u32).to_be_bytes(),
+                records,
+            ];
+            let confirms_crc = || fields.into_iter().fold(0, crc32c::crc32c_append) == crc;
+            ((at == end && is_next(frame.sequence)) || confirms_crc()).then_some((at, frame))
+        })
+    }
+
     pub(super) fn len(&self) -> usize {
         HEADER_BYTES + self.records.len()
     }

@@ -41,6 +41,8 @@ pub struct Journal {
     shared: Arc<Shared>,
     dir: PathBuf,
     file_bytes: u64,
+    was_corrupt: bool,
+    opened_ms: i64,
     state: Mutex<State>,
 }
 
@@ -71,18 +73,30 @@ pub struct Commit {
 
 impl Journal {
     /// Replays and empties the journal in `dir`, which will grow to about `bytes`. No log in `dir`
-    /// may be open.
+    /// may be open. `now_ms` dates the tails that the recovery of its logs sets aside.
     ///
     /// # Errors
     /// `Io` or `DiskFull`. The journal is kept, so the call can be repeated.
-    pub fn open(shared: &Arc<Shared>, dir: &Path, bytes: u64) -> Result<Arc<Self>, LogError> {
-        replay::replay(shared.vfs(), dir)?;
+    pub fn open(
+        shared: &Arc<Shared>,
+        dir: &Path,
+        bytes: u64,
+        now_ms: i64,
+    ) -> Result<Arc<Self>, LogError> {
+        let was_corrupt = replay::replay(shared.vfs(), dir)?;
         let [active, previous] = FILE_NAMES.map(|name| JournalFile::new(dir.join(name)));
         // Unpredictable, so that no producer can plant a valid frame inside a record.
         let sequence = rand::random::<u64>() >> 1;
         let state = Mutex::new(State { active, previous, sequence, failure: None });
         let file_bytes = bytes / 2;
-        Ok(Arc::new(Self { shared: Arc::clone(shared), dir: dir.to_owned(), file_bytes, state }))
+        Ok(Arc::new(Self {
+            shared: Arc::clone(shared),
+            dir: dir.to_owned(),
+            file_bytes,
+            state,
+            was_corrupt,
+            opened_ms: now_ms,
+        }))
     }
 
     /// Opens a log below the journal's directory, as [`Log::open`] does. It uses the journal while
@@ -98,7 +112,11 @@ impl Journal {
     ) -> Result<(Log, Recovery), LogError> {
         // A failed journal may hold records of a deleted log with the same name.
         self.state.lock().check_online()?;
-        let (mut log, recovery) = Log::open(&self.shared, dir, config, mode)?;
+        let set_aside = super::salvage::tail_dir(dir, self.opened_ms);
+        let (mut log, recovery) = Log::open_as(&self.shared, dir, config, mode, Some(&set_aside))?;
+        if self.was_corrupt && log.last_epoch().is_some() {
+            log.mark_suspect("the journal was corrupt")?;
+        }
         let name = dir.strip_prefix(&self.dir).ok().and_then(Path::to_str);
         log.journal = name.map(|name| Membership { journal: Arc::clone(self), name: name.into() });
         Ok((log, recovery))

@@ -14,7 +14,8 @@ use std::path::{Component, Path, PathBuf};
 const MAX_SEQUENCE_GAP: u64 = 1 << 24;
 
 /// Writes the journal's appends to their segments, syncs those, and truncates the journal.
-pub(super) fn replay(vfs: &dyn Vfs, dir: &Path) -> Result<(), LogError> {
+/// Returns whether a frame was corrupt.
+pub(super) fn replay(vfs: &dyn Vfs, dir: &Path) -> Result<bool, LogError> {
     let files = read_files(vfs, dir)?;
     let Contents { segments, corrupt } = contents(vfs, dir, &files)?;
     if let Some(path) = corrupt {
@@ -36,7 +37,7 @@ pub(super) fn replay(vfs: &dyn Vfs, dir: &Path) -> Result<(), LogError> {
     if !segments.is_empty() {
         tracing::info!(dir = %dir.display(), logs = segments.len(), "replayed the journal");
     }
-    Ok(())
+    Ok(corrupt.is_some())
 }
 
 /// What a replay would do.
@@ -81,14 +82,19 @@ fn read_files(vfs: &dyn Vfs, dir: &Path) -> Result<Vec<(PathBuf, Vec<u8>)>, LogE
             Err(error) => return Err(LogError::io("read", &path, error)),
         }
     }
-    files.sort_by_cached_key(|(_, bytes)| Frame::parse(bytes, |_| true).map(|one| one.sequence));
+    files.sort_by_cached_key(|(_, bytes)| first_frame(bytes).map(|(_, frame)| frame.sequence));
     Ok(files)
+}
+
+fn first_frame(bytes: &[u8]) -> Option<(usize, Frame<'_>)> {
+    let intact = Frame::parse(bytes, |_| true).map(|frame| (0, frame));
+    intact.or_else(|| Frame::after_corrupt_first(bytes))
 }
 
 /// The frames of a file's current turn. Frames of earlier turns have lower sequences.
 fn frames(mut bytes: &[u8]) -> Vec<Frame<'_>> {
     let mut frames = Vec::new();
-    let mut next = Frame::parse(bytes, |_| true).map(|frame| (0, frame));
+    let mut next = first_frame(bytes);
     while let Some((skipped, frame)) = next {
         bytes = &bytes[skipped + frame.len()..];
         let last = frame.sequence;
@@ -113,7 +119,9 @@ fn contents<'a>(
     files: &'a [(PathBuf, Vec<u8>)],
 ) -> Result<Contents<'a>, LogError> {
     let (mut logs, mut expected) = (BTreeMap::<&str, Vec<Append<'_>>>::new(), None);
-    let mut corrupt = None;
+    let lacks_first = |bytes| first_frame(bytes).is_some_and(|(position, _)| position > 0);
+    let mut corrupt =
+        files.iter().find(|(_, bytes)| lacks_first(bytes)).map(|(path, _)| path.as_path());
     let all = files.iter().flat_map(|(path, bytes)| std::iter::repeat(path).zip(frames(bytes)));
     for (path, frame) in all {
         if expected.is_some_and(|expected| expected != frame.sequence) {

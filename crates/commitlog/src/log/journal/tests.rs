@@ -13,7 +13,7 @@ const DIR: &str = "/data";
 const LARGE: u64 = 1 << 20;
 
 fn open(vfs: &SimVfs, bytes: u64) -> Arc<Journal> {
-    Journal::open(&Shared::new(Arc::new(vfs.clone())), Path::new(DIR), bytes).expect("replays")
+    Journal::open(&Shared::new(Arc::new(vfs.clone())), Path::new(DIR), bytes, NOW).expect("replays")
 }
 
 fn log_dir(index: usize) -> PathBuf {
@@ -164,6 +164,31 @@ fn a_corrupt_frame_does_not_bring_truncated_records_back() {
     assert_eq!(contents(&log(&journal, 1)), ["later"]);
 }
 
+#[test]
+fn any_flipped_byte_of_the_first_frame_is_reported() {
+    for position in 0.. {
+        let vfs = SimVfs::new();
+        let journal = open(&vfs, LARGE);
+        let (first, second) = (log(&journal, 0), log(&journal, 1));
+        assert!(write(&journal, &first, "first"));
+        if position == journal.state.lock().active.len() {
+            break;
+        }
+        assert!(write(&journal, &second, "second"));
+        let path = Path::new(DIR).join("journal-0");
+        vfs.corrupt(&path, position, 4).expect("exists");
+        lose_tail(&vfs, 1);
+        assert_eq!(
+            unapplied(&vfs, Path::new(DIR)).expect("reads").corrupt,
+            Some(path),
+            "{position}"
+        );
+        let journal = open(&vfs, LARGE);
+        assert!(log(&journal, 0).is_suspect());
+        assert_eq!(contents(&log(&journal, 1)), ["second"]);
+    }
+}
+
 /// What a log must contain after a crash: a prefix of `written`, of at least `durable` records.
 #[derive(Default)]
 struct Model {
@@ -265,7 +290,7 @@ fn committed_records_survive_and_removed_ones_stay_away() {
             vfs.crash(rng.random());
             // A replay that is interrupted can be repeated.
             vfs.power_fails_after(rng.random_range(0..12));
-            drop(Journal::open(&Shared::new(Arc::new(vfs.clone())), Path::new(DIR), bytes));
+            drop(Journal::open(&Shared::new(Arc::new(vfs.clone())), Path::new(DIR), bytes, NOW));
             vfs.crash(rng.random());
         }
     }

@@ -11,6 +11,7 @@ mod mirrored;
 mod negative_times;
 mod producers;
 mod recovery;
+mod repair;
 mod retention;
 mod rolls;
 mod times;

@@ -100,7 +100,9 @@ impl Actor {
                         "log truncated: it diverged from the leader's"
                     );
                 }
-                Some(Op::Truncate(stage, to))
+                // The tail of an in-sync follower was never committed, and commits wait for it.
+                let sets_aside = !self.replica.isr().contains(&self.context.node_id);
+                Some(Op::Truncate(stage, to, sets_aside))
             }
             (Effect::Reset { stage, start }, payload) => {
                 tracing::info!(partition = %id, start, "log reset to the leader's start");

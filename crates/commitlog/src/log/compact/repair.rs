@@ -1,0 +1,230 @@
+//! Rewrites a damaged segment from its readable batches and another copy of the rest. The result
+//! replaces the segment as a compacted one does, so nothing is removed before it is complete.
+
+use super::files::{cleaned_path, remove_unfinished, temporary_path};
+use super::follow::part_of_placeholder;
+use super::rewrite::Rewritten;
+use crate::LogError;
+use crate::format::{BatchHeader, batch_headers, check_batch};
+use crate::log::epochs::Epochs;
+use crate::log::segment::Segment;
+use crate::log::walk::{HEADERS_CHUNK_BYTES, SCAN_CHUNK_BYTES};
+use crate::log::{Log, MAX_SEGMENT_BYTES, Slot, snapshots};
+use bytes::Bytes;
+use ottla_proto::{MAX_BATCH_BYTES, Offset};
+use std::ops::Range;
+use std::path::PathBuf;
+use std::sync::Arc;
+
+/// A segment that is being rewritten. A log can have one at a time. Dropping it cancels the repair.
+pub struct Repair {
+    log: Arc<Log>,
+    generation: u64,
+    old: Slot,
+    new: Slot,
+    path: PathBuf,
+    remaining: Range<Offset>,
+    /// If the segment's end is lost, later segments may be too. The repair then stops at this size.
+    split_bytes: u64,
+    contradicts_epochs: bool,
+}
+
+impl Log {
+    /// Starts to rewrite the segment that contains `offset`, after sealing it if it is active.
+    ///
+    /// # Errors
+    /// `OutOfRange`, `DiskFull`, `Io`, `Offline`.
+    pub fn start_repair(self: &Arc<Self>, offset: Offset) -> Result<Repair, LogError> {
+        if self.state.read().active().segment.base <= offset {
+            self.finish_segment()?;
+        }
+        let (generation, old, remaining) = {
+            let state = self.state.read();
+            state.check_online()?;
+            let (start, end) = (state.start, state.end);
+            let [old, next, ..] = &state.slots[state.slot_of(offset)..] else {
+                return Err(LogError::OutOfRange { requested: offset, start, end });
+            };
+            (state.generation, old.clone(), old.segment.base.max(start)..next.segment.base)
+        };
+        let largest = MAX_SEGMENT_BYTES - 2 * MAX_BATCH_BYTES as u64;
+        let split_bytes = match self.read_from_disk(remaining.end - 1, 1) {
+            Ok(_) => u64::MAX,
+            Err(_) => self.config().segment_bytes.min(largest).max(old.size + 1),
+        };
+        let path = temporary_path(&self.dir, "repair");
+        let file =
+            self.vfs().create(&path).map_err(|error| LogError::io("create", &path, error))?;
+        let new =
+            Slot { segment: Segment::of_file(&self.dir, old.segment.base, file).into(), size: 0 };
+        Ok(Repair {
+            log: Arc::clone(self),
+            generation,
+            old,
+            new,
+            path,
+            remaining,
+            split_bytes,
+            contradicts_epochs: false,
+        })
+    }
+
+    /// Derives the leader epochs from the batches again. Changes nothing if any header is damaged.
+    fn rebuild_epochs(&self) -> Result<(), LogError> {
+        let mut writer = self.writer.lock();
+        let bounds = self.bounds();
+        let slots = self.state.read().slots.clone();
+        let mut epochs = Epochs::default();
+        for slot in &slots {
+            let mut walker = slot.segment.walk(0, slot.size, HEADERS_CHUNK_BYTES);
+            while let Some((header, position)) = walker.next_header()? {
+                if header.last_offset() < bounds.start {
+                    continue;
+                }
+                if epochs.last() > Some(header.leader_epoch) {
+                    return Err(LogError::corrupt(
+                        &slot.segment.path,
+                        position,
+                        "the leader epoch decreases",
+                    ));
+                }
+                epochs.assign(header.leader_epoch, header.base_offset.max(bounds.start));
+            }
+        }
+        // The current epoch may have no records yet.
+        if let Some(current) = self.last_epoch().filter(|epoch| Some(*epoch) > epochs.last()) {
+            epochs.assign(current, bounds.end);
+        }
+        self.write_epochs(&mut writer, &epochs)?;
+        self.state.write().epochs = epochs;
+        Ok(())
+    }
+}
+
+impl Repair {
+    /// The offsets that are still needed. `None` once the repair can [finish](Self::finish).
+    #[must_use]
+    pub fn remaining(&self) -> Option<Range<Offset>> {
+        Some(self.remaining.clone()).filter(|it| !it.is_empty() && self.new.size < self.split_bytes)
+    }
+
+    /// Copies the next readable batches of the log itself. Returns their size: 0 at the damage.
+    ///
+    /// # Errors
+    /// As [`append`](Self::append).
+    pub fn copy_local(&mut self) -> Result<u64, LogError> {
+        match self.log.read_from_disk(self.remaining.start, SCAN_CHUNK_BYTES) {
+            Ok(batches) => self.append(&batches, false),
+            Err(_) => Ok(0),
+        }
+    }
+
+    /// Appends as many of `batches` as are valid and continue the segment, and returns their size.
+    /// An offset and a leader epoch identify a record, so any replica can be the source. One that
+    /// `is_authoritative` overrules this log's leader epochs.
+    ///
+    /// # Errors
+    /// `DiskFull`, `Io`. The repair must be dropped.
+    pub fn append(&mut self, batches: &Bytes, is_authoritative: bool) -> Result<u64, LogError> {
+        let (position, mut accepted) = (self.new.size, Vec::new());
+        let (interval, log_start) =
+            (self.log.config().index_interval_bytes, self.log.bounds().start);
+        for (header, range) in batch_headers(batches).map_while(Result::ok) {
+            let (Some(wanted), mut batch) = (self.remaining(), batches.slice(range)) else { break };
+            if header.next_offset() <= wanted.start {
+                continue;
+            }
+            if header.base_offset > wanted.start || check_batch(&batch).is_err() {
+                break;
+            }
+            // The log can start within a batch, and replicas merge placeholders differently.
+            let is_first = self.new.size == 0 && wanted.start <= log_start;
+            let lowest = if is_first { self.new.segment.base } else { wanted.start };
+            let part = header.base_offset.max(lowest)..header.next_offset().min(wanted.end);
+            if part != (header.base_offset..header.next_offset()) {
+                let Some(placeholder) = part_of_placeholder(&header, part) else { break };
+                batch = placeholder.freeze();
+            }
+            let contradicts = self.log.check_epochs(&batch).is_err();
+            if (contradicts && !is_authoritative)
+                || self.new.size + batch.len() as u64 > MAX_SEGMENT_BYTES
+            {
+                break;
+            }
+            self.contradicts_epochs |= contradicts;
+            let (header, segment) = (BatchHeader::parse(&batch)?, &self.new.segment);
+            segment.index.lock().note(segment.base, &header, self.new.size, interval);
+            self.new.size += batch.len() as u64;
+            self.remaining.start = header.next_offset();
+            accepted.extend_from_slice(&batch);
+        }
+        let written = self.new.segment.file.write_all_at(position, &[&accepted]);
+        written.map_err(|error| LogError::io("write", &self.path, error))?;
+        Ok(accepted.len() as u64)
+    }
+
+    /// Replaces the damaged segment. Returns false if the repair is incomplete, or if the log was
+    /// truncated or compacted meanwhile.
+    ///
+    /// # Errors
+    /// `DiskFull`, `Io`, `Offline`; `Corrupt` for other damage.
+    pub fn finish(self) -> Result<bool, LogError> {
+        let (log, segment, end) = (&self.log, &self.new.segment, self.remaining.start);
+        let (vfs, base, interval) = (log.vfs(), segment.base, log.config().index_interval_bytes);
+        segment.file.sync_data().map_err(|error| LogError::io("fdatasync", &self.path, error))?;
+        let slots = log.state.read().slots.clone();
+        let mut producers = snapshots::state_at(vfs, &log.dir, &slots, base, interval)?.producers;
+        let mut note = |aborted| segment.aborted.lock().note(aborted);
+        snapshots::replay(vfs, &self.new, base, end, interval, &mut producers, &mut note)?;
+
+        let _cleaning = log.cleaning.lock();
+        if self.remaining().is_some() || !self.prepare_swap()? {
+            return Ok(false);
+        }
+        let cleaned = cleaned_path(&log.dir, base);
+        vfs.rename(&self.path, &cleaned)
+            .map_err(|error| LogError::io("rename", &cleaned, error))?;
+        let new = Rewritten { slot: self.new.clone(), changed: true, removed: 0 };
+        if !log.swap(self.generation, std::slice::from_ref(&self.old), end, new)? {
+            return remove_unfinished(vfs, &cleaned).map(|()| false);
+        }
+        log.damage.lock().remove(&base);
+        log.state.write().uncleanable = false;
+        if self.contradicts_epochs {
+            log.rebuild_epochs()?;
+        }
+        Ok(true)
+    }
+
+    /// Gives the offsets that did not fit an empty segment, which is repaired next.
+    fn prepare_swap(&self) -> Result<bool, LogError> {
+        let (log, base) = (&self.log, self.old.segment.base);
+        let _shape = log.shape.lock();
+        let at = {
+            let state = log.state.read();
+            let at = state.slot_of(base);
+            if state.generation != self.generation
+                || !Arc::ptr_eq(&state.slots[at].segment, &self.old.segment)
+            {
+                return Ok(false);
+            }
+            at
+        };
+        // The other copy may be less compacted.
+        log.forget_clean_beyond(base)?;
+        if !self.remaining.is_empty() {
+            let segment = Segment::create(log.vfs(), &log.dir, self.remaining.start)?;
+            let error = LogError::corrupt(&segment.path, 0, "its records are missing");
+            log.state.write().slots.insert(at + 1, Slot { segment: segment.into(), size: 0 });
+            log.note_corruption(&error);
+        }
+        Ok(true)
+    }
+}
+
+impl Drop for Repair {
+    fn drop(&mut self) {
+        // Otherwise the next start removes it.
+        let _ = remove_unfinished(self.log.vfs(), &self.path);
+    }
+}

@@ -1,0 +1,76 @@
+//! Copies the tail of a log to the data directory's `set-aside/` before it is truncated.
+
+use super::Log;
+use super::segment::log_path;
+use super::walk::SCAN_CHUNK_BYTES;
+use crate::vfs::{Vfs, VfsFile, create_dir_durably};
+use crate::{LogError, lacks_room};
+use ottla_proto::Offset;
+use std::ops::Range;
+use std::path::{Path, PathBuf};
+
+/// The directory for a tail of the partition in `log_dir`.
+pub(super) fn tail_dir(log_dir: &Path, now_ms: i64) -> PathBuf {
+    let name = log_dir.file_name().unwrap_or_default().display();
+    let partitions = log_dir.parent().unwrap_or(log_dir);
+    partitions.with_file_name("set-aside").join(format!("{name}.{now_ms}.tail"))
+}
+
+/// Durably copies part of a file. On a full disk the copy gives way, as all that is set aside does.
+pub(super) fn copy(
+    vfs: &dyn Vfs,
+    from: &dyn VfsFile,
+    bytes: Range<u64>,
+    to: &Path,
+) -> Result<(), LogError> {
+    let dir = to.parent().unwrap_or(to);
+    let write = || {
+        create_dir_durably(vfs, dir)?;
+        let file = vfs.create(to)?;
+        for position in bytes.clone().step_by(SCAN_CHUNK_BYTES) {
+            let (mut chunk, left) = (Vec::new(), (bytes.end - position) as usize);
+            from.read_at(position, left.min(SCAN_CHUNK_BYTES), &mut chunk)?;
+            file.write_all_at(position - bytes.start, &[&chunk])?;
+        }
+        file.sync_data()?;
+        vfs.sync_dir(dir)
+    };
+    let (path, size) = (to.display(), bytes.end - bytes.start);
+    match write() {
+        Ok(()) => tracing::warn!(%path, size, "set aside the tail of a log"),
+        Err(error) if lacks_room(&error) => {
+            tracing::warn!(%path, size, "no free space to set aside the tail of a log");
+            // A partial copy that remains is removed with its directory.
+            let _ = vfs.remove_file(to);
+        }
+        Err(error) => return Err(LogError::io("write", to, error)),
+    }
+    Ok(())
+}
+
+impl Log {
+    /// Copies the batches from the one that contains `from` on, as segments.
+    ///
+    /// # Errors
+    /// `Io`.
+    pub fn set_aside_tail(&self, from: Offset, now_ms: i64) -> Result<(), LogError> {
+        let slots = {
+            let state = self.state.read();
+            if from >= state.end {
+                return Ok(());
+            }
+            state.slots[state.slot_of(from)..].to_vec()
+        };
+        let (dir, interval) = (tail_dir(&self.dir, now_ms), self.config().index_interval_bytes);
+        for slot in slots.iter().filter(|slot| slot.size > 0) {
+            let segment = &slot.segment;
+            let (base, position) = match segment.locate(self.vfs(), from, slot.size, interval) {
+                Ok(Some((header, position))) => (header.base_offset, position),
+                // A damaged segment is kept whole.
+                _ => (segment.base, 0),
+            };
+            copy(self.vfs(), &*segment.file, position..slot.size, &log_path(&dir, base))?;
+        }
+        Ok(())
+    }
+}

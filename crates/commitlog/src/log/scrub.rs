@@ -1,0 +1,142 @@
+//! Verifies segments against the disk, and records the damage that this or any read finds.
+
+use super::segment::base_of;
+use super::{Log, Slot};
+use crate::LogError;
+use crate::format::batch_headers;
+use bytes::Bytes;
+use ottla_proto::Offset;
+use std::io::ErrorKind::NotFound;
+
+/// A damaged segment.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Damage {
+    /// An unreadable offset, or the start of the segment.
+    pub offset: Offset,
+    pub reason: String,
+}
+
+/// One step of a scrub.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Scrubbed {
+    /// Where to continue.
+    pub next: Offset,
+    pub bytes: u64,
+}
+
+impl Log {
+    /// Verifies about `max_bytes` from `from` on. Records damage, and skips the rest of its segment.
+    /// Returns `None` at the end of the log.
+    pub fn scrub(&self, from: Offset, max_bytes: usize) -> Option<Scrubbed> {
+        let (slot, from, end, is_first) = {
+            let state = self.state.read();
+            let from = Some(from.max(state.start)).filter(|from| *from < state.end)?;
+            let at = state.slot_of(from);
+            let end = state.slots.get(at + 1).map_or(state.end, |next| next.segment.base);
+            let slot = state.slots[at].clone();
+            let is_first = from == slot.segment.base.max(state.start);
+            (slot, from, end, is_first)
+        };
+        let verify = |slot: &Slot| {
+            if is_first {
+                self.check_file(slot)?;
+            }
+            let batches = self.read_from_disk(from, max_bytes)?;
+            self.check_epochs(&batches).map(|()| batches)
+        };
+        // A truncation or compaction may have interfered, so only a second failure counts.
+        let verified = verify(&slot).or_else(|_| {
+            let _shape = self.shape.lock();
+            let state = self.state.read();
+            let current = state.slots[state.slot_of(from)].clone();
+            drop(state);
+            verify(&current)
+        });
+        let batches = verified.unwrap_or_else(|error| {
+            if !matches!(error, LogError::OutOfRange { .. }) && self.offline_reason().is_none() {
+                self.record_damage(from, &error);
+            }
+            Bytes::new()
+        });
+        let last = batch_headers(&batches).filter_map(Result::ok).last();
+        let next = last.map_or(end, |(header, _)| header.next_offset());
+        Some(Scrubbed { next, bytes: batches.len() as u64 })
+    }
+
+    /// The last offset of each sealed segment. Scrubbing these finds lost and shortened files.
+    #[must_use]
+    pub fn segment_ends(&self) -> Vec<Offset> {
+        self.state.read().slots[1..].iter().map(|slot| slot.segment.base - 1).collect()
+    }
+
+    /// An open file stays readable after it was removed or replaced, and from the page cache.
+    fn check_file(&self, slot: &Slot) -> Result<(), LogError> {
+        let path = &slot.segment.path;
+        // Best effort.
+        let _ = slot.segment.file.drop_clean_cache();
+        match self.vfs().open_read_only(path).and_then(|file| file.len()) {
+            Ok(len) if len < slot.size => Err(LogError::corrupt(path, len, "the file ends early")),
+            Err(error) if error.kind() == NotFound => {
+                Err(LogError::corrupt(path, 0, "the file is missing"))
+            }
+            _ => Ok(()),
+        }
+    }
+
+    /// Compares the leader epochs of batches, which no CRC covers, with this log's checkpoint.
+    ///
+    /// # Errors
+    /// `Corrupt`.
+    pub fn check_epochs(&self, batches: &Bytes) -> Result<(), LogError> {
+        let state = self.state.read();
+        for (header, _) in batch_headers(batches).filter_map(Result::ok) {
+            let offsets = [header.base_offset, header.last_offset()].into_iter();
+            for offset in offsets.filter(|offset| (state.start..state.end).contains(offset)) {
+                let epoch = header.leader_epoch;
+                if state.epochs.epoch_of(offset) != Some(epoch) {
+                    let reason = format!(
+                        "leader epoch {epoch} of offset {offset} contradicts the checkpoint"
+                    );
+                    return Err(LogError::corrupt(
+                        &state.slots[state.slot_of(offset)].segment.path,
+                        0,
+                        reason,
+                    ));
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// The segments that wait for a [repair](Self::start_repair), in order.
+    #[must_use]
+    pub fn damage(&self) -> Vec<Damage> {
+        let mut damage = self.damage.lock();
+        if !damage.is_empty() {
+            let state = self.state.read();
+            damage.retain(|base, it| {
+                it.offset = it.offset.max(state.start);
+                it.offset < state.end && state.slots[state.slot_of(it.offset)].segment.base == *base
+            });
+        }
+        damage.values().cloned().collect()
+    }
+
+    /// Records the damage if `error` says that a segment is corrupt. Returns whether it does.
+    pub fn note_corruption(&self, error: &LogError) -> bool {
+        let LogError::Corrupt { path, .. } = error else { return false };
+        let base = path.file_name().and_then(|name| base_of(name.to_str()?, "log"));
+        base.inspect(|base| self.record_damage(*base, error)).is_some()
+    }
+
+    pub(super) fn record_damage(&self, offset: Offset, error: &LogError) {
+        let base = {
+            let state = self.state.read();
+            state.slots[state.slot_of(offset)].segment.base
+        };
+        self.damage.lock().entry(base).or_insert_with(|| {
+            tracing::error!(offset, %error, "SEGMENT_DAMAGED: a segment needs repair");
+            Damage { offset, reason: error.to_string() }
+        });
+    }
+}

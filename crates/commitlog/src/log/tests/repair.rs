@@ -1,0 +1,154 @@
+//! A replica finds damage in its files, keeps the evidence, and repairs it from another copy.
+
+use super::*;
+use crate::log::segment::{bases, log_path};
+use crate::vfs::Vfs;
+
+const SET_ASIDE: &str = "/set-aside";
+
+fn replica(vfs: &SimVfs, mode: OpenMode) -> Arc<Log> {
+    let shared = Shared::new(Arc::new(vfs.clone()));
+    Arc::new(
+        Log::open_as(&shared, dir(), small(), mode, Some(Path::new(SET_ASIDE))).expect("opens").0,
+    )
+}
+
+/// A closed log of six segments and four epochs, and the base offsets of its segments.
+fn written() -> (SimVfs, Vec<u64>) {
+    let vfs = SimVfs::new();
+    let log = replica(&vfs, OpenMode::Recover);
+    for epoch in [2, 4, 6, 8] {
+        fill(&log, 7, epoch);
+    }
+    log.close().expect("closes");
+    let bases = bases(&vfs, dir(), "log").expect("lists");
+    (vfs, bases)
+}
+
+fn scrub(log: &Log) -> usize {
+    let mut next = 0;
+    while let Some(step) = log.scrub(next, 200) {
+        next = step.next;
+    }
+    log.damage().len()
+}
+
+/// Returns the bytes that were taken from `source`, or `None` if it has no usable copy.
+fn repair(log: &Arc<Log>, source: &Log, is_authoritative: bool) -> Option<u64> {
+    let mut copied = 0;
+    while let Some(damage) = log.damage().first() {
+        let mut repair = log.start_repair(damage.offset).ok()?;
+        while let Some(wanted) = repair.remaining() {
+            if repair.copy_local().ok()? == 0 {
+                let batches = source.read(wanted.start, u64::MAX, 1).expect("intact");
+                copied +=
+                    repair.append(&batches, is_authoritative).ok().filter(|size| *size > 0)?;
+            }
+        }
+        assert!(repair.finish().ok()?);
+    }
+    Some(copied)
+}
+
+fn assert_intact(vfs: &SimVfs, source: &Log) {
+    vfs.crash(1);
+    let log = replica(vfs, OpenMode::Recover);
+    assert_eq!((scrub(&log), values(&log)), (0, values(source)));
+    assert_eq!(log.recent_epochs(9), source.recent_epochs(9));
+}
+
+#[test]
+fn any_flipped_byte_of_a_segment_is_repaired_with_at_most_that_segment() {
+    let (intact, bases) = written();
+    let source = replica(&intact, OpenMode::Clean);
+    for base in [bases[0], bases[bases.len() - 1]] {
+        let path = log_path(dir(), base);
+        let size = intact.open(&path).and_then(|file| file.len()).expect("exists");
+        for position in 0..size {
+            let (vfs, _) = written();
+            let log = replica(&vfs, OpenMode::Clean);
+            vfs.corrupt(&path, position, 1).expect("exists");
+            assert_eq!(scrub(&log), 1, "byte {position}");
+            assert!(
+                repair(&log, &source, false).is_some_and(|copied| copied <= size),
+                "byte {position}"
+            );
+            assert_intact(&vfs, &source);
+        }
+    }
+}
+
+#[test]
+fn lost_segments_are_damage_and_not_a_deletion() {
+    let source = replica(&written().0, OpenMode::Clean);
+    for lost in [0..1, 1..2, 0..4, 1..4] {
+        let (vfs, bases) = written();
+        for base in &bases[lost.clone()] {
+            vfs.remove_file(&log_path(dir(), *base)).expect("exists");
+        }
+        let log = replica(&vfs, OpenMode::Recover);
+        assert_eq!((log.bounds().start, log.is_suspect()), (0, lost.start == 0));
+        assert!(log.read(bases[lost.start], u64::MAX, 1).is_err());
+        // Without its newest records, the segment's age is unknown.
+        drop(log.retain_by(crate::Retention { ms: Some(1), bytes: None }, NOW, u64::MAX, None));
+        assert_eq!(log.bounds().start, 0);
+        repair(&log, &source, false).expect("repairs");
+        assert_intact(&vfs, &source);
+    }
+}
+
+#[test]
+fn a_power_loss_during_a_repair_loses_nothing() {
+    let source = replica(&written().0, OpenMode::Clean);
+    for changes in 0.. {
+        let (vfs, bases) = written();
+        vfs.corrupt(&log_path(dir(), bases[1]), 70, 1).expect("exists");
+        let log = replica(&vfs, OpenMode::Clean);
+        assert_eq!(scrub(&log), 1);
+        vfs.power_fails_after(changes);
+        if repair(&log, &source, false).is_some() {
+            break;
+        }
+        drop(log);
+        vfs.crash(changes);
+        let log = replica(&vfs, OpenMode::Recover);
+        scrub(&log);
+        assert!(repair(&log, &source, false).is_some_and(|copied| copied < 100));
+        assert_intact(&vfs, &source);
+    }
+}
+
+#[test]
+fn only_an_authoritative_copy_overrules_the_leader_epochs() {
+    let source = replica(&written().0, OpenMode::Clean);
+    let (vfs, _) = written();
+    // The first epoch becomes 3.
+    vfs.corrupt(&dir().join(crate::log::EPOCHS_FILE), 4, 1).expect("exists");
+    let log = replica(&vfs, OpenMode::Clean);
+    assert!(scrub(&log) > 0);
+    assert_eq!(repair(&log, &source, false), None);
+    repair(&log, &source, true).expect("repairs");
+    assert_intact(&vfs, &source);
+}
+
+#[test]
+fn recovery_keeps_the_evidence_and_the_truncated_bytes() {
+    let (vfs, bases) = written();
+    let last = bases[bases.len() - 1];
+    drop(vfs.remove_file(&dir().join(crate::log::RECOVERY_POINT_FILE)));
+    // The leader epoch of the segment's first batch rises, so the second seems to go back.
+    vfs.corrupt(&log_path(dir(), last), 15, 1).expect("exists");
+    drop(replica(&vfs, OpenMode::Recover));
+    vfs.crash(1);
+    let log = replica(&vfs, OpenMode::Recover);
+    assert_eq!((log.bounds().end, log.is_suspect()), (last + 1, true));
+    log.clear_suspicion().expect("clears");
+    assert!(!replica(&vfs, OpenMode::Recover).is_suspect());
+    let shared = Shared::new(Arc::new(vfs.clone()));
+    let (tail, _) =
+        Log::open(&shared, Path::new(SET_ASIDE), small(), OpenMode::Recover).expect("opens");
+    assert_eq!(
+        [values(&log), values(&tail)].concat(),
+        values(&replica(&written().0, OpenMode::Clean))
+    );
+}

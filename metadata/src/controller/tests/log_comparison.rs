@@ -1,0 +1,71 @@
+//! Elections of a partition whose ISR is empty.
+
+use super::world::World;
+use crate::controller::LogCondition::{Suspect, Verified};
+use crate::controller::log_comparison::compare;
+use crate::controller::{LogCondition, LogSummary};
+use crate::image::Partition;
+use ottla_proto::{LeaderEpoch, NodeId};
+
+/// A reopened log of one epoch, without a checkpointed watermark.
+fn log(end: u64) -> LogSummary {
+    let (leader_epoch, condition) = (LeaderEpoch(9), LogCondition::Reopened);
+    LogSummary {
+        leader_epoch,
+        end,
+        epochs: vec![(LeaderEpoch(1), 0)],
+        committed: 0,
+        condition,
+        has_waited: false,
+    }
+}
+
+fn waited(log: LogSummary) -> LogSummary {
+    LogSummary { has_waited: true, ..log }
+}
+
+/// The winner, and whether the election is clean. Replicas without a report are down.
+fn elect(replicas: u64, elr: &[u64], logs: &[(u64, LogSummary)]) -> Option<(u64, bool)> {
+    let mut image = World::new().image;
+    image.brokers.clear();
+    let (id, partition) = image.partitions.get_min().expect("a partition");
+    let partition = Partition {
+        replicas: (1..=replicas).map(NodeId).collect(),
+        elr: elr.iter().copied().map(NodeId).collect(),
+        isr: Vec::new(),
+        leader: None,
+        ..Partition::clone(partition)
+    };
+    let reports: Vec<_> = logs.iter().map(|(node, log)| (NodeId(*node), log)).collect();
+    compare(&image, *id, &partition, &reports, false).map(|it| (it.node.0, it.is_complete))
+}
+
+#[test]
+fn a_restarted_replica_leads_only_after_a_comparison() {
+    assert_eq!(elect(3, &[1, 2], &[(1, waited(log(0)))]), None);
+    assert_eq!(elect(3, &[1, 2], &[(1, log(0)), (2, log(9))]), Some((2, true)));
+    assert_eq!(
+        elect(3, &[1, 2], &[(1, LogSummary { condition: Verified, ..log(9) })]),
+        Some((1, true))
+    );
+    assert_eq!(elect(5, &[1, 2, 3], &[(1, log(0)), (2, log(4))]), None);
+    assert_eq!(elect(5, &[1, 2, 3], &[(1, log(0)), (2, log(4)), (3, log(9))]), Some((3, true)));
+}
+
+#[test]
+fn an_absent_replica_is_awaited_indefinitely_only_after_a_sign_of_loss() {
+    assert_eq!(elect(3, &[1, 2], &[(1, log(9)), (3, log(5))]), None);
+    assert_eq!(elect(3, &[1, 2], &[(1, waited(log(9))), (3, log(5))]), Some((1, true)));
+    let suspect = waited(LogSummary { condition: Suspect, ..log(9) });
+    assert_eq!(elect(3, &[1, 2], &[(1, suspect.clone()), (3, waited(log(5)))]), None);
+    let witness = waited(LogSummary { committed: 5, ..log(5) });
+    assert_eq!(elect(3, &[1, 2], &[(1, waited(log(4))), (3, witness)]), None);
+    assert_eq!(elect(3, &[1], &[(1, suspect), (2, log(12)), (3, log(5))]), Some((2, false)));
+}
+
+#[test]
+fn a_replica_outside_the_elr_wins_only_with_a_longer_copy_of_the_same_log() {
+    let diverged = LogSummary { epochs: vec![(LeaderEpoch(1), 0), (LeaderEpoch(2), 3)], ..log(20) };
+    assert_eq!(elect(3, &[1], &[(1, log(5)), (2, diverged.clone()), (3, log(2))]), Some((1, true)));
+    assert_eq!(elect(3, &[1], &[(1, log(5)), (2, diverged), (3, log(9))]), Some((3, true)));
+}

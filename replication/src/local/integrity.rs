@@ -1,0 +1,66 @@
+//! Keeps this node's stored data intact: `scrubber` finds damage, and `repair` fixes it.
+
+mod repair;
+mod scrubber;
+
+use crate::local::Context;
+use std::sync::Arc;
+
+/// The most problems that a report describes.
+const MAX_PROBLEMS: usize = 20;
+
+/// The state of a node's stored data. Counters start with the process.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Integrity {
+    /// Bytes that the scrubber has verified in its current or last pass.
+    pub scrubbed_bytes: u64,
+    /// The size of the logs at the start of that pass.
+    pub scrub_total_bytes: u64,
+    /// Completed passes.
+    pub scrub_passes: u64,
+    /// Segments, replicas and metadata files that were repaired.
+    pub repairs: u64,
+    /// Bytes that repairs of segments have fetched from other replicas or the bucket.
+    pub repair_fetched_bytes: u64,
+    /// How far this node's clock is ahead of the others; 0 within the tolerance.
+    pub clock_skew_ms: i64,
+    /// The first unresolved problems, a sentence each.
+    pub problems: Vec<String>,
+}
+
+/// Scrubs and repairs until the node stops. Nothing here changes a log after this returns.
+pub(crate) async fn run(context: Arc<Context>) {
+    tokio::join!(context.stop.run_until_cancelled(scrubber::run(&context)), repair::run(&context));
+}
+
+pub(crate) fn report(context: &Context) -> Integrity {
+    let mut report = context.integrity.lock().clone();
+    let skew_ms = context.cluster.clock().skew_ms();
+    report.clock_skew_ms = skew_ms;
+    if skew_ms != 0 {
+        let (seconds, side) =
+            (skew_ms.unsigned_abs() / 1000, if skew_ms > 0 { "ahead of" } else { "behind" });
+        report.problems.push(format!("its clock is {seconds} s {side} the other nodes' clocks"));
+    }
+    for partition in context.all_partitions() {
+        let Some((status, log)) = partition.status().zip(partition.log()) else { continue };
+        let mut add = |problem: String| {
+            if report.problems.len() < MAX_PROBLEMS {
+                report.problems.push(format!("{} {problem}", context.name(partition.id)));
+            }
+        };
+        if let Some(damage) = log.damage().first() {
+            add(format!(
+                "is damaged at offset {} and not yet repaired: {}",
+                damage.offset, damage.reason
+            ));
+        }
+        if let Some(from) = status.rejected_truncation {
+            add(format!("keeps committed records from offset {from} that its leader lacks"));
+        }
+        if log.is_suspect() && !status.was_in_sync {
+            add("may have lost records, and waits for the other replicas".to_owned());
+        }
+    }
+    report
+}
