@@ -6,6 +6,7 @@
 mod certificates;
 pub mod checker;
 pub mod crew;
+pub mod damage;
 pub mod history;
 pub mod kafka;
 mod kafka_workload;

@@ -104,6 +104,10 @@ impl Cluster {
             | Fault::FullDisk { .. }
             | Fault::SlowDisks { .. }
             | Fault::Clock { .. } => self.begin_on_machine(fault, node),
+            Fault::Damage { damage, seed, .. } => {
+                self.damage(node, *damage, *seed)?;
+                vec![]
+            }
             Fault::Join => self.join()?,
             Fault::Leave => self.leave(),
             Fault::Story(story) => self.tell(story, stage)?,

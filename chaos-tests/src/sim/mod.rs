@@ -77,6 +77,7 @@ mod scenarios;
 mod scene;
 mod send_buffer;
 mod shared;
+mod storage;
 mod story;
 mod trace;
 mod view;
@@ -308,6 +309,9 @@ fn simulate(seed: u64, options: Options, dir: TempDir) -> anyhow::Result<Run> {
     let links = options.scenario.map_or_else(|| plan::links(seed), |_| Links::PLAIN);
     if extras.kafka_clients {
         plan::add_interruptions(seed, &mut plan);
+    }
+    if options.scenario.is_none() {
+        plan::add_damage(seed, &mut plan);
     }
     trace::told(&format!("{extras:?}, {links:?}"));
     let (handle, load) =

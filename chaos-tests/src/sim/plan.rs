@@ -4,6 +4,7 @@
 use super::interruption::Interruption;
 use super::network::{Links, Resolver};
 use super::story::{self, Story};
+use crate::damage::Damage;
 use rand::rngs::StdRng;
 use rand::seq::IndexedRandom;
 use rand::{RngExt, SeedableRng};
@@ -126,6 +127,8 @@ pub enum Fault {
         /// How far it is ahead, or behind (negative).
         ahead_ms: i64,
     },
+    /// All nodes go down, files of one are damaged, and they start in a random order.
+    Damage { who: Target, damage: Damage, seed: u64 },
     /// A node joins, for good.
     Join,
     /// The node that joined last is drained and removed, if there are enough others.
@@ -151,6 +154,7 @@ impl Fault {
             | Self::Resets { who, .. }
             | Self::DiskErrors { who, .. }
             | Self::FullDisk { who }
+            | Self::Damage { who, .. }
             | Self::Clock { who, .. } => Some(*who),
             _ => None,
         }
@@ -178,6 +182,7 @@ impl Fault {
             Self::DiskErrors { .. } => "disk errors",
             Self::FullDisk { .. } => "full disk",
             Self::Clock { .. } => "clock skew",
+            Self::Damage { .. } => "damaged files",
             Self::Join => "node joins",
             Self::Leave => "node leaves",
             Self::Story(story) => story.name,
@@ -288,6 +293,19 @@ pub(super) fn add_interruptions(seed: u64, plan: &mut Vec<Window>) {
         let fault = Fault::Interruption(Interruption::draw(&mut rng));
         // The outage is over when its window starts, so delayed messages arrive undisturbed.
         let lasts = Duration::from_millis(WINDOW_MS.0);
+        plan.insert(rng.random_range(0..=plan.len()), Window { fault, lasts });
+    }
+}
+
+/// Inserts a [`Fault::Damage`] into half of the plans. A second could hit another node before the
+/// first is repaired, which no guarantee covers.
+pub(super) fn add_damage(seed: u64, plan: &mut Vec<Window>) {
+    // Independent of the plan, as above.
+    let mut rng = StdRng::seed_from_u64(!seed.rotate_left(36));
+    if !plan.is_empty() && rng.random() {
+        let damage = *Damage::ALL.choose(&mut rng).expect("there are some");
+        let fault = Fault::Damage { who: target(&mut rng, 3, 1), damage, seed: rng.random() };
+        let lasts = Duration::from_millis(rng.random_range(WINDOW_MS.0..=WINDOW_MS.1));
         plan.insert(rng.random_range(0..=plan.len()), Window { fault, lasts });
     }
 }

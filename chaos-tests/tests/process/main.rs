@@ -15,6 +15,7 @@ mod command_line;
 mod compaction;
 mod consumers;
 mod coordinators;
+mod damage;
 mod disks;
 mod drain;
 mod elections;

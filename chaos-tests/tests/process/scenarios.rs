@@ -97,16 +97,9 @@ async fn a_flipped_bit_in_a_minority_is_nobody_elses_loss() -> anyhow::Result<()
     })
     .await?;
     load.consume_all().await?;
-    assert_ne!(cluster.leader(TOPIC, 0).await?, damaged, "it cannot read what it leads");
-
-    cluster.node(damaged).kill()?;
-    wait_until("the disk can be given up", async || {
-        cluster.operate(&["replace-disk", &damaged.to_string()])?;
-        Ok(())
-    })
-    .await?;
-    cluster.node(damaged).lose_disk()?;
-    cluster.node(damaged).start()?;
+    assert_eq!(cluster.leader(TOPIC, 0).await?, damaged, "it repairs what it leads");
+    let dir = cluster.node(damaged).data_dir();
+    wait_until("all segments are repaired", async || crate::plain::verify(&dir)).await?;
     load.read_back(cluster).await
 }
 
