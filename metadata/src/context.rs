@@ -13,9 +13,11 @@ use crate::context::graces::Graces;
 use crate::context::heartbeat_streams::HeartbeatStreams;
 use crate::context::last_leader::LastLeader;
 use crate::context::local_controller::{LocalController, Queued};
+use crate::error::MetadataError;
 use crate::image::Image;
 use crate::options::MetadataOptions;
 use crate::quorum::MetadataRaft;
+use crate::quorum::identity::NodeIdentity;
 use crate::quorum::network::addresses::{Addresses, Endpoints};
 use crate::quorum::storage::disk_room::Hurry;
 use crate::quorum::storage::log_files::{LogFiles, Stopped};
@@ -30,7 +32,7 @@ use openraft::Instant as _;
 use openraft::async_runtime::watch::WatchReceiver;
 use ottla_host::{DedicatedRuntime, LogLimiter};
 use ottla_proto::v1::{self, ErrorReason};
-use ottla_proto::{ApiError, MetadataOffset, NodeId};
+use ottla_proto::{ApiError, ClusterIdentity, MetadataOffset, NodeId};
 use parking_lot::Mutex;
 use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
@@ -50,7 +52,7 @@ pub(crate) enum Way {
     Initialize,
     /// Start Raft and wait for the leader. The node does not stand for election before it has
     /// this log entry.
-    Follow { admitted_at: u64 },
+    Follow { admitted_at: u64, identity: Option<ClusterIdentity>, lost_log: bool },
 }
 
 /// What only `Metadata::join` needs.
@@ -64,6 +66,7 @@ pub(crate) struct Unjoined {
 pub(crate) struct Context {
     pub(crate) options: MetadataOptions,
     pub(crate) addresses: Arc<Addresses>,
+    pub(crate) identity: Arc<NodeIdentity>,
     pub(crate) raft: OnceLock<MetadataRaft>,
     /// Where Raft runs: a heartbeat that waits behind requests of clients costs an election.
     pub(crate) raft_thread: DedicatedRuntime,
@@ -113,7 +116,13 @@ impl Context {
         storage: Storage,
         raft_thread: DedicatedRuntime,
     ) -> Self {
-        let Storage { log, machine, membership } = storage;
+        let Storage { log, machine, membership, pinned } = storage;
+        let identity = Arc::new(NodeIdentity {
+            node_id: options.node_id,
+            directory: options.directory_id,
+            pinned: pinned.map(OnceLock::from).unwrap_or_default(),
+            images: machine.images(),
+        });
         let witness = Arc::clone(&log.files.witness);
         let configured: Endpoints = Arc::new(
             options
@@ -140,6 +149,7 @@ impl Context {
             addresses,
             log: Arc::downgrade(&log.files),
             snapshots: Arc::clone(&machine.snapshots),
+            identity,
             initial_membership: membership,
             catch_up_target: Mutex::default(),
             warnings: LogLimiter::default(),
@@ -201,10 +211,18 @@ impl Context {
         }
     }
 
+    /// Whether this node has data of some cluster, even if it has no metadata.
+    pub(crate) fn has_history(&self) -> bool {
+        self.options.has_partition_logs || self.identity.cluster().is_some()
+    }
+
     /// Whether this node holds no cluster metadata yet: it is blank, or has initialised itself
     /// and not heard from a leader.
     pub(crate) fn is_newborn(&self) -> bool {
-        if !self.was_blank || matches!(self.way.get(), Some(Way::Follow { .. })) {
+        if !self.was_blank
+            || self.has_history()
+            || matches!(self.way.get(), Some(Way::Follow { .. }))
+        {
             return false;
         }
         self.raft.get().is_none_or(|raft| {
@@ -240,6 +258,23 @@ impl Context {
             }
             first
         });
+    }
+
+    /// Runs a step of joining, unless the node is evicted or shuts down first.
+    pub(crate) async fn unless_stopped<T>(
+        &self,
+        step: impl Future<Output = T>,
+    ) -> Result<T, MetadataError> {
+        let mut evicted = self.evicted.subscribe();
+        let done = tokio::select! {
+            done = step => Some(done),
+            _ = evicted.wait_for(Option::is_some) => None,
+            () = self.stop.cancelled() => None,
+        };
+        match self.evicted.borrow().clone() {
+            Some(why) => Err(why.into_error(&self.options)),
+            None => done.ok_or(MetadataError::Closed),
+        }
     }
 
     /// This node's image, once it has applied everything up to `offset`. `None` after the

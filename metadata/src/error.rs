@@ -25,6 +25,17 @@ pub enum MetadataError {
         /// The node that cannot join.
         node_id: NodeId,
     },
+    /// This node's data belongs to another cluster than the voters at the configured addresses.
+    #[error(
+        "WRONG_CLUSTER: node {node_id} belongs to another cluster ({detail}). It keeps its data \
+         and stops. Check `[voters]`; if the other nodes were formatted again, see docs/recovery.md"
+    )]
+    WrongCluster {
+        /// The node that stops.
+        node_id: NodeId,
+        /// The identities that differ.
+        detail: String,
+    },
     /// The quorum's leader lacks an entry that this node knows to be committed.
     #[error(
         "METADATA_DIVERGED: node {node_id} has committed metadata that the quorum's leader lacks \

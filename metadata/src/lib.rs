@@ -8,6 +8,7 @@
 //! records ─► image ─► controller   records, the resulting state, and the rules
 //! health                           how far failure detection backs off when a node lacks CPU
 //! quorum                           Raft over openraft: log, snapshots, applied image, network
+//! recovery                         offline recovery from a lost quorum or lost metadata
 //! context                          state shared by the tasks and services of a node
 //! membership                       members of the quorum: joining, votes, removal
 //! active_controller                the controller on the quorum's leader, and its client
@@ -30,6 +31,7 @@ mod metadata;
 mod options;
 mod quorum;
 pub mod records;
+pub mod recovery;
 mod scrub;
 mod startup;
 mod status;

@@ -15,8 +15,8 @@ use crate::controller::{
 };
 use crate::error::MetadataError;
 use crate::image::Image;
-use crate::membership::introduction;
 use crate::membership::raft_service::RaftRpc;
+use crate::membership::{cluster_check, introduction};
 use crate::options::MetadataOptions;
 use crate::quorum::config::raft_config;
 use crate::quorum::incompatible::Incompatible;
@@ -30,7 +30,7 @@ use ottla_host::DedicatedRuntime;
 use ottla_proto::internal::v1::controller_service_server::ControllerServiceServer;
 use ottla_proto::internal::v1::raft_service_server::RaftServiceServer;
 use ottla_proto::v1::ErrorReason;
-use ottla_proto::{ApiError, BrokerEpoch, PartitionId};
+use ottla_proto::{ApiError, BrokerEpoch, ClusterIdentity, PartitionId};
 use std::io;
 use std::ops::Range;
 use std::sync::Arc;
@@ -92,20 +92,26 @@ impl Metadata {
     pub fn join(&self) -> BoxFuture<'_, Result<(), MetadataError>> {
         Box::pin(async {
             let unjoined = self.context.unjoined.lock().take().ok_or(MetadataError::Closed)?;
+            self.pin(self.image().identity).await?;
             let way = if self.context.was_blank { Some(self.introduce().await?) } else { None };
             startup::start(&self.context, unjoined, way).await
         })
     }
 
+    async fn pin(&self, identity: Option<ClusterIdentity>) -> Result<(), MetadataError> {
+        let Some(identity) = identity else { return Ok(()) };
+        let pinned = cluster_check::pin(&self.context, identity).await;
+        pinned.map_err(|why| why.into_error(&self.context.options))
+    }
+
     async fn introduce(&self) -> Result<Way, MetadataError> {
-        let introduced = tokio::select! {
-            introduced = introduction::introduce(&self.context) => introduced,
-            () = self.context.stop.cancelled() => Err(MetadataError::Closed),
-        };
-        let way = introduced?;
-        if let Way::Follow { admitted_at } = way {
+        let way = self.context.unless_stopped(introduction::introduce(&self.context)).await??;
+        if let Way::Follow { admitted_at, identity, lost_log } = way {
+            self.pin(identity).await?;
             let witness = Arc::clone(&self.context.witness);
-            let store = move || witness.store(|witness| witness.admitted_at = admitted_at);
+            let store = move || {
+                witness.store(|it| (it.admitted_at, it.recovering) = (admitted_at, lost_log))
+            };
             ottla_host::blocking(store).await.map_err(io::Error::other)??;
         }
         Ok(way)

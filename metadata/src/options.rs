@@ -24,6 +24,8 @@ pub struct MetadataOptions {
     pub previous_broker_epoch: Option<BrokerEpoch>,
     /// Where the metadata is stored.
     pub dir: MetadataDir,
+    /// Whether the node has partition logs. It then never founds a cluster.
+    pub has_partition_logs: bool,
     /// Where the applied image is kept. It can be rebuilt from the log.
     pub databases: Arc<dyn Databases>,
     /// How other nodes are reached.

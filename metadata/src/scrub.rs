@@ -3,8 +3,8 @@
 //! The applied image is not read: it is a cache, which every start verifies before using it.
 
 use crate::context::Context;
-use crate::quorum::MetadataRaft;
 use crate::quorum::storage::log_files::LogFiles;
+use crate::quorum::{MetadataRaft, identity};
 use openraft::async_runtime::watch::WatchReceiver;
 use std::io;
 use std::sync::Arc;
@@ -43,7 +43,7 @@ pub(crate) async fn run(context: &Context) -> ScrubReport {
 
 async fn blocking<S: Send + Sync + 'static, T: Send + 'static>(
     store: &Arc<S>,
-    work: fn(&S) -> io::Result<T>,
+    work: impl FnOnce(&S) -> io::Result<T> + Send + 'static,
 ) -> io::Result<T> {
     let store = Arc::clone(store);
     ottla_host::blocking(move || work(&store)).await.map_err(io::Error::other)?
@@ -67,6 +67,11 @@ async fn scrub(
     }
     let rewritten = blocking(log, LogFiles::scrub_checkpoints).await?;
     report.repaired.extend(rewritten.iter().map(|path| format!("rewrote {}", path.display())));
+    if let Some(&pinned) = context.identity.pinned.get()
+        && blocking(log, move |log| identity::write_pin(&log.dir, pinned)).await?
+    {
+        report.repaired.push("rewrote the cluster-identity file".to_owned());
+    }
     let (bytes, defect) = blocking(log, LogFiles::verify_segments).await?;
     report.bytes_read += bytes;
     let Some(defect) = defect else { return Ok(()) };

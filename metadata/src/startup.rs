@@ -7,7 +7,7 @@ use crate::context::eviction::Evicted;
 use crate::context::{Context, Unjoined, Way};
 use crate::error::MetadataError;
 use crate::membership::survey::Surveyor;
-use crate::membership::{address_lookup, removal_check, voters};
+use crate::membership::{address_lookup, cluster_check, removal_check, voters};
 use crate::quorum::MetadataRaft;
 use crate::quorum::config::raft_config;
 use crate::quorum::incompatible::Incompatible;
@@ -39,8 +39,8 @@ pub(crate) async fn start(
     let mut surveyor = Surveyor::new(context);
     let recovering = context.witness.get().recovering;
     if recovering {
-        let highest = context.stop.run_until_cancelled(surveyor.recover_vote()).await;
-        if let Some(highest) = highest.ok_or(MetadataError::Closed)?
+        let highest = context.unless_stopped(surveyor.recover_vote()).await?;
+        if let Some(highest) = highest
             && log.files.vote().is_none_or(|vote| *vote.leader_id() < highest)
         {
             log.save_vote(&Vote::new(highest.term, highest.node_id)).await?;
@@ -52,7 +52,7 @@ pub(crate) async fn start(
     let connections = Connections {
         network: Arc::clone(&context.options.network),
         cluster_id: context.options.cluster_id.clone(),
-        node_id,
+        identity: Arc::clone(&context.identity),
         endpoints: Arc::clone(&context.addresses.configured),
     };
     let incompatible = machine.incompatible();
@@ -80,6 +80,7 @@ pub(crate) async fn start(
     } else {
         context.tasks.spawn(surveyor.catch_up());
     }
+    context.tasks.spawn(cluster_check::run(Arc::clone(context)));
     context.tasks.spawn(sync_witness(Arc::clone(context)));
     let observing = observe(Arc::clone(context), raft.metrics(), active, incompatible);
     let apart = Arc::clone(context);

@@ -36,6 +36,8 @@ pub enum Abstention {
     CatchingUp { damaged: bool },
     /// No voter has an entry that is known to be committed. This needs an operator.
     CommittedEntriesLost,
+    /// It has the data of a cluster but no metadata, and no quorum has admitted it.
+    MetadataMissing,
 }
 
 impl fmt::Display for Abstention {
@@ -52,6 +54,10 @@ impl fmt::Display for Abstention {
                 write!(f, "it is waiting to compare logs with node {}", nodes.join(" and node "))
             }
             Self::CatchingUp { .. } => f.write_str("it is catching up with the other voters"),
+            Self::MetadataMissing => f.write_str(
+                "METADATA_LOST: it has data but no metadata, and waits for its cluster instead of \
+                 founding a new one; if no voter has the metadata, see docs/recovery.md",
+            ),
             Self::CommittedEntriesLost => f.write_str(
                 "METADATA_LOST: no voter has all committed metadata; see docs/recovery.md",
             ),

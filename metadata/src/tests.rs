@@ -4,6 +4,7 @@ mod applied;
 mod cluster;
 mod damaged_voters;
 mod disks;
+mod foreign;
 mod large_decisions;
 mod members;
 mod newer_records;

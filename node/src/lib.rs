@@ -2,6 +2,7 @@
 //! replication, the broker and the protocol adapters together, and stops without losing anything.
 
 mod broker;
+mod catalog;
 pub mod config;
 mod first_user;
 mod health;
@@ -16,6 +17,7 @@ mod node;
 mod peer_network;
 mod ports;
 mod preflight;
+pub mod recovery;
 mod run;
 mod signals;
 mod spans;

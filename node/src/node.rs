@@ -117,6 +117,7 @@ impl Node {
                 data_dir: data_dirs.first().path().to_owned(),
             },
             databases,
+            has_partition_logs: !data_dirs.partitions().is_empty(),
             network: Arc::clone(&network),
             voters: voters(&config)?,
             advertised: (advertised.host, advertised.port),

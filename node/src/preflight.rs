@@ -14,7 +14,7 @@ use std::path::PathBuf;
 ///
 /// # Errors
 /// An invalid log filter; certificates or keys that cannot be used; a directory that belongs to
-/// another node or cluster, or that cannot be read.
+/// another node or cluster, or that cannot be read; partition logs without metadata.
 pub fn check(config: &NodeConfig) -> anyhow::Result<Vec<PathBuf>> {
     log_filter::filter(&config.log_level)?;
     let with_tls = config.listeners().into_iter().filter(|listener| listener.mode != TlsMode::Off);
@@ -23,5 +23,13 @@ pub fn check(config: &NodeConfig) -> anyhow::Result<Vec<PathBuf>> {
     anyhow::ensure!(defects.is_empty(), "{}", Vec::from_iter(defects).join("; "));
     identity_provider::check(config)?;
     config.schema_decoder()?;
-    Ok(storage::blank(config)?)
+    let (blank, metadata) = (storage::blank(config)?, storage::metadata_dir(config));
+    anyhow::ensure!(
+        !storage::has_partition_logs(config) || ottla_metadata::recovery::has_raft_log(&metadata)?,
+        "METADATA_LOST: this node has partition logs, but no metadata log in {}. It will not found \
+         a new cluster. If the other voters have the metadata, start it and it copies theirs; \
+         otherwise see docs/recovery.md",
+        metadata.path.display()
+    );
+    Ok(blank)
 }

@@ -9,7 +9,7 @@ use crate::metrics::{Changes, Metrics};
 use crate::node::{Host, Node};
 use crate::ports::{Certificates, Port};
 use crate::telemetry::{self, LogLevels};
-use crate::{first_user, http, signals, spans};
+use crate::{catalog, first_user, http, signals, spans};
 use anyhow::{Context as _, anyhow};
 use futures::future::BoxFuture;
 use ottla_broker::auth::Authorizer;
@@ -209,6 +209,9 @@ impl Node {
         };
         let (config, images) = (self.config.clone(), self.metadata.images());
         tasks.spawn(live::follow(config, images, self.in_force, followers));
+        let mut catalog = JoinSet::new();
+        let (shared, data_dirs) = (self.shared.clone(), Arc::clone(&self.data_dirs));
+        catalog.spawn(catalog::follow(self.metadata.clone(), shared, data_dirs, clients.clone()));
         let evicted = tokio::select! {
             () = stop.cancelled() => None,
             evicted = self.metadata.evicted() => Some(evicted),
@@ -217,6 +220,7 @@ impl Node {
         tasks.abort_all();
         set_serving(&health, false).await;
         if let Some(evicted) = evicted {
+            catalog.abort_all();
             // An evicted node has nothing to hand over.
             clients.cancel();
             let close = async {
@@ -239,6 +243,7 @@ impl Node {
             let epoch = self.metadata.broker().borrow().epoch;
             self.replicas.shutdown().await.context("not every log could be synced")?;
             self.metadata.shutdown().await;
+            catalog.join_next().await;
             if let Some(epoch) = epoch {
                 self.data_dirs.mark_clean_shutdown(epoch)?;
             }

@@ -2,13 +2,17 @@
 //! they belong to another.
 
 use crate::config::NodeConfig;
+use ottla_commitlog::Shared;
 use ottla_commitlog::data_dir::{DataDirError, DataDirs, Owner};
+use ottla_commitlog::vfs::RealVfs;
+use ottla_metadata::MetadataDir;
 use ottla_proto::NodeId;
 use rustix::fs::Mode;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit, umask};
 use std::fs::{self, Permissions};
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
 /// Open files that a node should be allowed: each partition needs one per segment, and
 /// connections and the node's own files a few hundred.
@@ -39,6 +43,23 @@ pub(crate) fn open(config: &NodeConfig) -> Result<DataDirs, DataDirError> {
     restrict(&dirs.first().metadata_dir(), 0o077);
     config.data_dirs().iter().for_each(|dir| restrict(dir, 0o007));
     Ok(dirs)
+}
+
+/// The node's metadata on the real disk, for commands that run without the node.
+pub(crate) fn metadata_dir(config: &NodeConfig) -> MetadataDir {
+    let data_dir = config.data_dirs().swap_remove(0);
+    MetadataDir {
+        shared: Shared::new(Arc::new(RealVfs)),
+        path: data_dir.join("metadata"),
+        data_dir,
+    }
+}
+
+/// Whether any data directory has partition logs. Takes no lock.
+pub(crate) fn has_partition_logs(config: &NodeConfig) -> bool {
+    let dirs =
+        config.data_dirs().into_iter().filter_map(|dir| fs::read_dir(dir.join("partitions")).ok());
+    dirs.flatten().next().is_some()
 }
 
 /// Makes new files readable only by their owner: they hold records and password hashes.

@@ -1,6 +1,8 @@
 //! The metadata quorum loses its majority: nothing is decided until it is back, and no
 //! acknowledged change is lost.
 
+mod recovery;
+
 use crate::workload::{Load, WINDOW};
 use ottla_chaos::process::{Cluster, wait_until};
 use ottla_proto::v1;

@@ -19,6 +19,8 @@ pub(crate) enum Evicted {
     Failed(String),
     /// Following the leader would discard committed entries.
     Diverged(String),
+    /// It belongs to another cluster.
+    Foreign(String),
 }
 
 impl Evicted {
@@ -41,6 +43,7 @@ impl Evicted {
             Self::Removed(detail) => MetadataError::Removed { node_id, detail },
             Self::Incompatible(detail) => MetadataError::Incompatible { node_id, detail },
             Self::Diverged(detail) => MetadataError::Diverged { node_id, detail },
+            Self::Foreign(detail) => MetadataError::WrongCluster { node_id, detail },
             Self::Failed(detail) => MetadataError::Failed { node_id, detail },
         }
     }

@@ -2,6 +2,7 @@
 //! that it was removed.
 
 pub(crate) mod address_lookup;
+pub(crate) mod cluster_check;
 pub(crate) mod introduction;
 pub(crate) mod raft_service;
 pub(crate) mod removal_check;

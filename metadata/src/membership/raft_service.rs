@@ -55,16 +55,29 @@ impl RaftRpc {
         Ok(())
     }
 
+    fn check_sender(&self, sender: &[u8], is_introduction: bool) -> Result<(), ApiError> {
+        let checked = self.context.identity.check(sender, is_introduction);
+        checked.inspect_err(|error| self.context.warn(&format!("rejected a Raft request: {error}")))
+    }
+
     /// Raft, with a guard that delays its shutdown until the call has ended.
     fn raft(
         &self,
         cluster_id: &str,
         target: u64,
+        sender: &[u8],
     ) -> Result<(&MetadataRaft, TaskTrackerToken), Status> {
         self.check(cluster_id, target)?;
+        self.check_sender(sender, false)?;
         let call = self.context.calls.token();
         if self.context.stop.is_cancelled() {
             return Err(Status::unavailable("this node is shutting down"));
+        }
+        if matches!(
+            *self.context.evicted.borrow(),
+            Some(Evicted::Diverged(_) | Evicted::Foreign(_) | Evicted::Removed(_))
+        ) {
+            return Err(Status::unavailable("this node has left the metadata quorum"));
         }
         let joining = || Status::unavailable("this node has not joined the metadata quorum");
         Ok((self.context.raft.get().ok_or_else(joining)?, call))
@@ -91,9 +104,6 @@ impl RaftRpc {
         leader: &Vote,
         mut ids: impl Iterator<Item = LogId>,
     ) -> Result<(), Status> {
-        if matches!(*self.context.evicted.borrow(), Some(Evicted::Diverged(_))) {
-            return Err(Status::unavailable("this node's metadata has diverged"));
-        }
         let (witness, leader) = (self.context.witness.get(), *leader.leader_id());
         let Some(committed) = witness.committed else { return Ok(()) };
         // A deposed leader may lack committed entries, and Raft rejects it.
@@ -157,7 +167,8 @@ impl RaftService for RaftRpc {
         request: Request<wire::AppendEntriesRequest>,
     ) -> Result<Response<wire::AppendEntriesResponse>, Status> {
         let request = request.into_inner();
-        let (raft, _call) = self.raft(&request.cluster_id, request.target_node_id)?;
+        let (raft, _call) =
+            self.raft(&request.cluster_id, request.target_node_id, &request.sender)?;
         let append: AppendEntriesRequest<TypeConfig> = unpacked(&request.payload)?;
         let ids = append.entries.iter().map(|entry| entry.log_id);
         self.check_history(
@@ -180,12 +191,14 @@ impl RaftService for RaftRpc {
             Ballot::Vote(vote) => (vote, true),
             Ballot::PreVote(vote) => (vote, false),
             Ballot::Survey => {
+                self.check_sender(&request.sender, false)?;
                 let report = survey::report(&self.context);
                 let report = report.ok_or_else(|| stopped(&"this node is shutting down"))?;
                 return Ok(Response::new(wire::VoteResponse { payload: packed(&report)? }));
             }
         };
-        let (raft, _call) = self.raft(&request.cluster_id, request.target_node_id)?;
+        let (raft, _call) =
+            self.raft(&request.cluster_id, request.target_node_id, &request.sender)?;
         self.check_candidate(vote.last_log_id)?;
         let response = if binding { raft.vote(vote).await } else { raft.pre_vote(vote).await };
         let response = response.map_err(|error| stopped(&error))?;
@@ -199,7 +212,7 @@ impl RaftService for RaftRpc {
         let mut messages = request.into_inner();
         let first = messages.message().await?;
         let first = first.ok_or_else(|| Status::invalid_argument("no snapshot was sent"))?;
-        let (raft, _call) = self.raft(&first.cluster_id, first.target_node_id)?;
+        let (raft, _call) = self.raft(&first.cluster_id, first.target_node_id, &first.sender)?;
         let SnapshotHeader { vote, meta, len } = unpacked(&first.header)?;
         self.check_history(&vote, meta.last_log_id.into_iter())?;
         let snapshot = receive_snapshot(&mut messages, len).await?;
@@ -213,7 +226,8 @@ impl RaftService for RaftRpc {
         request: Request<wire::TransferLeaderRequest>,
     ) -> Result<Response<wire::TransferLeaderResponse>, Status> {
         let request = request.into_inner();
-        let (raft, _call) = self.raft(&request.cluster_id, request.target_node_id)?;
+        let (raft, _call) =
+            self.raft(&request.cluster_id, request.target_node_id, &request.sender)?;
         // A transfer starts an election even if the election timer is disabled.
         self.check_votes()?;
         let transfer = raft.handle_transfer_leader(unpacked(&request.payload)?);
@@ -228,6 +242,7 @@ impl RaftService for RaftRpc {
     ) -> Result<Response<wire::IntroduceResponse>, Status> {
         let request = request.into_inner();
         self.check(&request.cluster_id, self.context.options.node_id.0)?;
+        self.check_sender(&request.sender, true)?;
         let directory = DirectoryId::from_wire(&request.directory_id)
             .ok_or_else(|| Status::invalid_argument("a directory id must be 16 bytes"))?;
         let peer = request.endpoint.and_then(|endpoint| {
@@ -240,7 +255,9 @@ impl RaftService for RaftRpc {
             directory,
             replace: request.replace_directory,
             has_log: request.has_log,
+            has_partition_logs: request.has_partition_logs,
+            can_recover: !request.sender.is_empty(),
         };
-        Ok(Response::new(introduction::receive(&self.context, newcomer).await))
+        Ok(Response::new(introduction::receive(&self.context, newcomer).await?))
     }
 }

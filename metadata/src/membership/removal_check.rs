@@ -32,8 +32,5 @@ pub(crate) async fn run(context: Arc<Context>) {
 
 async fn ask(context: &Context) -> Option<Evicted> {
     let others = context.addresses.others(context.options.node_id);
-    let answers = futures::future::join_all(
-        others.values().map(|peer| introduction::ask(context, peer, true)),
-    );
-    answers.await.into_iter().flatten().find_map(|answer| introduction::verdict(&answer))
+    introduction::ask_all(context, &others, true).await.iter().find_map(introduction::verdict)
 }

@@ -5,6 +5,7 @@
 //! conclusive survey: without its old vote, it could acknowledge the entries of a deposed leader.
 
 use crate::context::Context;
+use crate::membership::cluster_check;
 use crate::quorum::election_rules::{Integrity, Report, Survey};
 use crate::quorum::network::channel;
 use crate::quorum::network::raft_client::Ballot;
@@ -66,6 +67,7 @@ async fn request_report(context: &Context, target: u64, peer: &Peer) -> anyhow::
         anyhow::Ok(wire::VoteRequest {
             cluster_id: context.options.cluster_id.clone(),
             target_node_id: target,
+            sender: context.identity.sender(target),
             payload: types::encode(ballot)?.into(),
         })
     };
@@ -129,16 +131,24 @@ impl Surveyor {
             (id, tokio::time::timeout(timeout, request_report(context, id, peer)).await)
         });
         let mut reports = BTreeMap::from([(node_id.0, own)]);
+        let mut failures = Vec::new();
         for (id, response) in futures::future::join_all(requests).await {
             match response.unwrap_or_else(|elapsed| Err(elapsed.into())) {
                 Ok(report) => {
                     self.learn_voters(&report);
                     reports.insert(id, report);
                 }
-                Err(error) => tracing::debug!(node = id, %error, "no response to a survey"),
+                Err(error) => failures.push((id, error)),
             }
         }
-        Some(Survey { reports, configured: context.addresses.configured.keys().copied().collect() })
+        let survey =
+            Survey { reports, configured: context.addresses.configured.keys().copied().collect() };
+        cluster_check::handle_failures(
+            context,
+            &survey.voter_sets().into_iter().flatten().collect(),
+            failures,
+        );
+        context.evicted.borrow().is_none().then_some(survey)
     }
 
     /// Runs one round, and returns the survey if it is conclusive.

@@ -65,18 +65,9 @@ pub(crate) async fn enroll(
     .await
 }
 
-/// Refuses a node with an empty log if it is a voter that had entries according to this
-/// leader. It has lost its votes and its log, although its directory is the one on record. A
-/// learner has promised nothing and simply gets the whole log again.
-pub(crate) fn check_blank(context: &Context, node: NodeId) -> Result<(), ApiError> {
-    let quorum = see(context)?;
-    let voter = quorum.members.get(&node).filter(|member| member.voter);
-    let Some(matched) = voter.and_then(|voter| voter.matched) else { return Ok(()) };
-    let message = format!(
-        "node {node} is a voter that had the metadata log up to entry {matched}, but now reports \
-         no entries: its votes and its log are lost"
-    );
-    Err(ApiError::new(ErrorReason::BlankDiskOfKnownVoter, message))
+/// Whether a node is a voter that has acknowledged entries to this leader.
+pub(crate) fn had_entries(context: &Context, node: NodeId) -> Result<bool, ApiError> {
+    Ok(see(context)?.members.get(&node).is_some_and(|it| it.voter && it.matched.is_some()))
 }
 
 /// Describes the quorum, if this node leads it.

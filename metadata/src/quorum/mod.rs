@@ -56,6 +56,7 @@
 
 pub(crate) mod config;
 pub(crate) mod election_rules;
+pub(crate) mod identity;
 pub(crate) mod incompatible;
 pub(crate) mod network;
 pub(crate) mod proposal;

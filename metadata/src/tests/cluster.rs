@@ -196,6 +196,7 @@ impl Cluster {
             voters: self.voters.clone(),
             advertised: self.places[&id].clone(),
             rack: None,
+            has_partition_logs: false,
             kafka: None,
             listeners: Default::default(),
             levels: self.levels,

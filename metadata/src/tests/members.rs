@@ -309,16 +309,19 @@ async fn a_lost_disk_is_replaced() {
     node.create("after").await.expect("two of three decide");
 }
 
-/// A voter that lost its log, but has the directory id on record, is refused while the leader
-/// remembers that it had a log.
+/// Without its witness a voter cannot tell that it had a log, but the leader can.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_voter_that_lost_only_its_log_is_refused() {
+async fn a_voter_that_kept_only_its_directory_id_catches_up() {
     let mut cluster = Cluster::formed().await;
     let lost = cluster.follower().await.id;
     cluster.kill(lost).await;
     cluster.lose_disk(lost);
-    let error = cluster.start_with(cluster.options(lost)).await.expect_err("is refused");
-    assert!(matches!(error, MetadataError::BlankDiskOfKnownVoter { .. }), "{error}");
+    cluster.start(lost.0).await;
+    let way = cluster.node(lost).metadata.context.way.get().copied();
+    assert!(matches!(way, Some(crate::context::Way::Follow { lost_log: true, .. })), "{way:?}");
+    cluster.all_vote().await;
+    cluster.kill(cluster.leader().await).await;
+    cluster.create_everywhere("after").await;
 }
 
 /// A voter cannot be removed if the rest would have no majority, and without a majority no

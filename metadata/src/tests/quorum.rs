@@ -413,6 +413,7 @@ async fn strangers_are_refused() {
     let request = |cluster_id: &str, target_node_id| wire::VoteRequest {
         cluster_id: cluster_id.to_owned(),
         target_node_id,
+        sender: Default::default(),
         payload: types::encode(&ballot).expect("encodes").into(),
     };
     let code = client.vote(request("other", 1)).await.expect_err("wrong cluster").code();
@@ -428,7 +429,7 @@ async fn strangers_are_refused() {
         directory_id: DirectoryId::random().to_wire().into(),
         replace_directory: false,
         endpoint: None,
-        has_log: false,
+        ..Default::default()
     };
     let standing = client.introduce(introduce).await.expect("answers").into_inner().standing();
     assert_eq!(standing, wire::introduce_response::Standing::Blank);

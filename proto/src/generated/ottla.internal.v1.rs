@@ -1952,6 +1952,8 @@ pub struct AppendEntriesRequest {
     pub target_node_id: u64,
     #[prost(bytes = "bytes", tag = "3")]
     pub payload: ::prost::bytes::Bytes,
+    #[prost(bytes = "bytes", tag = "4")]
+    pub sender: ::prost::bytes::Bytes,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct AppendEntriesResponse {
@@ -1966,6 +1968,8 @@ pub struct VoteRequest {
     pub target_node_id: u64,
     #[prost(bytes = "bytes", tag = "3")]
     pub payload: ::prost::bytes::Bytes,
+    #[prost(bytes = "bytes", tag = "4")]
+    pub sender: ::prost::bytes::Bytes,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct VoteResponse {
@@ -1983,6 +1987,8 @@ pub struct InstallSnapshotRequest {
     pub header: ::prost::bytes::Bytes,
     #[prost(bytes = "bytes", tag = "4")]
     pub data: ::prost::bytes::Bytes,
+    #[prost(bytes = "bytes", tag = "5")]
+    pub sender: ::prost::bytes::Bytes,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct InstallSnapshotResponse {
@@ -1997,6 +2003,8 @@ pub struct TransferLeaderRequest {
     pub target_node_id: u64,
     #[prost(bytes = "bytes", tag = "3")]
     pub payload: ::prost::bytes::Bytes,
+    #[prost(bytes = "bytes", tag = "4")]
+    pub sender: ::prost::bytes::Bytes,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct TransferLeaderResponse {}
@@ -2018,6 +2026,11 @@ pub struct IntroduceRequest {
     /// Its log is not empty: it asks because it hears from no leader.
     #[prost(bool, tag = "6")]
     pub has_log: bool,
+    #[prost(bytes = "bytes", tag = "7")]
+    pub sender: ::prost::bytes::Bytes,
+    /// It has partition logs, so it can only join a cluster that knows it.
+    #[prost(bool, tag = "8")]
+    pub has_partition_logs: bool,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct IntroduceResponse {
@@ -2034,6 +2047,12 @@ pub struct IntroduceResponse {
     pub leader_id: ::core::option::Option<u64>,
     #[prost(message, optional, tag = "5")]
     pub leader: ::core::option::Option<super::super::v1::Endpoint>,
+    /// With STANDING_ADMITTED: the cluster's identity (16 bytes), if it has one.
+    #[prost(bytes = "bytes", tag = "6")]
+    pub identity: ::prost::bytes::Bytes,
+    /// With STANDING_ADMITTED: this directory had a Raft log before, and has lost it.
+    #[prost(bool, tag = "7")]
+    pub lost_log: bool,
 }
 /// Nested message and enum types in `IntroduceResponse`.
 pub mod introduce_response {
@@ -2107,6 +2126,9 @@ pub mod raft_service_client {
     ///
     /// Payloads are openraft's own messages, serialised with MessagePack by field
     /// name: openraft owns their shape.
+    ///
+    /// `sender` holds the sender's cluster identity and data directory, in MessagePack.
+    /// It is empty in releases before feature level 6.
     #[derive(Debug, Clone)]
     pub struct RaftServiceClient<T> {
         inner: tonic::client::Grpc<T>,
@@ -2367,6 +2389,9 @@ pub mod raft_service_server {
     ///
     /// Payloads are openraft's own messages, serialised with MessagePack by field
     /// name: openraft owns their shape.
+    ///
+    /// `sender` holds the sender's cluster identity and data directory, in MessagePack.
+    /// It is empty in releases before feature level 6.
     #[derive(Debug)]
     pub struct RaftServiceServer<T> {
         inner: Arc<T>,

@@ -5,6 +5,7 @@
 mod check;
 mod format;
 mod health;
+mod recover;
 mod reference;
 
 use anyhow::bail;
@@ -57,6 +58,24 @@ pub(crate) struct Args {
 enum Command {
     Format(Box<format::Args>),
     Health(health::Args),
+    Inventory(Box<recover::InventoryArgs>),
+    /// Make this stopped node the only voter, after a majority of the voters was lost.
+    ///
+    /// Other voters are removed permanently, unless their --inventory is given. Changes that only
+    /// they had are lost. Stop all nodes first, and see docs/recovery.md.
+    #[command(after_help = "\
+Examples:
+  ottla node recover-quorum --config node-1.toml --dry-run
+  ottla node recover-quorum --config node-1.toml")]
+    RecoverQuorum(Box<recover::Args>),
+    /// Rebuild the metadata from the data directories, after all nodes lost it.
+    ///
+    /// This node becomes the only voter. Every other node needs an --inventory, or must be declared
+    /// --lost. Stop all nodes first, and see docs/recovery.md.
+    #[command(after_help = "\
+Examples:
+  ottla node recover-logs --config node-1.toml --inventory 2.inv --lost 3")]
+    RecoverLogs(Box<recover::Args>),
     Reference(reference::Args),
 }
 
@@ -144,6 +163,9 @@ pub(crate) async fn run(args: Args) -> anyhow::Result<ExitCode> {
         Some(Command::Format(args)) => return format::run(&args).await,
         Some(Command::Health(args)) => return health::run(&args).await,
         Some(Command::Reference(args)) => return reference::run(&args),
+        Some(Command::Inventory(args)) => return recover::inventory(&args),
+        Some(Command::RecoverQuorum(args)) => return recover::run(&args, false).await,
+        Some(Command::RecoverLogs(args)) => return recover::run(&args, true).await,
         None => {}
     }
     let config = args.options.load()?;

@@ -4,6 +4,7 @@
 //!
 //! Not its job: retries. openraft retries, after the pause given here.
 
+use crate::quorum::identity::NodeIdentity;
 use crate::quorum::network::addresses::Endpoints;
 use crate::quorum::network::channel;
 use crate::quorum::runtime::CALL_TIMEOUT;
@@ -66,7 +67,7 @@ pub(crate) struct SnapshotHeader {
 pub(crate) struct Connections {
     pub(crate) network: Arc<dyn Network>,
     pub(crate) cluster_id: String,
-    pub(crate) node_id: u64,
+    pub(crate) identity: Arc<NodeIdentity>,
     /// The configured addresses. They take precedence over those in the membership, which date
     /// from each node's admission: an operator may have moved a node since.
     pub(crate) endpoints: Endpoints,
@@ -80,14 +81,19 @@ impl RaftNetworkFactory<TypeConfig> for Connections {
         let client = channel::lazy(&self.network, node)
             .map(|channel| service_client!(RaftServiceClient, channel))
             .map_err(|error| error.to_string());
-        Connection { cluster_id: self.cluster_id.clone(), node_id: self.node_id, target, client }
+        Connection {
+            cluster_id: self.cluster_id.clone(),
+            identity: Arc::clone(&self.identity),
+            target,
+            client,
+        }
     }
 }
 
 /// The connections to one voter. An invalid address is reported on first use.
 pub(crate) struct Connection {
     cluster_id: String,
-    node_id: u64,
+    identity: Arc<NodeIdentity>,
     target: u64,
     client: Result<RaftServiceClient<Channel>, String>,
 }
@@ -108,10 +114,13 @@ impl Connection {
         match tokio::time::timeout(within, call).await {
             Ok(Ok(response)) => Ok(response.into_inner()),
             Ok(Err(status)) => Err(unreachable(&status)),
-            Err(_elapsed) => {
-                Err(Timeout { action, id: self.node_id, target: self.target, timeout: within }
-                    .into())
+            Err(_elapsed) => Err(Timeout {
+                action,
+                id: self.identity.node_id.0,
+                target: self.target,
+                timeout: within,
             }
+            .into()),
         }
     }
 
@@ -123,6 +132,7 @@ impl Connection {
         let request = wire::VoteRequest {
             cluster_id: self.cluster_id.clone(),
             target_node_id: self.target,
+            sender: self.identity.sender(self.target),
             payload: packed(ballot)?.into(),
         };
         let call = client.vote(request);
@@ -158,6 +168,7 @@ impl RaftNetworkV2<TypeConfig> for Connection {
         let request = wire::AppendEntriesRequest {
             cluster_id: self.cluster_id.clone(),
             target_node_id: self.target,
+            sender: self.identity.sender(self.target),
             payload: packed(&rpc)?.into(),
         };
         let call = client.append_entries(request);
@@ -196,6 +207,7 @@ impl RaftNetworkV2<TypeConfig> for Connection {
         let first = wire::InstallSnapshotRequest {
             cluster_id: self.cluster_id.clone(),
             target_node_id: self.target,
+            sender: self.identity.sender(self.target),
             header: header.into(),
             data: Vec::new().into(),
         };
@@ -228,6 +240,7 @@ impl RaftNetworkV2<TypeConfig> for Connection {
         let request = wire::TransferLeaderRequest {
             cluster_id: self.cluster_id.clone(),
             target_node_id: self.target,
+            sender: self.identity.sender(self.target),
             payload: packed(&req)?.into(),
         };
         let call = client.transfer_leader(request);

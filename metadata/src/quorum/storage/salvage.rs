@@ -5,6 +5,7 @@
 //! less than the node once had, the node is marked as recovering before any file changes, and
 //! abstains from elections (`membership::survey`).
 
+use crate::quorum::identity;
 use crate::quorum::incompatible::Incompatible;
 use crate::quorum::storage::applied::{Applied, AppliedStore};
 use crate::quorum::storage::database::Databases;
@@ -20,6 +21,7 @@ use crate::quorum::types::{Entry, LogId, Membership, SnapshotMeta, Vote};
 use crate::records::FeatureLevels;
 use openraft::EntryPayload;
 use ottla_commitlog::LogError;
+use ottla_proto::ClusterIdentity;
 use std::io;
 use std::sync::Arc;
 
@@ -29,6 +31,7 @@ pub(crate) struct Storage {
     pub(crate) machine: StateMachine,
     /// The latest membership in the log.
     pub(crate) membership: Membership,
+    pub(crate) pinned: Option<ClusterIdentity>,
 }
 
 /// The intact contents of a metadata directory.
@@ -204,6 +207,7 @@ pub(crate) fn open(
     let mut salvage = Salvage::read(dir, &applied)?;
     Incompatible::check(&salvage.base.image, levels, "the applied metadata")
         .map_err(io::Error::from)?;
+    let pinned = identity::read_pin(dir)?.intact();
     let witness = Arc::new(WitnessStore::open(dir)?);
     salvage.preserve(dir, &witness)?;
     if salvage.lost_vote() {
@@ -214,5 +218,5 @@ pub(crate) fn open(
     let membership = salvage.membership();
     let snapshots = SnapshotStore::new(dir.clone(), salvage.snapshot);
     let machine = StateMachine::new(store, applied, snapshots, levels, log.hurry());
-    Ok(Storage { log, machine, membership })
+    Ok(Storage { log, machine, membership, pinned })
 }

@@ -1,0 +1,98 @@
+//! Access to a stopped node's data for the offline recovery commands.
+
+mod log_summary;
+
+pub use ottla_metadata::recovery::{Inventory, Plan, RecoveryReport, Request, plan};
+
+use crate::config::NodeConfig;
+use crate::storage;
+use anyhow::Context as _;
+use ottla_commitlog::data_dir::DataDir;
+use ottla_commitlog::inspect::{Owner, Severity, verify_data_dir};
+use ottla_commitlog::{DEFAULT_JOURNAL_BYTES, Journal};
+use ottla_host::{Network as _, Tcp};
+use ottla_metadata::{MetadataDir, SledDatabases, recovery};
+use ottla_proto::NodeId;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// The data directories of a node, locked so that it cannot start.
+pub struct StoppedNode {
+    config: NodeConfig,
+    dirs: Vec<DataDir>,
+    metadata: MetadataDir,
+}
+
+impl StoppedNode {
+    /// # Errors
+    /// If the node is running, or a directory is missing or belongs to another node.
+    pub fn open(config: NodeConfig) -> anyhow::Result<Self> {
+        storage::keep_files_private();
+        storage::blank(&config)?;
+        let dirs =
+            config.data_dirs().iter().map(|it| DataDir::open(it)).collect::<Result<_, _>>()?;
+        Ok(Self { metadata: storage::metadata_dir(&config), config, dirs })
+    }
+
+    /// # Errors
+    /// If another configured voter accepts connections, and so may be part of a working quorum.
+    pub async fn check_voters_stopped(&self) -> anyhow::Result<()> {
+        let network = Tcp::default();
+        for (id, address) in self.config.voter_addresses()? {
+            if id.0 != self.config.node_id {
+                let connect = network.connect(&address.host, address.port);
+                let is_up =
+                    matches!(tokio::time::timeout(CONNECT_TIMEOUT, connect).await, Ok(Ok(_)));
+                anyhow::ensure!(!is_up, "node {id} is running at {address}; stop all nodes first");
+            }
+        }
+        Ok(())
+    }
+
+    /// Restores the records that a power loss left only in a journal, as the next start would.
+    ///
+    /// # Errors
+    /// The system's error.
+    pub fn replay_journals(&self) -> anyhow::Result<()> {
+        for dir in &self.dirs {
+            let problems = verify_data_dir(dir.path(), Owner::Unknown)?;
+            if problems.iter().any(|problem| problem.severity == Severity::Torn) {
+                Journal::open(&self.metadata.shared, dir.path(), DEFAULT_JOURNAL_BYTES)?;
+            }
+        }
+        Ok(())
+    }
+
+    /// # Errors
+    /// The system's error, or metadata that only another release can read.
+    pub fn inventory(&self) -> anyhow::Result<Inventory> {
+        let mut logs = BTreeMap::new();
+        for dir in &self.dirs {
+            for id in dir.partition_dirs()? {
+                let path = dir.partition_dir(id);
+                let summary =
+                    log_summary::read(&path).with_context(|| path.display().to_string())?;
+                let is_new = logs.insert(id, summary).is_none();
+                anyhow::ensure!(is_new, "partition {id} exists in more than one data directory");
+            }
+        }
+        let (config, databases) = (&self.config, Arc::new(SledDatabases));
+        Ok(Inventory {
+            cluster_id: config.cluster_id.clone(),
+            node_id: NodeId(config.node_id),
+            directory: self.dirs[0].identity().directory_id,
+            address: (config.advertised().host, config.advertised().port),
+            remains: recovery::read_remains(&self.metadata, databases, &config.data_dirs())?,
+            logs,
+        })
+    }
+
+    /// # Errors
+    /// The system's error.
+    pub fn install(self, plan: &Plan) -> anyhow::Result<()> {
+        recovery::install(&self.metadata, plan).context("the recovery failed, and can be repeated")
+    }
+}
