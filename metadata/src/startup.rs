@@ -127,6 +127,7 @@ async fn observe(
     active: watch::Sender<Option<LeaderId>>,
     incompatible: watch::Receiver<Option<Incompatible>>,
 ) {
+    let mut in_contact = false;
     loop {
         // Cloned at once: holding the reference could block openraft.
         let now = metrics.borrow_watched().clone();
@@ -138,8 +139,13 @@ async fn observe(
         let caught_up = now.last_applied.is_some_and(|applied| applied.leader_id == term);
         let active_term = (leads && caught_up).then_some(term);
         context.addresses.learn(members_of(&now));
+        // The stored vote names a leader whose address may belong to another cluster by now. This
+        // node must not register there, so it first waits for a request with valid credentials.
+        in_contact |= now.current_leader.map(NodeId).is_some_and(|leader| {
+            leader == context.options.node_id || context.last_leader.silence_of(leader).is_some()
+        });
         let status = |abstention: Option<_>| QuorumStatus {
-            leader: now.current_leader.filter(|_| !ended && heard).map(NodeId),
+            leader: now.current_leader.filter(|_| !ended && heard && in_contact).map(NodeId),
             term: now.current_term,
             voters: voters_of(&context, &now),
             learners: learners_of(&now),

@@ -45,6 +45,7 @@ async fn a_survivor_does_not_join_a_new_cluster_of_the_same_name() {
         let why = tokio::time::timeout(PATIENCE, survivor.evicted()).await.expect(removed);
         assert!(matches!(why, MetadataError::WrongCluster { .. }), "{removed}: {why}");
         assert!(survivor.image().topic_by_name("new").is_none());
+        assert_eq!(survivor.quorum().leader, None, "it would register there");
         cluster.kill(ONE).await;
     }
     cluster.create_everywhere("later").await;
