@@ -144,7 +144,7 @@ impl Admin {
         answer.topic.ok_or_else(|| missing("topic"))
     }
 
-    /// Deletes a topic and all its records.
+    /// Deletes a topic. [`Self::restore_topic`] undoes that during the grace period.
     ///
     /// # Errors
     ///

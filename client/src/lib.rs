@@ -75,6 +75,7 @@ mod client;
 mod connect;
 mod consumer;
 mod credentials;
+mod deleted_topics;
 mod endpoint;
 mod error;
 mod groups;

@@ -1,10 +1,10 @@
-//! What operators do while there are faults: create, alter and delete topics, move partitions,
-//! elect leaders, add nodes to the quorum, drain and remove them. Each request may fail. What
+//! What operators do while there are faults: create, alter, delete and restore topics, move
+//! partitions, elect leaders, add nodes to the quorum, drain and remove them. Each request may fail. What
 //! must hold is what the load's clients see.
 
 use super::trace;
 use crate::sim::shared::{PARTITIONS, TOPIC};
-use ottla_client::{Client, ClientError, Election, NewTopic, TopicChange};
+use ottla_client::{Client, ClientError, Election, NewTopic, TopicChange, v1};
 use parking_lot::Mutex;
 use rand::rngs::StdRng;
 use rand::seq::SliceRandom;
@@ -68,6 +68,14 @@ async fn request(
                 ..NewTopic::default()
             };
             (format!("create {name}"), admin.create_topic(topic).await.map(drop))
+        }
+        2 if number.is_multiple_of(4) => {
+            let request = v1::PurgeTopicRequest { name: name.clone(), ..Default::default() };
+            (format!("purge {name}"), admin.purge_topic(request).await)
+        }
+        3 if number.is_multiple_of(2) => {
+            let request = v1::RestoreTopicRequest { name: name.clone(), ..Default::default() };
+            (format!("restore {name}"), admin.restore_topic(request).await.map(drop))
         }
         2 => (format!("delete {name}"), admin.delete_topic(&name).await),
         3 => {

@@ -1,6 +1,7 @@
 //! Tiered storage with a directory as the bucket. `chaos-tests/s3` runs the nemesis against a server.
 
 mod combinations;
+mod deleted;
 mod recovery;
 mod restore;
 mod settings;
@@ -188,7 +189,7 @@ async fn deletion_and_retention_reach_the_bucket() -> anyhow::Result<()> {
     write(&client, TOPIC, 40..42).await?;
     until_offloaded(&client, TOPIC).await?;
     assert_eq!(read(&cluster, TOPIC)?, [40, 41]);
-    client.admin().delete_topic(TOPIC).await?;
+    cluster.ottla(&["topic", "delete", TOPIC, "--now"])?;
     wait_until("the deleted topic's objects are gone", async || {
         ensure!(files(&dir.path().join("bucket/topics"), "").is_empty());
         Ok(())

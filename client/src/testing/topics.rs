@@ -25,6 +25,27 @@ impl TopicService for Node {
         not_here()
     }
 
+    async fn purge_topic(
+        &self,
+        _: Request<v1::PurgeTopicRequest>,
+    ) -> Result<Response<v1::PurgeTopicResponse>, Status> {
+        not_here()
+    }
+
+    async fn restore_topic(
+        &self,
+        _: Request<v1::RestoreTopicRequest>,
+    ) -> Result<Response<v1::RestoreTopicResponse>, Status> {
+        not_here()
+    }
+
+    async fn list_deleted_topics(
+        &self,
+        _: Request<v1::ListDeletedTopicsRequest>,
+    ) -> Result<Response<v1::ListDeletedTopicsResponse>, Status> {
+        not_here()
+    }
+
     async fn alter_topic_config(
         &self,
         _: Request<v1::AlterTopicConfigRequest>,

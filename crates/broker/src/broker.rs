@@ -107,6 +107,11 @@ impl Broker {
         CatalogWatch(images)
     }
 
+    /// The time for records' timestamps. A clock that is behind would make them expire early.
+    pub fn now_ms(&self) -> i64 {
+        self.metadata.clock().now_ms()
+    }
+
     /// The header of a response: this node and its metadata version.
     pub fn header(&self) -> Option<v1::ResponseHeader> {
         Some(v1::ResponseHeader {

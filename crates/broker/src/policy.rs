@@ -64,6 +64,14 @@ policies! { op =>
     v1::CreateTopicRequest: P::create_topic(&op.name), audited;
     v1::CreatePartitionsRequest: change_topic(Alter, &op.name), audited;
     v1::DeleteTopicRequest: P::topic(Delete, &op.name), audited;
+    v1::PurgeTopicRequest: P::topic(Delete, &op.name), audited;
+    // Under a new name, other ACLs decide who reads the records.
+    v1::RestoreTopicRequest: match &*op.new_name {
+        "" => P::topic(Delete, &op.name),
+        new_name => P::create_topic(new_name).and(P::topic(Read, &op.name))
+            .and(P::topic(Delete, &op.name)),
+    }, audited;
+    v1::ListDeletedTopicsRequest: P::PerResource, not_audited;
     DeleteTopicById: P::topic(Delete, &op.name),
         audited("DeleteTopicRequest {{ name: {:?}, id: {:?} }}", op.name, op.id);
 

@@ -67,7 +67,7 @@ impl BrokerRuntime {
         let authorizer = Arc::new(Authorizer::new(auth, metadata.clone(), audit));
         let partitions =
             Partitions::new(node_id, metadata.clone(), replicas.clone(), Arc::clone(&peers));
-        let groups = GroupCoordinator::start(replicas.clone(), options.groups);
+        let groups = GroupCoordinator::start(replicas.clone(), metadata.clone(), options.groups);
         let markers = Markers {
             node_id,
             metadata: metadata.clone(),
@@ -78,6 +78,7 @@ impl BrokerRuntime {
         let ids = Arc::new(ProducerIds::new(metadata.clone()));
         let coordinator = TransactionCoordinator::start(
             replicas.clone(),
+            metadata.clone(),
             options.transactions,
             Arc::new(markers.clone()),
             ids.clone(),
@@ -85,7 +86,8 @@ impl BrokerRuntime {
         let router = Router { coordinator, metadata: metadata.clone(), peers: Arc::clone(&peers) };
         let transactions = Transactions { router, replicas: replicas.clone(), ids };
         let records = JobRecords::new(partitions.clone(), Arc::clone(&authorizer));
-        let coordinator = ShareCoordinator::start(replicas.clone(), Arc::new(records.clone()));
+        let coordinator =
+            ShareCoordinator::start(replicas.clone(), metadata.clone(), Arc::new(records.clone()));
         let router = Router { coordinator, metadata: metadata.clone(), peers: Arc::clone(&peers) };
         let network = options.external_network;
         let mirrors = Mirrors::new(node_id, metadata.clone(), replicas.clone(), network);
@@ -136,6 +138,8 @@ impl BrokerRuntime {
         tasks.spawn(async move { share::full::run(&broker).await });
         let broker = Arc::clone(&self.broker);
         tasks.spawn(async move { broker.mirrors.run(broker.clone()).await });
+        let broker = Arc::clone(&self.broker);
+        tasks.spawn(async move { crate::admin::deleted::run(&broker).await });
         if let Some(tier) = self.broker.tier.clone() {
             tasks.spawn(Arc::clone(&tier).run());
             let broker = Arc::clone(&self.broker);

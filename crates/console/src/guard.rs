@@ -115,8 +115,10 @@ mod tests {
             CreateMirror CreatePartitions CreateTopic DeleteGroup DeleteMirror \
             DeleteRecords DeleteShareGroup DeleteTopic \
             DeleteUser DrainNode ElectLeader EndTransaction Heartbeat InitProducerId \
-            InitTransactions PauseCommits Produce ProduceStream PromoteMirror ReassignPartitions \
-            RedriveDeadLetters RemoveNode ReplaceDisk RestoreCluster RestoreShareGroup UpgradeFeatures \
+            InitTransactions PauseCommits Produce ProduceStream PromoteMirror PurgeTopic \
+            ReassignPartitions \
+            RedriveDeadLetters RemoveNode ReplaceDisk RestoreCluster RestoreShareGroup RestoreTopic \
+            UpgradeFeatures \
             VerifyBucket Work";
         assert_eq!(rejected.join(" "), writes);
     }

@@ -62,6 +62,9 @@ function problems(health, disks) {
   }
   for (const problem of health.address_problems) found.push([problem]);
   for (const problem of health.stuck_coordinators) found.push([problem]);
+  for (const node of health.integrity) {
+    for (const problem of node.problems) found.push([`Node ${node.node_id}: ${problem}`]);
+  }
   for (const { name, room, state, reason } of disks) {
     if (state === "OFFLINE") found.push([`${name}: offline, ${reason}`, "OttlaDiskOffline"]);
     if (FULL[room]) found.push([`${name}: ${FULL[room]}`, "OttlaDiskRefusesWrites"]);

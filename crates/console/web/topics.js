@@ -231,7 +231,7 @@ function options(page, name, { options: first }, show) {
     page.mayWrite && { title: "Actions", sortKey: false, cell: change },
   ];
   const remove = async () => {
-    const question = `Delete topic ${name} and all its records? This cannot be undone.`;
+    const question = `Delete topic ${name} and all its records? After the grace period, this cannot be undone.`;
     if (!(await confirmed(question, "Delete topic", name))) return;
     await page.act(async () => {
       await call("DeleteTopic", { name, request_id: requestId() });

@@ -11,6 +11,9 @@ service! {
     [
         create_topic(v1::CreateTopicRequest) -> v1::CreateTopicResponse;
         delete_topic(v1::DeleteTopicRequest) -> v1::DeleteTopicResponse;
+        purge_topic(v1::PurgeTopicRequest) -> v1::PurgeTopicResponse;
+        restore_topic(v1::RestoreTopicRequest) -> v1::RestoreTopicResponse;
+        list_deleted_topics(v1::ListDeletedTopicsRequest) -> v1::ListDeletedTopicsResponse;
         alter_topic_config(v1::AlterTopicConfigRequest) -> v1::AlterTopicConfigResponse;
         create_partitions(v1::CreatePartitionsRequest) -> v1::CreatePartitionsResponse;
         reassign_partitions(v1::ReassignPartitionsRequest) -> v1::ReassignPartitionsResponse;

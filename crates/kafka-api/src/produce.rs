@@ -6,7 +6,6 @@ use super::transactions::PRODUCE_ADDS_PARTITION_VERSION;
 use super::{Handler, deadline, int32, offset_number, partition_index};
 use futures::future::join_all;
 use ottla_broker::log::{Discarded, INVALID_RECORDS, PendingAppend, Produce};
-use ottla_broker::now_ms;
 use ottla_broker::quotas::{Quota, Throttle};
 use ottla_commitlog::format::{BatchHeader, dated};
 use ottla_kafka::messages::*;
@@ -65,7 +64,7 @@ impl Handler {
                     sequence: producer.base_sequence,
                 });
                 // Records without a timestamp get their arrival time.
-                let records = records.map(|batch| match dated(&batch, now_ms()) {
+                let records = records.map(|batch| match dated(&batch, self.broker.now_ms()) {
                     Some(dated) => dated.freeze(),
                     None => batch,
                 });

@@ -4,7 +4,6 @@ use crate::link::{Cluster, LinkState, Node};
 use crate::settings;
 use crate::source::Address;
 use futures::future::join_all;
-use ottla_host::wall_clock_ms;
 use ottla_metadata::image::Image;
 use ottla_metadata::records::{MirrorLink, MirroredTopic, StopReason};
 use ottla_proto::internal::v1::{self as internal, mirror_request::Call};
@@ -18,7 +17,8 @@ const STATUS_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// This node's part of a mirror.
 pub(crate) fn local(node: &Node, name: &str, state: &LinkState) -> internal::MirrorStatus {
-    let (image, progress, now_ms) = (node.metadata.image(), state.progress.lock(), wall_clock_ms());
+    let (image, progress, now_ms) =
+        (node.metadata.image(), state.progress.lock(), node.metadata.clock().now_ms());
     let ids = image.mirrors.followers_of(name).flat_map(|(topic, _)| image.partitions_of(topic));
     let partitions = ids.filter_map(|(id, _)| {
         let status = *node.replicas.status(id)?.leading()?;

@@ -6,11 +6,12 @@ use crate::core::history::{self, Registrations};
 use crate::core::{decode, encode, names};
 use crate::schedule::Schedule;
 use crate::{Result, Tier, prefix};
-use ottla_host::{blocking, wall_clock_ms};
+use ottla_host::blocking;
 use ottla_metadata::image::Image;
 use ottla_metadata::records::{BucketClaim, ConfigResource, MetadataRecord};
-use ottla_proto::ApiError;
+use ottla_proto::{ApiError, TopicId};
 use serde::{Deserialize, Serialize};
+use std::collections::BTreeSet;
 
 #[derive(Serialize, Deserialize)]
 struct Stored {
@@ -20,12 +21,16 @@ struct Stored {
     /// Older releases store neither of these.
     cluster_id: Option<String>,
     registrations: Option<Registrations>,
+    #[serde(default)]
+    deleted: BTreeSet<TopicId>,
 }
 
 pub(crate) struct Catalog {
     name: String,
     pub(crate) cluster_id: Option<String>,
     registrations: Option<Registrations>,
+    /// The topics that were deleted within the grace period.
+    pub(crate) deleted: BTreeSet<TopicId>,
     pub(crate) time_ms: i64,
     /// The time after which the next one was due.
     pub(crate) interval_ms: u64,
@@ -47,7 +52,7 @@ pub(crate) async fn write(tier: &Tier, claim: BucketClaim) -> Result<()> {
     list_own(tier, claim).await?;
     let cluster_id = Some(tier.cluster_id.clone());
     let (image, interval) = (tier.metadata.image(), tier.catalog_interval());
-    let name = names::catalog(claim.incarnation, image.offset, wall_clock_ms());
+    let name = names::catalog(claim.incarnation, image.offset, tier.metadata.clock().now_ms());
     let encoded = blocking(move || {
         let cluster = image.settings.get_key_value(&ConfigResource::Cluster);
         let kept = Image {
@@ -66,6 +71,7 @@ pub(crate) async fn write(tier: &Tier, claim: BucketClaim) -> Result<()> {
             interval_ms: u64::try_from(interval.as_millis()).unwrap_or(u64::MAX),
             cluster_id,
             registrations: Some(history::registrations(&image)),
+            deleted: image.deleted.keys().copied().collect(),
             records: kept.to_records(),
             mirrors: mirrors.map(|(name, _)| name.clone()).collect(),
         })
@@ -135,9 +141,19 @@ pub(crate) async fn read(bucket: &Bucket, name: &str) -> Result<Catalog> {
     let (_, body) = found.ok_or_else(|| bucket.corrupt(name, "it is missing"))?;
     let (time_ms, owned) = (names::catalog_time(name).unwrap_or(0), name.to_owned());
     let decoded = blocking(move || {
-        let Stored { interval_ms, records, mirrors, cluster_id, registrations } = decode(&body)?;
+        let Stored { interval_ms, records, mirrors, cluster_id, registrations, deleted } =
+            decode(&body)?;
         let image = Image::from_records(&records).map_err(|error| error.to_string())?;
-        Ok(Catalog { name: owned, cluster_id, registrations, time_ms, interval_ms, image, mirrors })
+        Ok(Catalog {
+            name: owned,
+            deleted,
+            cluster_id,
+            registrations,
+            time_ms,
+            interval_ms,
+            image,
+            mirrors,
+        })
     });
     let decoded = decoded.await.map_err(|lost| lost.to_string()).flatten();
     decoded.map_err(|reason| bucket.corrupt(name, &reason))

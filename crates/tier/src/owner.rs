@@ -8,7 +8,7 @@ use crate::core::{decode, encode};
 use crate::prefix::{self, CatalogDir};
 use crate::{Result, Tier};
 use ottla_metadata::controller::RemoteCommand;
-use ottla_metadata::image::Remote;
+use ottla_metadata::image::Image;
 use ottla_metadata::records::{BucketClaim, FeatureLevel};
 use ottla_proto::v1::ErrorReason;
 use serde::{Deserialize, Serialize};
@@ -91,10 +91,11 @@ async fn establish(tier: &Tier, has_other_claim: bool) -> Result<()> {
              same remote_storage_url"
         )));
     }
-    let remote = &tier.current_image().await?.remote;
+    let image = tier.current_image().await?;
+    let remote = &image.remote;
     let has_catalogs = has_other_claim || check_catalogs(tier, remote.claim).await?;
-    if let Some(own) = remote.claim.filter(|_| remote.has_records()) {
-        if has_other_claim || !has_own_manifest(tier, remote).await? {
+    if let Some(own) = remote.claim.filter(|_| image.uploaded_logs().next().is_some()) {
+        if has_other_claim || !has_own_manifest(tier, &image).await? {
             return Err(unavailable(format!(
                 "{url} is not the bucket that this cluster has uploaded to: check remote_storage_url"
             )));
@@ -135,9 +136,10 @@ async fn check_catalogs(tier: &Tier, claim: Option<BucketClaim>) -> Result<bool>
 }
 
 /// Manifests have random names, so only the bucket that the cluster has uploaded to has them.
-async fn has_own_manifest(tier: &Tier, remote: &Remote) -> Result<bool> {
-    let mut manifests: Vec<_> = (remote.logs.iter())
-        .filter_map(|(id, log)| Some((log.uploaded_at_ms, *id, log.manifest?.id)))
+async fn has_own_manifest(tier: &Tier, image: &Image) -> Result<bool> {
+    let mut manifests: Vec<_> = image
+        .uploaded_logs()
+        .filter_map(|(id, log)| Some((log.uploaded_at_ms, id, log.manifest?.id)))
         .collect();
     manifests.sort_unstable();
     for (_, id, manifest) in manifests.into_iter().rev().take(MAX_PROBES) {

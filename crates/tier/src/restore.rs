@@ -8,7 +8,6 @@ use crate::prefix::{self, CatalogDir};
 use crate::{Result, Tier};
 use bytes::Bytes;
 use futures::{StreamExt as _, stream};
-use ottla_host::wall_clock_ms;
 use ottla_metadata::controller::{RemoteCommand, RestoredTopic};
 use ottla_metadata::image::{Image, Topic};
 use ottla_metadata::records::{
@@ -90,7 +89,8 @@ impl Restore {
     /// The bucket's cluster has written a catalog recently. Two clusters that use one bucket would
     /// delete each other's objects.
     pub fn check_abandoned(&self) -> Result<()> {
-        let age_ms = u64::try_from(wall_clock_ms() - self.catalog.time_ms).unwrap_or(0);
+        let age_ms =
+            u64::try_from(self.tier.metadata.clock().now_ms() - self.catalog.time_ms).unwrap_or(0);
         let left_ms = (MISSED_CATALOGS * self.catalog.interval_ms).saturating_sub(age_ms);
         if left_ms == 0 {
             return Ok(());

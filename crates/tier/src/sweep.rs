@@ -10,7 +10,6 @@ use crate::core::names;
 use crate::schedule::Schedule;
 use crate::{Result, Tier, catalog, owner, prefix};
 use futures::{StreamExt as _, stream};
-use ottla_host::wall_clock_ms;
 use ottla_metadata::image::{Delta, Image};
 use ottla_metadata::records::{BucketClaim, ObjectId, RemoteLog};
 use ottla_proto::{PartitionId, TopicId};
@@ -69,7 +68,8 @@ impl Sweeper<'_> {
             return Ok(());
         }
         let delay_ms = i64::try_from(bucket.options.delete_delay.as_millis()).unwrap_or(i64::MAX);
-        let is_old = |name: &String| names::catalog_time(name) <= Some(wall_clock_ms() - delay_ms);
+        let Some(now_ms) = tier.metadata.clock().confirmed_ms() else { return Ok(()) };
+        let is_old = |name: &String| names::catalog_time(name) <= Some(now_ms - delay_ms);
         let mut catalogs = catalog::list_own(tier, claim).await?;
         let Some(position) = catalogs.iter().rposition(is_old) else { return Ok(()) };
         let base = catalog::read(bucket, &catalogs[position]).await?;
@@ -82,7 +82,7 @@ impl Sweeper<'_> {
         catalogs
             .extend(others.into_iter().filter(|it| it.is_superseded).flat_map(|it| it.catalogs));
         let mut absent = BTreeSet::from_iter(dirs.iter().filter_map(|dir| names::topic_of(dir)));
-        absent.retain(|id| !base.image.topics.contains_key(id) && !current.topics.contains_key(id));
+        absent.retain(|id| !base.image.topics.contains_key(id) && !current.retains(*id));
         // The catalogs are the evidence for the topics, so they are deleted afterwards.
         self.sweep_topics(absent, &catalogs).await?;
         bucket.delete(catalogs, "newer catalogs exist").await?;
@@ -107,7 +107,9 @@ impl Sweeper<'_> {
             if !unknown.is_empty()
                 && let Some(catalog) = catalog::read_if_intact(bucket, name).await?
             {
-                unknown.retain(|id| !catalog.image.topics.contains_key(id));
+                unknown.retain(|id| {
+                    !catalog.image.topics.contains_key(id) && !catalog.deleted.contains(id)
+                });
             }
         }
         for id in unknown.difference(&self.unknown) {

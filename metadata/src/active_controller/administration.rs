@@ -12,12 +12,15 @@
 use crate::active_controller::{access_wire, quiesce, wire};
 use crate::context::Context;
 use crate::context::local_controller::Submitted;
-use crate::controller::{Command, MirrorCommand, Precondition, RemoteCommand, Reply, Requested};
+use crate::controller::{
+    Command, MirrorCommand, Precondition, PurgeTopic, RemoteCommand, Reply, Requested,
+    RestoreTopic, UpdateDeletedTopic,
+};
 use crate::membership::voters;
 use bytes::Bytes;
 use ottla_proto::internal::v1 as internal;
 use ottla_proto::v1::{self, ErrorReason};
-use ottla_proto::{ApiError, RequestId};
+use ottla_proto::{ApiError, RequestId, TopicId};
 use std::sync::Arc;
 
 /// Any operator's call, as a wire message.
@@ -67,6 +70,8 @@ macro_rules! calls {
 calls! {
     CreateTopic: CreateTopicRequest => CreateTopicResponse;
     DeleteTopic: DeleteTopicRequest => DeleteTopicResponse;
+    PurgeTopic: PurgeTopicRequest => PurgeTopicResponse;
+    RestoreTopic: RestoreTopicRequest => RestoreTopicResponse;
     AlterTopicConfig: AlterTopicConfigRequest => AlterTopicConfigResponse;
     ElectLeader: ElectLeaderRequest => ElectLeaderResponse;
     CreatePartitions: CreatePartitionsRequest => CreatePartitionsResponse;
@@ -111,6 +116,7 @@ macro_rules! packed_calls {
 
 packed_calls! {
     Mirror: MirrorCommand => v1::AlterMirrorResponse;
+    UpdateDeletedTopic: UpdateDeletedTopic => internal::UpdateDeletedTopicResponse;
     Remote: RemoteCommand => internal::RemoteResponse;
 }
 
@@ -150,7 +156,7 @@ pub(crate) async fn decide_here(
             voters::replace_disk(context, request).await.map(Answer::ReplaceDisk)
         }
         call => {
-            let command = requested(call, precondition)?;
+            let command = requested(&context, call, precondition)?;
             context.local_controller.until_active().await?;
             quiesce::prepare(&context, &command).await;
             let submitted = context.local_controller.submit_here(command).await?;
@@ -164,6 +170,8 @@ pub(crate) async fn decide_here(
 pub(crate) fn request_id(call: &mut Call) -> Option<&mut Bytes> {
     Some(match call {
         Call::CreateTopic(request) => &mut request.request_id,
+        Call::PurgeTopic(request) => &mut request.request_id,
+        Call::RestoreTopic(request) => &mut request.request_id,
         Call::DeleteTopic(request) => &mut request.request_id,
         Call::AlterTopicConfig(request) => &mut request.request_id,
         Call::ElectLeader(request) => &mut request.request_id,
@@ -182,11 +190,16 @@ pub(crate) fn request_id(call: &mut Call) -> Option<&mut Bytes> {
         | Call::RemoveNode(_)
         | Call::Mirror(_)
         | Call::Remote(_)
+        | Call::UpdateDeletedTopic(_)
         | Call::ReplaceDisk(_) => return None,
     })
 }
 
-fn requested(mut call: Call, precondition: Option<Precondition>) -> Result<Command, ApiError> {
+fn requested(
+    context: &Context,
+    mut call: Call,
+    precondition: Option<Precondition>,
+) -> Result<Command, ApiError> {
     let id = request_id(&mut call).map(std::mem::take).unwrap_or_default();
     let command = command(call)?;
     if id.is_empty() {
@@ -195,7 +208,7 @@ fn requested(mut call: Call, precondition: Option<Precondition>) -> Result<Comma
     let id = wire::id(RequestId::from_wire(&id), "a request id")?;
     Ok(Command::Requested(Requested {
         id,
-        at_ms: ottla_host::wall_clock_ms().unsigned_abs(),
+        at_ms: context.clock.now_ms().unsigned_abs(),
         precondition,
         command: Box::new(command),
     }))
@@ -222,6 +235,28 @@ fn command(call: Call) -> Result<Command, ApiError> {
         Call::AlterUser(request) => access_wire::alter_user(request)?,
         Call::DeleteUser(request) => Command::DeleteUser { name: request.name },
         Call::AlterAcls(request) => access_wire::alter_acls(request)?,
+        Call::PurgeTopic(request) => Command::PurgeTopic(PurgeTopic {
+            id: optional_id(&request.topic_id)?,
+            name: request.name,
+        }),
+        Call::RestoreTopic(v1::RestoreTopicRequest {
+            name,
+            topic_id,
+            new_name,
+            accept_loss,
+            ..
+        }) => {
+            let new_name = if new_name.is_empty() { name.clone() } else { new_name };
+            Command::RestoreTopic(RestoreTopic {
+                name,
+                id: optional_id(&topic_id)?,
+                new_name,
+                accept_loss,
+            })
+        }
+        Call::UpdateDeletedTopic(bytes) => {
+            Command::UpdateDeletedTopic(rmp_serde::from_slice(&bytes).map_err(|_| unknown_call())?)
+        }
         Call::Remote(bytes) => {
             Command::Remote(rmp_serde::from_slice(&bytes).map_err(|_| unknown_call())?)
         }
@@ -229,6 +264,10 @@ fn command(call: Call) -> Result<Command, ApiError> {
             Command::Mirror(rmp_serde::from_slice(&bytes).map_err(|_| unknown_call())?)
         }
     })
+}
+
+fn optional_id(bytes: &[u8]) -> Result<Option<TopicId>, ApiError> {
+    (!bytes.is_empty()).then(|| wire::id(TopicId::from_wire(bytes), "a topic id")).transpose()
 }
 
 fn answer(context: &Context, submitted: Submitted) -> Result<Answer, ApiError> {
@@ -241,6 +280,14 @@ fn answer(context: &Context, submitted: Submitted) -> Result<Answer, ApiError> {
         Reply::TopicDeleted { topic_id } => {
             let topic_id = topic_id.to_wire().into();
             Answer::DeleteTopic(v1::DeleteTopicResponse { header, topic_id })
+        }
+        Reply::TopicPurged => Answer::PurgeTopic(v1::PurgeTopicResponse { header }),
+        Reply::TopicRestored(planned) => {
+            let topic = Some(wire::planned_metadata(&planned));
+            Answer::RestoreTopic(v1::RestoreTopicResponse { header, topic })
+        }
+        Reply::DeletedTopicUpdated => {
+            Answer::UpdateDeletedTopic(internal::UpdateDeletedTopicResponse { header })
         }
         Reply::TopicConfigAltered(planned) => {
             let topic = Some(wire::planned_metadata(&planned));

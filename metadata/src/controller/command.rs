@@ -41,6 +41,12 @@ pub enum Command {
     },
     /// Creates a topic. Answered by [`Reply::TopicCreated`].
     CreateTopic(CreateTopic),
+    /// Deletes a topic permanently. Answered by [`Reply::TopicPurged`].
+    PurgeTopic(super::PurgeTopic),
+    /// Undoes a deletion. Answered by [`Reply::TopicRestored`].
+    RestoreTopic(super::RestoreTopic),
+    /// Answered by [`Reply::DeletedTopicUpdated`].
+    UpdateDeletedTopic(super::UpdateDeletedTopic),
     /// Deletes a topic. Answered by [`Reply::TopicDeleted`].
     DeleteTopic {
         /// Name of the topic.
@@ -421,6 +427,9 @@ pub enum Reply {
         /// Indexes of the partitions that move back.
         cancelled: Vec<u32>,
     },
+    TopicPurged,
+    TopicRestored(PlannedTopic),
+    DeletedTopicUpdated,
     TopicDeleted {
         /// Id of the deleted topic.
         topic_id: TopicId,

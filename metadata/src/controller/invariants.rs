@@ -45,6 +45,7 @@ pub(super) fn check(before: &Image, after: &Image, records: &[MetadataRecord]) {
                 assert!(before.next_producer_id < r.next_producer_id, "no id is given twice");
             }
             MetadataRecord::TopicDeleted(_)
+            | MetadataRecord::DeletedTopicChanged(_)
             | MetadataRecord::RequestCarriedOut(_)
             | MetadataRecord::UserChanged(_)
             | MetadataRecord::UserDeleted(_)

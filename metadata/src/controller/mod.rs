@@ -21,6 +21,8 @@ mod brokers;
 mod chosen;
 mod command;
 mod create_partitions;
+mod deletion;
+mod deletion_command;
 mod draft;
 mod drain;
 mod elect;
@@ -58,6 +60,7 @@ pub use access::{MAX_ACLS, MAX_USERS};
 pub use balance::MAX_LEADER_MOVES;
 pub use brokers::{MAX_HOST_BYTES, MAX_RACK_BYTES};
 pub use chosen::Chosen;
+pub use deletion_command::{DeletionEvent, PurgeTopic, RestoreTopic, UpdateDeletedTopic};
 pub use drain::MAX_DRAIN_MOVES;
 
 pub use command::{
@@ -189,6 +192,7 @@ impl Controller {
         for command in commands {
             let before = draft.mark();
             let reply = self.run(&mut draft, command, now_ms);
+            tiering::follow_unclean_elections(&mut draft, &before);
             let reply = features::within_level(&mut draft, &before, reply);
             let decided = draft.records_since(&before);
             assert!(reply.is_ok() || decided.is_empty(), "a refused command changes nothing");
@@ -223,7 +227,10 @@ impl Controller {
                 Ok(self.fence_silent(draft, node_id, broker_epoch, now_ms))
             }
             Command::CreateTopic(request) => topics::create(draft, &request),
-            Command::DeleteTopic { name } => topics::delete(draft, &name),
+            Command::DeleteTopic { name } => deletion::delete(draft, &name, None),
+            Command::PurgeTopic(request) => deletion::purge(draft, &request, None),
+            Command::RestoreTopic(request) => deletion::restore(draft, &request),
+            Command::UpdateDeletedTopic(request) => deletion::update(draft, request),
             Command::AlterTopicConfig(request) => {
                 mirrors::check_options(draft.image(), &request)?;
                 topics::alter_config(draft, &request)

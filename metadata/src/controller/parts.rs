@@ -41,6 +41,9 @@ impl Command {
             | Self::FinishLeftOver => true,
             Self::CreateTopic(_)
             | Self::DeleteTopic { .. }
+            | Self::PurgeTopic(_)
+            | Self::RestoreTopic(_)
+            | Self::UpdateDeletedTopic(_)
             | Self::AlterTopicConfig(_)
             | Self::AlterConfig(_)
             | Self::AlterGroupConfig(_)

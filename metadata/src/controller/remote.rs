@@ -32,7 +32,7 @@ fn claim(draft: &mut Draft, next: BucketClaim) -> Result<(), ApiError> {
         return Ok(());
     }
     let follows = |it: BucketClaim| next == BucketClaim { number: it.number + 1, ..it };
-    if remote.has_records() || !remote.claim.is_none_or(follows) {
+    if draft.image().uploaded_logs().next().is_some() || !remote.claim.is_none_or(follows) {
         return Err(stale("the cluster has claimed another bucket"));
     }
     draft.push(RemoteChanged::Claim(next));

@@ -15,7 +15,9 @@
 
 use super::draft::Draft;
 use super::topics::{partition_of, unknown_topic};
-use super::{AlterAcls, AlterUser, Command, Controller, PlannedTopic, Reply, Requested, drain};
+use super::{
+    AlterAcls, AlterUser, Command, Controller, PlannedTopic, Reply, Requested, deletion, drain,
+};
 use crate::image::{CarriedOut, Image, Topic};
 use crate::records::{RequestCarriedOut, TopicConfig};
 use ottla_access::User;
@@ -47,7 +49,11 @@ impl Controller {
         }
         let before = draft.mark();
         let topic_before = topic_named(draft.image(), &command);
-        let reply = self.run(draft, *command.clone(), now_ms)?;
+        let reply = match &*command {
+            Command::DeleteTopic { name } => deletion::delete(draft, name, Some(at_ms)),
+            Command::PurgeTopic(request) => deletion::purge(draft, request, Some(at_ms)),
+            other => self.run(draft, other.clone(), now_ms),
+        }?;
         if !draft.records_since(&before).is_empty() {
             let topic = topic_before.or_else(|| topic_named(draft.image(), &command));
             let (at_ms, forgotten) = make_room(draft.image(), at_ms);
@@ -63,6 +69,10 @@ fn subject(command: &Command) -> Option<String> {
     Some(match command {
         Command::CreateTopic(request) => format!("create topic {}", request.name),
         Command::DeleteTopic { name } => format!("delete topic {name}"),
+        Command::PurgeTopic(request) => format!("purge topic {}", request.name),
+        Command::RestoreTopic(request) => {
+            format!("restore topic {} as {}", request.name, request.new_name)
+        }
         Command::AlterTopicConfig(request) => format!("alter topic {}", request.name),
         Command::AlterConfig(request) => format!("alter the options of {}", request.resource),
         Command::AlterGroupConfig(request) => format!("alter group {}", request.group),
@@ -101,6 +111,7 @@ fn subject(command: &Command) -> Option<String> {
         | Command::BalanceLeaders
         | Command::Mirror(_)
         | Command::Remote(_)
+        | Command::UpdateDeletedTopic(_)
         | Command::Requested(_) => return None,
     })
 }
@@ -109,6 +120,7 @@ fn topic_named(image: &Image, command: &Command) -> Option<TopicId> {
     let name = match command {
         Command::CreateTopic(request) => &request.name,
         Command::DeleteTopic { name } => name,
+        Command::RestoreTopic(request) => &request.new_name,
         Command::AlterTopicConfig(request) => &request.name,
         Command::CreatePartitions(request) => &request.name,
         Command::ElectLeader(request) => &request.topic,
@@ -150,6 +162,7 @@ fn repeated(
             return Ok(Reply::UserAltered { name: name.clone(), user: user.unwrap_or_default() });
         }
         Command::AlterGroupConfig(_) => return Ok(Reply::GroupConfigAltered),
+        Command::PurgeTopic(_) => return Ok(Reply::TopicPurged),
         Command::DeleteUser { .. } => return Ok(Reply::UserDeleted),
         Command::AlterAcls(AlterAcls { add, remove }) => {
             return Ok(Reply::AclsAltered { added: add.len(), removed: remove.len() });
@@ -181,6 +194,9 @@ fn repeated(
             let planned = present(image, topic, &request.topic);
             let cancelled = request.partitions.clone();
             Ok(Reply::ReassignmentCancelled { planned, cancelled })
+        }
+        Command::RestoreTopic(request) => {
+            Ok(Reply::TopicRestored(present(image, topic, &request.new_name)))
         }
         Command::DeleteTopic { .. } => Ok(Reply::TopicDeleted { topic_id: topic }),
         Command::ElectLeader(request) => {

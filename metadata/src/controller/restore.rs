@@ -12,7 +12,7 @@ use ottla_proto::{ApiError, MetadataOffset, PartitionId};
 pub(super) fn topic(draft: &mut Draft, restored: RestoredTopic) -> Result<(), ApiError> {
     let RestoredTopic { topic, replication_factor: factor, partitions } = restored;
     let image = draft.image().clone();
-    if image.topics.contains_key(&topic.id) {
+    if image.topics.contains_key(&topic.id) || image.deleted.contains_key(&topic.id) {
         return Ok(());
     }
     check_topic_name(&topic.name)?;

@@ -1,8 +1,8 @@
-//! What a change of a topic's options does to its remote logs.
+//! What an unclean election, or a change of a topic's options, does to its remote logs.
 
-use super::draft::Draft;
+use super::draft::{Draft, Mark};
 use crate::image::{Image, Topic};
-use crate::records::{RemoteChanged, RemoteLog, Tiering};
+use crate::records::{MetadataRecord, RemoteChanged, RemoteLog, Tiering};
 use ottla_proto::ApiError;
 use ottla_proto::v1::ErrorReason as R;
 
@@ -46,4 +46,25 @@ pub(super) fn follow_change(draft: &mut Draft, old: &Topic) {
         let log = RemoteLog { version: image.remote.log(id).version + 1, ..RemoteLog::default() };
         RemoteChanged::Log { id, log }
     }));
+}
+
+/// Makes a compacted partition read-only until its new leader has compared its log with the copy in
+/// the bucket. Otherwise new records could take the offsets of those that it lacks.
+pub(super) fn follow_unclean_elections(draft: &mut Draft, since: &Mark) {
+    let image = draft.image();
+    let changes = draft.records_since(since).iter().filter_map(|record| {
+        let id = match record {
+            MetadataRecord::PartitionChanged(it) if it.unclean_epoch.is_some() => it.partition,
+            MetadataRecord::PartitionCreated(it) if it.unclean_epoch == Some(it.leader_epoch) => {
+                it.partition
+            }
+            _ => return None,
+        };
+        let log =
+            image.remote.logs.get(&id).filter(|it| it.manifest.is_some() && !it.is_restoring)?;
+        let log = RemoteLog { version: log.version + 1, is_restoring: true, ..(**log).clone() };
+        (image.topics.get(&id.topic)?.tiering() == Tiering::Copy)
+            .then_some(RemoteChanged::Log { id, log })
+    });
+    draft.extend(changes.collect::<Vec<_>>());
 }

@@ -1,4 +1,4 @@
-//! Creates and deletes topics, and changes their options.
+//! Creates topics, and changes their options.
 
 use super::chosen::{check_min_isr, chosen};
 use super::draft::Draft;
@@ -8,7 +8,6 @@ use super::{AlterTopicConfig, CreateTopic, PlannedTopic, Reply, tiering};
 use crate::image::{Image, Partition, Topic, partition_creation};
 use crate::records::{
     ConfigError, DEFAULT_PARTITIONS, MAX_PARTITIONS_PER_TOPIC, TopicConfig, TopicConfigChanged,
-    TopicDeleted,
 };
 use ottla_proto::v1::ErrorReason;
 use ottla_proto::{
@@ -66,16 +65,6 @@ pub(super) fn create(draft: &mut Draft, request: &CreateTopic) -> Result<Reply, 
         write_down(draft, &planned);
     }
     Ok(Reply::TopicCreated(planned))
-}
-
-pub(super) fn delete(draft: &mut Draft, name: &str) -> Result<Reply, ApiError> {
-    if is_internal_topic(name) {
-        let message = format!("`{name}` is an internal topic");
-        return Err(ApiError::new(ErrorReason::InvalidTopicName, message));
-    }
-    let topic_id = *draft.image().topic_ids.get(name).ok_or_else(|| unknown_topic(name))?;
-    draft.push(TopicDeleted { id: topic_id });
-    Ok(Reply::TopicDeleted { topic_id })
 }
 
 /// Sets and unsets options. No record is written if nothing changes. If the change allows
@@ -165,7 +154,7 @@ fn plan(image: &Image, request: &CreateTopic) -> Result<PlannedTopic, ApiError> 
         let message = format!("topic `{}` already exists", request.name);
         return Err(ApiError::new(ErrorReason::TopicAlreadyExists, message));
     }
-    if image.topics.contains_key(&request.topic_id) {
+    if image.retains(request.topic_id) {
         let message = format!("topic id {} is already in use", request.topic_id);
         return Err(ApiError::invalid(message));
     }

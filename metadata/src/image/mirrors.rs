@@ -69,13 +69,14 @@ impl Image {
     /// Rejects a change to a topic that is mirrored, or being restored from the bucket.
     ///
     /// # Errors
-    /// `TOPIC_READ_ONLY`.
+    /// `TOPIC_READ_ONLY`, or `LEADER_NOT_AVAILABLE` during a download from the bucket.
     pub fn check_writable(&self, topic: &str) -> Result<(), ApiError> {
         if !self.remote.restoring.is_empty()
             && self.topic_ids.get(topic).is_some_and(|id| self.remote.is_restoring(*id))
         {
             let message = format!("topic `{topic}` is read-only until it is restored");
-            return Err(ApiError::new(ErrorReason::TopicReadOnly, message));
+            // Retriable, because a download also follows an unclean election.
+            return Err(ApiError::new(ErrorReason::LeaderNotAvailable, message));
         }
         if self.mirrors.topics.is_empty() {
             return Ok(());

@@ -3,6 +3,7 @@
 //!
 //! Not its job: decisions. An image changes only by [`Image::replay`].
 
+mod deleted;
 mod delta;
 mod mirrors;
 mod offline;
@@ -21,7 +22,8 @@ pub use settings::Settings;
 pub(crate) use snapshot::partition_creation;
 
 use crate::records::{
-    BrokerRegistered, ConfigResource, FeatureLevel, GroupConfig, Reassignment, TopicCreated,
+    BrokerRegistered, ConfigResource, DeletedTopic, FeatureLevel, GroupConfig, Reassignment,
+    TopicCreated,
 };
 use imbl::{OrdMap, OrdSet};
 use ottla_access::Access;
@@ -69,6 +71,8 @@ pub struct Image {
     pub access: Access,
     pub mirrors: Mirrors,
     pub remote: Remote,
+    /// Topics that were deleted within the grace period.
+    pub deleted: OrdMap<TopicId, Arc<DeletedTopic>>,
 }
 
 /// A registered broker: its registration record, updated by the later records about it.

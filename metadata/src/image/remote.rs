@@ -27,12 +27,6 @@ impl Remote {
         self.logs.get(&id).cloned().unwrap_or_default()
     }
 
-    /// Whether any partition has records in the bucket.
-    #[must_use]
-    pub fn has_records(&self) -> bool {
-        self.logs.values().any(|log| log.manifest.is_some())
-    }
-
     #[must_use]
     pub fn has_records_of(&self, topic: TopicId) -> bool {
         self.logs.range(all_of(topic)).any(|(_, log)| log.manifest.is_some())
@@ -65,6 +59,18 @@ impl Remote {
 }
 
 impl Image {
+    /// The remote logs that have records, including those of topics that can be restored.
+    pub fn uploaded_logs(&self) -> impl Iterator<Item = (PartitionId, &RemoteLog)> {
+        let deleted = self.deleted.iter().flat_map(|(&topic, deleted)| {
+            let partitions = (0..).zip(&deleted.partitions);
+            partitions.filter_map(move |(index, it)| {
+                Some((PartitionId { topic, index }, it.remote.as_ref()?))
+            })
+        });
+        let existing = self.remote.logs.iter().map(|(id, log)| (*id, &**log));
+        existing.chain(deleted).filter(|(_, log)| log.manifest.is_some())
+    }
+
     /// The remote part of a partition whose old records are read from the bucket.
     #[must_use]
     pub fn offloaded(&self, id: PartitionId) -> Option<&Arc<RemoteLog>> {

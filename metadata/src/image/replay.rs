@@ -102,6 +102,10 @@ impl Image {
                 Ok(())
             }
             MetadataRecord::MirrorChanged(r) => self.replay_mirror(r),
+            MetadataRecord::DeletedTopicChanged(r) => {
+                self.replay_deleted(r);
+                Ok(())
+            }
             MetadataRecord::RemoteChanged(r) => self.replay_remote(r),
             MetadataRecord::SnapshotEnded(_) => unreachable!("handled by the caller"),
         }

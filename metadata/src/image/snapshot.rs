@@ -2,10 +2,10 @@
 
 use super::{Broker, CarriedOut, Image, Mirrors, Partition, Remote, ReplayError, Settings, Topic};
 use crate::records::{
-    AclAdded, BrokerDraining, ConfigChanged, ConfigResource, DecoyKeyDrawn, DirectoryRetired,
-    FeatureLevel, FeatureLevelFinalised, GroupConfigChanged, MetadataRecord, PartitionCreated,
-    ProducerIdsAllocated, ReplicasOffline, RequestCarriedOut, SnapshotEnded, UserChanged,
-    VoterDirectoryRecorded,
+    AclAdded, BrokerDraining, ConfigChanged, ConfigResource, DecoyKeyDrawn, DeletedTopicChanged,
+    DirectoryRetired, FeatureLevel, FeatureLevelFinalised, GroupConfigChanged, MetadataRecord,
+    PartitionCreated, ProducerIdsAllocated, ReplicasOffline, RequestCarriedOut, SnapshotEnded,
+    UserChanged, VoterDirectoryRecorded,
 };
 use ottla_access::{Acl, User};
 use ottla_proto::{PartitionId, RequestId};
@@ -64,6 +64,7 @@ impl Image {
             .chain(groups)
             .chain(mirrors)
             .chain(self.remote.changes_since(&Remote::default()).0.into_iter().map(Into::into))
+            .chain(self.deleted.values().map(|it| DeletedTopicChanged::from((**it).clone()).into()))
             .chain(end)
             .collect()
     }

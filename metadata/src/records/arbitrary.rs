@@ -78,6 +78,7 @@ fn options() -> impl Strategy<Value = TopicConfig> {
             unclean_leader_election_enable: words.3,
             retention_bytes: times.5,
             retention_ms: times.6,
+            deletion_protection: None,
             local_retention_bytes: None,
             local_retention_ms: None,
             remote_log_copy_disable: words.3,

@@ -19,6 +19,7 @@
 mod access;
 mod broker;
 mod config;
+mod deleted;
 mod feature;
 mod group;
 mod mirror;
@@ -50,6 +51,7 @@ pub use config::{
     ignored_option, is_discardable, is_kafka_option, node_option, node_options, topic_option,
     topic_options,
 };
+pub use deleted::{DeletedPartition, DeletedTopic, DeletedTopicChanged, DeletionState};
 pub use feature::{FeatureLevel, FeatureLevelFinalised, FeatureLevels};
 pub use group::{GroupConfig, GroupConfigChanged};
 pub use mirror::{
@@ -201,6 +203,8 @@ pub enum MetadataRecord {
     GroupConfigChanged(GroupConfigChanged),
     /// The claim of the bucket, or the remote log of a partition, changed.
     RemoteChanged(Box<RemoteChanged>),
+    /// What is kept of a deleted topic changed.
+    DeletedTopicChanged(DeletedTopicChanged),
     /// Last record of a snapshot.
     SnapshotEnded(SnapshotEnded),
 }
@@ -267,6 +271,10 @@ impl MetadataRecord {
     fn version(&self) -> u8 {
         let options = self.topic_options();
         match self {
+            Self::DeletedTopicChanged(_) => SAFE_RECOVERY_VERSION,
+            _ if options.is_some_and(|it| it.deletion_protection.is_some()) => {
+                SAFE_RECOVERY_VERSION
+            }
             _ if options.is_some_and(TopicOptions::allows_large_batches) => LARGE_BATCHES_VERSION,
             _ if options.is_some_and(TopicOptions::needs_kafka_options) => KAFKA_OPTIONS_VERSION,
             _ if options.is_some_and(TopicOptions::came_with_dates) => DATES_VERSION,
@@ -400,6 +408,7 @@ from_each!(
     TopicConfigChanged,
     TopicGrown,
     TopicDeleted,
+    DeletedTopicChanged,
     PartitionCreated,
     PartitionChanged,
     VoterDirectoryRecorded,

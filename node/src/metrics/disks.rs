@@ -24,7 +24,7 @@ const FLAGS: [(&str, &str, Pick); 4] = [
     }),
 ];
 
-const SIZES: [(&str, &str, Pick); 5] = [
+const SIZES: [(&str, &str, Pick); 6] = [
     ("disk_free", "Free space on the file system of the data directory", |disk| {
         disk.space.map(|space| space.free)
     }),
@@ -38,6 +38,9 @@ const SIZES: [(&str, &str, Pick); 5] = [
         disk.space.map(|_| disk.levels.writes)
     }),
     ("disk_logs", "Size of the open logs in the data directory", |disk| Some(disk.log_bytes)),
+    ("disk_set_aside", "Size of the data that is kept for deletion_grace_ms", |disk| {
+        Some(disk.set_aside_bytes)
+    }),
 ];
 
 pub(super) fn encode(to: &mut Encoder<'_>, disks: &[DiskStatus]) -> fmt::Result {

@@ -45,7 +45,14 @@ fn shows_what_the_node_did() {
         let directory = DirectoryStatus { path, partitions, state };
         let space = Some(Space { free: 40, total: 1000 });
         let levels = Levels { alert: 150, writes: 50, copies: 25 };
-        vec![DiskStatus { directory, space, room: Room::NoWrites, levels, log_bytes: 900 }]
+        vec![DiskStatus {
+            directory,
+            space,
+            room: Room::NoWrites,
+            levels,
+            log_bytes: 900,
+            set_aside_bytes: 40,
+        }]
     };
     let mut registry = Registry::with_prefix("ottla");
     register(&mut registry, move |to| {
@@ -87,6 +94,7 @@ fn shows_what_the_node_did() {
         r#"ottla_disk_free_bytes{directory="/d"} 40"#.to_owned(),
         r#"ottla_disk_total_bytes{directory="/d"} 1000"#.to_owned(),
         r#"ottla_disk_refuse_free_bytes{directory="/d"} 50"#.to_owned(),
+        r#"ottla_disk_set_aside_bytes{directory="/d"} 40"#.to_owned(),
         r#"ottla_disk_logs_bytes{directory="/d"} 900"#.to_owned(),
     ] {
         assert!(text.lines().any(|have| have == line), "{line} is not in\n{text}");

@@ -636,7 +636,7 @@ pub struct AdministerRequest {
     /// As the node got it.
     #[prost(
         oneof = "administer_request::Call",
-        tags = "1, 2, 3, 4, 10, 20, 21, 22, 23, 24, 25, 11, 12, 13, 30, 31, 32, 40, 50, 14"
+        tags = "1, 2, 3, 4, 10, 20, 21, 22, 23, 24, 25, 11, 12, 13, 30, 31, 32, 40, 50, 70, 71, 72, 14"
     )]
     pub call: ::core::option::Option<administer_request::Call>,
     /// The metadata from which the node derived the call. The controller rejects the call if that has
@@ -690,6 +690,13 @@ pub mod administer_request {
         /// A `RemoteCommand`, in the same way.
         #[prost(bytes, tag = "50")]
         Remote(::prost::bytes::Bytes),
+        #[prost(message, tag = "70")]
+        PurgeTopic(super::super::super::v1::PurgeTopicRequest),
+        #[prost(message, tag = "71")]
+        RestoreTopic(super::super::super::v1::RestoreTopicRequest),
+        /// An `UpdateDeletedTopic` as MessagePack.
+        #[prost(bytes, tag = "72")]
+        UpdateDeletedTopic(::prost::bytes::Bytes),
         #[prost(message, tag = "14")]
         AlterGroupConfig(super::AlterGroupConfigRequest),
     }
@@ -711,7 +718,7 @@ pub struct AdministerResponse {
     /// Of the same kind as the call.
     #[prost(
         oneof = "administer_response::Answer",
-        tags = "1, 2, 3, 4, 10, 20, 21, 22, 23, 24, 25, 11, 12, 13, 30, 31, 32, 40, 50, 14"
+        tags = "1, 2, 3, 4, 10, 20, 21, 22, 23, 24, 25, 11, 12, 13, 30, 31, 32, 40, 50, 70, 71, 72, 14"
     )]
     pub answer: ::core::option::Option<administer_response::Answer>,
 }
@@ -758,9 +765,20 @@ pub mod administer_response {
         Mirror(super::super::super::v1::AlterMirrorResponse),
         #[prost(message, tag = "50")]
         Remote(super::RemoteResponse),
+        #[prost(message, tag = "70")]
+        PurgeTopic(super::super::super::v1::PurgeTopicResponse),
+        #[prost(message, tag = "71")]
+        RestoreTopic(super::super::super::v1::RestoreTopicResponse),
+        #[prost(message, tag = "72")]
+        UpdateDeletedTopic(super::UpdateDeletedTopicResponse),
         #[prost(message, tag = "14")]
         AlterGroupConfig(super::AlterGroupConfigResponse),
     }
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct UpdateDeletedTopicResponse {
+    #[prost(message, optional, tag = "1")]
+    pub header: ::core::option::Option<super::super::v1::ResponseHeader>,
 }
 /// Changes a consumer group's options. An absent option stays as it is, and 0 deletes it.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

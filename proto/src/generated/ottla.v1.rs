@@ -6575,6 +6575,72 @@ pub struct DeleteTopicResponse {
     #[prost(bytes = "bytes", tag = "2")]
     pub topic_id: ::prost::bytes::Bytes,
 }
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct PurgeTopicRequest {
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    /// Selects one topic with this name. Empty: the existing one, or else all deleted ones.
+    #[prost(bytes = "bytes", tag = "2")]
+    pub topic_id: ::prost::bytes::Bytes,
+    /// Optional, 16 bytes. Deduplicates retries.
+    #[prost(bytes = "bytes", tag = "3")]
+    pub request_id: ::prost::bytes::Bytes,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct PurgeTopicResponse {
+    #[prost(message, optional, tag = "1")]
+    pub header: ::core::option::Option<ResponseHeader>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RestoreTopicRequest {
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    /// Selects one deleted topic with this name. Empty: the last one.
+    #[prost(bytes = "bytes", tag = "2")]
+    pub topic_id: ::prost::bytes::Bytes,
+    /// Empty: the topic keeps its name.
+    #[prost(string, tag = "3")]
+    pub new_name: ::prost::alloc::string::String,
+    /// Restores the topic even if it has `lost_partitions`.
+    #[prost(bool, tag = "4")]
+    pub accept_loss: bool,
+    /// Optional, 16 bytes. Deduplicates retries.
+    #[prost(bytes = "bytes", tag = "5")]
+    pub request_id: ::prost::bytes::Bytes,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct RestoreTopicResponse {
+    #[prost(message, optional, tag = "1")]
+    pub header: ::core::option::Option<ResponseHeader>,
+    #[prost(message, optional, tag = "2")]
+    pub topic: ::core::option::Option<TopicMetadata>,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ListDeletedTopicsRequest {}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ListDeletedTopicsResponse {
+    #[prost(message, optional, tag = "1")]
+    pub header: ::core::option::Option<ResponseHeader>,
+    #[prost(message, repeated, tag = "2")]
+    pub topics: ::prost::alloc::vec::Vec<DeletedTopic>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct DeletedTopic {
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    #[prost(bytes = "bytes", tag = "2")]
+    pub topic_id: ::prost::bytes::Bytes,
+    #[prost(uint32, tag = "3")]
+    pub partitions: u32,
+    /// In milliseconds since the Unix epoch.
+    #[prost(int64, tag = "4")]
+    pub deleted_at_ms: i64,
+    #[prost(int64, tag = "5")]
+    pub expires_at_ms: i64,
+    /// The partitions of which no node has a complete log, usually because disks have filled.
+    #[prost(uint32, repeated, tag = "6")]
+    pub lost_partitions: ::prost::alloc::vec::Vec<u32>,
+}
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct AlterTopicConfigRequest {
     #[prost(string, tag = "1")]
@@ -7018,6 +7084,7 @@ pub mod topic_service_client {
                 .insert(GrpcMethod::new("ottla.v1.TopicService", "CreateTopic"));
             self.inner.unary(req, path, codec).await
         }
+        /// From feature level 6 on, the topic can be restored for `deletion_grace_ms`.
         pub async fn delete_topic(
             &mut self,
             request: impl tonic::IntoRequest<super::DeleteTopicRequest>,
@@ -7040,6 +7107,81 @@ pub mod topic_service_client {
             let mut req = request.into_request();
             req.extensions_mut()
                 .insert(GrpcMethod::new("ottla.v1.TopicService", "DeleteTopic"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Deletes a topic immediately and permanently, even one that is already deleted.
+        pub async fn purge_topic(
+            &mut self,
+            request: impl tonic::IntoRequest<super::PurgeTopicRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::PurgeTopicResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/ottla.v1.TopicService/PurgeTopic",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("ottla.v1.TopicService", "PurgeTopic"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Undoes a deletion. Returns before the partitions have leaders.
+        pub async fn restore_topic(
+            &mut self,
+            request: impl tonic::IntoRequest<super::RestoreTopicRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::RestoreTopicResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/ottla.v1.TopicService/RestoreTopic",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("ottla.v1.TopicService", "RestoreTopic"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Lists the topics that can be restored, in the order of their deletion.
+        pub async fn list_deleted_topics(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ListDeletedTopicsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ListDeletedTopicsResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/ottla.v1.TopicService/ListDeletedTopics",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("ottla.v1.TopicService", "ListDeletedTopics"));
             self.inner.unary(req, path, codec).await
         }
         /// Atomically sets and resets options of a topic on all nodes. Idempotent.
@@ -7264,11 +7406,36 @@ pub mod topic_service_server {
             tonic::Response<super::CreateTopicResponse>,
             tonic::Status,
         >;
+        /// From feature level 6 on, the topic can be restored for `deletion_grace_ms`.
         async fn delete_topic(
             &self,
             request: tonic::Request<super::DeleteTopicRequest>,
         ) -> std::result::Result<
             tonic::Response<super::DeleteTopicResponse>,
+            tonic::Status,
+        >;
+        /// Deletes a topic immediately and permanently, even one that is already deleted.
+        async fn purge_topic(
+            &self,
+            request: tonic::Request<super::PurgeTopicRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::PurgeTopicResponse>,
+            tonic::Status,
+        >;
+        /// Undoes a deletion. Returns before the partitions have leaders.
+        async fn restore_topic(
+            &self,
+            request: tonic::Request<super::RestoreTopicRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::RestoreTopicResponse>,
+            tonic::Status,
+        >;
+        /// Lists the topics that can be restored, in the order of their deletion.
+        async fn list_deleted_topics(
+            &self,
+            request: tonic::Request<super::ListDeletedTopicsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ListDeletedTopicsResponse>,
             tonic::Status,
         >;
         /// Atomically sets and resets options of a topic on all nodes. Idempotent.
@@ -7492,6 +7659,142 @@ pub mod topic_service_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = DeleteTopicSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/ottla.v1.TopicService/PurgeTopic" => {
+                    #[allow(non_camel_case_types)]
+                    struct PurgeTopicSvc<T: TopicService>(pub Arc<T>);
+                    impl<
+                        T: TopicService,
+                    > tonic::server::UnaryService<super::PurgeTopicRequest>
+                    for PurgeTopicSvc<T> {
+                        type Response = super::PurgeTopicResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::PurgeTopicRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as TopicService>::purge_topic(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = PurgeTopicSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/ottla.v1.TopicService/RestoreTopic" => {
+                    #[allow(non_camel_case_types)]
+                    struct RestoreTopicSvc<T: TopicService>(pub Arc<T>);
+                    impl<
+                        T: TopicService,
+                    > tonic::server::UnaryService<super::RestoreTopicRequest>
+                    for RestoreTopicSvc<T> {
+                        type Response = super::RestoreTopicResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::RestoreTopicRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as TopicService>::restore_topic(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = RestoreTopicSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/ottla.v1.TopicService/ListDeletedTopics" => {
+                    #[allow(non_camel_case_types)]
+                    struct ListDeletedTopicsSvc<T: TopicService>(pub Arc<T>);
+                    impl<
+                        T: TopicService,
+                    > tonic::server::UnaryService<super::ListDeletedTopicsRequest>
+                    for ListDeletedTopicsSvc<T> {
+                        type Response = super::ListDeletedTopicsResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ListDeletedTopicsRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as TopicService>::list_deleted_topics(&inner, request)
+                                    .await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ListDeletedTopicsSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(

@@ -37,6 +37,8 @@ pub struct DiskStatus {
     pub levels: Levels,
     /// Bytes of the open logs in the directory.
     pub log_bytes: u64,
+    /// Bytes that are kept for the grace period, or until the disk fills.
+    pub set_aside_bytes: u64,
 }
 
 /// A log on this node.
@@ -218,7 +220,8 @@ impl Context {
         let statuses = self.data_dirs.statuses().into_iter().zip(log_bytes).enumerate();
         let status = |(index, (directory, log_bytes))| {
             let Disk { space, room, levels } = self.disks.of(index);
-            DiskStatus { directory, space, room, levels, log_bytes }
+            let set_aside_bytes = self.leaving.set_aside_bytes(index);
+            DiskStatus { directory, space, room, levels, log_bytes, set_aside_bytes }
         };
         statuses.map(status).collect()
     }

@@ -1,17 +1,28 @@
-//! Partitions that left this node and whose logs are being deleted. A reassignment can bring
-//! one back meanwhile. It must wait until the old log is gone, or it would open files that are
-//! being deleted.
+//! Partitions that have left this node. Their logs are set aside, or deleted on positive evidence. A
+//! partition that is assigned again meanwhile waits until its old log has been moved.
 
-use ottla_proto::PartitionId;
+pub(crate) mod logs;
+pub(crate) mod reaper;
+
+use ottla_proto::{MetadataOffset, PartitionId, TopicId};
 use parking_lot::Mutex;
-use std::collections::BTreeSet;
-use tokio::sync::Notify;
+use std::collections::{BTreeMap, BTreeSet};
+use tokio::sync::{Notify, watch};
+
+/// The partitions of restorable topics whose logs this node should have but does not, by topic and
+/// offset of the deletion.
+pub type LostLogs = BTreeMap<(TopicId, MetadataOffset), Vec<u32>>;
 
 #[derive(Default)]
 pub(crate) struct Leaving {
     /// At most the number of partitions that were here.
     ids: Mutex<BTreeSet<PartitionId>>,
     gone: Notify,
+    /// Logs that have returned and are not open yet. A clean shutdown does not vouch for them.
+    returned: Mutex<BTreeSet<PartitionId>>,
+    /// The bytes that are set aside, by data directory.
+    bytes: Mutex<BTreeMap<usize, u64>>,
+    pub(crate) lost: watch::Sender<LostLogs>,
 }
 
 impl Leaving {
@@ -19,7 +30,7 @@ impl Leaving {
         self.ids.lock().insert(id);
     }
 
-    /// The log was deleted, or could not be.
+    /// The log was deleted or set aside, or could not be.
     pub(crate) fn end(&self, id: PartitionId) {
         self.ids.lock().remove(&id);
         self.gone.notify_one();
@@ -27,6 +38,14 @@ impl Leaving {
 
     pub(crate) fn contains(&self, id: PartitionId) -> bool {
         self.ids.lock().contains(&id)
+    }
+
+    pub(crate) fn take_returned(&self, id: PartitionId) -> bool {
+        self.returned.lock().remove(&id)
+    }
+
+    pub(crate) fn set_aside_bytes(&self, directory: usize) -> u64 {
+        self.bytes.lock().get(&directory).copied().unwrap_or(0)
     }
 
     /// Waits until a partition has left since the last call. Supports one waiter.

@@ -2,9 +2,12 @@
 
 use crate::core::{Durability, Member, Millis, View};
 use crate::local::Context;
+use crate::local::journals::Journals;
+use crate::local::leaving::{logs, reaper};
 use crate::local::partition::{Partition, Start};
 use crate::log_config::log_config;
 use ottla_commitlog::LogConfig;
+use ottla_commitlog::data_dir::set_aside::logs_in_service;
 use ottla_commitlog::data_dir::{Place, Wanted};
 use ottla_host::blocking;
 use ottla_metadata::image::{self, Delta, Image, Topic};
@@ -16,7 +19,8 @@ use std::sync::Arc;
 /// Follows the metadata until the node stops.
 pub(crate) async fn run(context: Arc<Context>, on_disk: Vec<PartitionId>) {
     let stop = context.stop.clone();
-    stop.run_until_cancelled(follow_images(&context, on_disk)).await;
+    let work = futures::future::join(follow_images(&context, on_disk), reaper::run(&context));
+    stop.run_until_cancelled(work).await;
 }
 
 async fn follow_images(context: &Arc<Context>, on_disk: Vec<PartitionId>) {
@@ -32,7 +36,7 @@ async fn follow_images(context: &Arc<Context>, on_disk: Vec<PartitionId>) {
     let Ok(first) = images.wait_for(registered).await.map(|image| Arc::clone(&image)) else {
         return;
     };
-    remove_strays(context, &first, on_disk).await;
+    set_strays_aside(context, &first, on_disk).await;
     let mut limits = context.limits.subscribe();
     let mut handled = Arc::new(Image::default());
     let mut next = first;
@@ -56,15 +60,27 @@ async fn follow_images(context: &Arc<Context>, on_disk: Vec<PartitionId>) {
     }
 }
 
-async fn remove_strays(context: &Context, image: &Image, on_disk: Vec<PartitionId>) {
-    for id in on_disk.into_iter().filter(|id| !is_here(context, image, *id)) {
-        tracing::info!(partition = %id, "removing a log that is no longer assigned to this node");
-        let data_dirs = Arc::clone(&context.data_dirs);
-        match blocking(move || data_dirs.delete_partition(id)).await {
-            Ok(Ok(())) => {}
-            Ok(Err(error)) => tracing::error!(partition = %id, %error, "cannot delete a stray log"),
-            Err(error) => tracing::error!(partition = %id, %error, "cannot delete a stray log"),
+/// The metadata may have lost their topic or their assignment, so stray logs are never deleted here.
+async fn set_strays_aside(context: &Arc<Context>, image: &Image, on_disk: Vec<PartitionId>) {
+    let is_stray = |id: &PartitionId| !is_here(context, image, *id);
+    let mut strays: BTreeSet<PartitionId> = on_disk.into_iter().filter(is_stray).collect();
+    for (directory, path) in logs::online_directories(context) {
+        let shared = Arc::clone(&context.shared);
+        let Ok(Ok(found)) = blocking(move || logs_in_service(shared.vfs(), &path)).await else {
+            continue;
+        };
+        // Their last records may be only in the journal.
+        if found.iter().any(is_stray)
+            && let Err(error) = Journals::open(context, directory).await
+        {
+            tracing::warn!(%error, "failed to replay the journal: stray logs may lack records");
         }
+        strays.extend(found.into_iter().filter(is_stray));
+    }
+    for id in strays {
+        let context = Arc::clone(context);
+        // A panic has been logged.
+        let _ = blocking(move || logs::retire(&context, id, None, None)).await;
     }
 }
 
@@ -130,7 +146,7 @@ async fn apply(
 
 /// Finds or chooses the directories of partitions that are new to this process.
 async fn locate(
-    context: &Context,
+    context: &Arc<Context>,
     image: &Image,
     new: Vec<PartitionId>,
     may_be_old: bool,
@@ -138,19 +154,23 @@ async fn locate(
     if new.is_empty() {
         return BTreeMap::new();
     }
-    let wanted: Vec<Wanted> = new
+    let mut wanted: Vec<Wanted> = new
         .iter()
         .map(|&partition| {
             let isr = image.partitions.get(&partition).map(|partition| &partition.isr[..]);
             Wanted { partition, may_be_old, sole_copy: isr == Some(&[context.node_id]) }
         })
         .collect();
-    let data_dirs = Arc::clone(&context.data_dirs);
-    let places = match blocking(move || data_dirs.locate(&wanted)).await {
-        Ok(places) => places,
-        Err(lost) => new.iter().map(|_| Err(lost.to_string())).collect(),
-    };
-    new.into_iter().zip(places).collect()
+    let (context, image, ids) = (Arc::clone(context), image.clone(), new.clone());
+    let places = blocking(move || {
+        let offline = logs::bring_back(&context, &image, &ids);
+        wanted.retain(|it| !offline.contains_key(&it.partition));
+        let places = wanted.iter().map(|it| it.partition).zip(context.data_dirs.locate(&wanted));
+        places.chain(offline.into_iter().map(|(id, reason)| (id, Err(reason)))).collect()
+    });
+    places
+        .await
+        .unwrap_or_else(|lost| new.into_iter().map(|id| (id, Err(lost.to_string()))).collect())
 }
 
 fn settle(context: &Arc<Context>, image: &Image, id: PartitionId, start: Option<Start>) {

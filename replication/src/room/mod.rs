@@ -25,6 +25,8 @@
 //!
 //! Not its job: asking the disk, and refusing anything ([`crate::disks`]).
 
+pub(crate) mod set_aside;
+
 use ottla_commitlog::vfs::Space;
 
 /// Upper bound of `disk_alert_free_bytes`, in percent of the disk: on a small disk the

@@ -2,9 +2,11 @@
 
 use super::cluster::{PATIENCE, Three, batch, values_of};
 use crate::{Acks, Limits, ProduceOptions, Room};
+use ottla_commitlog::data_dir::set_aside;
 use ottla_commitlog::vfs::Space;
+use ottla_metadata::controller::{Command, Requested, RestoreTopic};
 use ottla_proto::v1::ErrorReason as R;
-use ottla_proto::{ApiError, NodeId};
+use ottla_proto::{ApiError, NodeId, PartitionId, RequestId};
 use std::time::Duration;
 use tokio::time::Instant;
 
@@ -116,5 +118,55 @@ async fn thresholds_change_under_way() {
         assert!(Instant::now() < deadline, "never followed");
     }
     three.node(leader).produce_with("t", "one", Acks::All, PATIENCE).await.expect("acknowledged");
+    three.end().await;
+}
+
+fn delete(three: &Three, name: &str) {
+    let command = Box::new(Command::DeleteTopic { name: name.to_owned() });
+    let request = Requested { id: RequestId::random(), at_ms: 0, precondition: None, command };
+    three.quorum.submit(Command::Requested(request)).expect("deleted");
+}
+
+async fn until_set_aside(three: &Three, node: NodeId, expected: &[PartitionId]) {
+    let (machine, deadline) = (three.machine(node), Instant::now() + PATIENCE);
+    let mut again = tokio::time::interval(Duration::from_millis(5));
+    loop {
+        again.tick().await;
+        let found = set_aside::entries(&machine.vfs, machine.path()).expect("lists");
+        let bytes: u64 = found.iter().map(|entry| entry.bytes(&machine.vfs)).sum();
+        if found.iter().map(|entry| &entry.partition).eq(expected)
+            && three.node(node).replicas.disks()[0].set_aside_bytes == bytes
+        {
+            return;
+        }
+        assert!(Instant::now() < deadline, "{found:?}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_deleted_log_survives_a_power_loss_and_gives_way_before_writes_fail() {
+    let mut three = Three::with_space(limits(), ALL).await;
+    let id = three.quorum.create_topic("t", &[]);
+    three.node(three.quorum.leader(id)).produce("t", "one").await.expect("acknowledged");
+    let [down, full] = three.quorum.followers(id)[..] else { panic!("two followers") };
+    delete(&three, "t");
+    three.take(down).die().await;
+    three.machine(down).vfs.crash(1);
+    three.restart(down).await;
+    for node in [down, full] {
+        until_set_aside(&three, node, &[id]).await;
+    }
+    let mut lost = three.node(full).replicas.lost_logs();
+    assert!(lost.borrow().is_empty());
+    assert_eq!(has_seen(&three, full, 149).await, Room::Low);
+    until_set_aside(&three, full, &[]).await;
+    let reported = lost.wait_for(|lost| lost.values().eq([&[0]]));
+    drop(tokio::time::timeout(PATIENCE, reported).await.expect("reported").expect("runs"));
+
+    let request =
+        RestoreTopic { name: "t".into(), id: None, new_name: "t".into(), accept_loss: false };
+    three.quorum.submit(Command::RestoreTopic(request)).expect("restored");
+    three.node(down).until(id, "has its record", |status| status.log_end == 1).await;
+    until_set_aside(&three, down, &[]).await;
     three.end().await;
 }

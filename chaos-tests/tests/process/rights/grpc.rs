@@ -153,6 +153,21 @@ fn table() -> Vec<(&'static str, Bytes, Needs)> {
         ("ottla.v1.TopicService/CancelReassignments", nothing(), cluster(O::Alter)),
         ("ottla.v1.TopicService/ListReassignments", nothing(), cluster(O::Describe)),
         ("ottla.v1.TopicService/ElectLeader", nothing(), cluster(O::Alter)),
+        (
+            "ottla.v1.TopicService/PurgeTopic",
+            body(v1::PurgeTopicRequest {
+                name: name(),
+                topic_id: "short".into(),
+                ..Default::default()
+            }),
+            topic(O::Delete),
+        ),
+        (
+            "ottla.v1.TopicService/RestoreTopic",
+            body(v1::RestoreTopicRequest { name: name(), ..Default::default() }),
+            topic(O::Delete),
+        ),
+        ("ottla.v1.TopicService/ListDeletedTopics", nothing(), Nothing),
         ("ottla.v1.TopicService/ListTopics", nothing(), Nothing),
         (
             "ottla.v1.TopicService/DescribeTopic",

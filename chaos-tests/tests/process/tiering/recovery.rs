@@ -19,7 +19,7 @@ async fn until_reported(cluster: &Cluster, expected: &str) -> anyhow::Result<()>
     .await
 }
 
-async fn until_deleted(objects: &[PathBuf]) -> anyhow::Result<()> {
+pub(super) async fn until_deleted(objects: &[PathBuf]) -> anyhow::Result<()> {
     ensure!(!objects.is_empty());
     wait_until("the objects are deleted", async || {
         ensure!(!objects.iter().any(|object| object.exists()));
@@ -110,7 +110,7 @@ async fn an_earlier_catalog_proves_the_deletion_of_a_topic() -> anyhow::Result<(
     offload(&client, 0..1).await?;
     until_cataloged(dir.path()).await?;
     let objects = files(dir.path(), ".records");
-    client.admin().delete_topic(TOPIC).await?;
+    cluster.ottla(&["topic", "delete", TOPIC, "--now"])?;
     cluster.node(1).stop()?;
     cluster.node(1).start()?;
     until_deleted(&objects).await
@@ -159,10 +159,7 @@ async fn a_return_to_a_disk_snapshot_stops_deletion_until_it_is_resolved() -> an
 async fn upload_keys(client: &Client, numbers: Range<u64>) -> anyhow::Result<()> {
     for number in numbers.clone() {
         let record = ProducerRecord::keyed(number.to_string(), value(number));
-        wait_until("the topic is writable", async || {
-            Ok(client.producer().send_and_wait(TOPIC, record.clone()).await.map(drop)?)
-        })
-        .await?;
+        client.producer().send_and_wait(TOPIC, record).await?;
     }
     wait_until("everything is uploaded", async || {
         ensure!(tiering(client, TOPIC).await?.1.remote_end_offset == numbers.end);
@@ -213,11 +210,7 @@ async fn elect_uncleanly(
 async fn a_compacted_topic_is_downloaded_after_an_unclean_election() -> anyhow::Result<()> {
     let (_dir, mut cluster, client) = start(3).await?;
     let former = elect_uncleanly(&mut cluster, &client, false).await?;
-    wait_until("the records are back", async || {
-        ensure!(tiering(&client, TOPIC).await?.0.high_watermark == 20);
-        Ok(())
-    })
-    .await?;
+    // These writes wait for the download.
     upload_keys(&client, 20..22).await?;
     cluster.node(former).start()?;
     cluster.wait_healthy().await?;

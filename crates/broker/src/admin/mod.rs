@@ -4,6 +4,7 @@ mod access;
 mod addresses;
 mod cluster;
 mod configs;
+pub(crate) mod deleted;
 mod metadata;
 mod reassignments;
 mod resources;
@@ -47,7 +48,8 @@ macro_rules! controller_operations {
 }
 
 controller_operations! {
-    DeleteTopicRequest CreatePartitionsRequest ElectLeaderRequest
+    DeleteTopicRequest PurgeTopicRequest RestoreTopicRequest
+    CreatePartitionsRequest ElectLeaderRequest
     ReassignPartitionsRequest CancelReassignmentsRequest DescribeQuorumRequest AddVoterRequest
     RemoveNodeRequest ReplaceDiskRequest DrainNodeRequest UpgradeFeaturesRequest
     AlterUserRequest DeleteUserRequest AlterAclsRequest

@@ -26,6 +26,7 @@ pub struct NodeSettings {
     pub auto_create_topics: bool,
     /// The default partition count, which the metadata can override.
     pub num_partitions: FromImage<u32>,
+    pub deletion_grace_ms: FromImage<u64>,
     pub check_push: crate::share::PushCheck,
 }
 

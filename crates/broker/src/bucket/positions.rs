@@ -3,7 +3,6 @@
 
 use crate::Broker;
 use ottla_coordinator::share;
-use ottla_host::wall_clock_ms;
 use ottla_metadata::image::Image;
 use ottla_proto::internal::v1::{self as internal, StoredPositions, StoredQueue};
 use ottla_proto::queue_export::QueueExport;
@@ -36,7 +35,7 @@ pub(crate) async fn run(broker: &Broker, tier: &Tier) {
                 let mut hasher = DefaultHasher::new();
                 (positions.encode_to_vec(), partition.leader_epoch, key_id).hash(&mut hasher);
                 if stored.get(&id) != Some(&hasher.finish()) {
-                    positions.written_ms = wall_clock_ms();
+                    positions.written_ms = broker.now_ms();
                     let name = format!("{kind}-{}", id.index);
                     match tier.put_positions(&name, positions.encode_to_vec()).await {
                         Ok(()) => drop(stored.insert(id, hasher.finish())),

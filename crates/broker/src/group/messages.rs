@@ -205,6 +205,11 @@ pub(super) fn describe(image: &Image, name: &str, group: &Group) -> v1::Describe
         epoch: group.record.epoch,
         assignor: group.record.assignor.name().to_owned(),
         members: group.members.iter().map(member).collect(),
-        offsets: group.offsets.iter().map(offset).collect(),
+        offsets: group
+            .offsets
+            .iter()
+            .filter(|(id, _)| !image.is_restorable(id.topic))
+            .map(offset)
+            .collect(),
     }
 }

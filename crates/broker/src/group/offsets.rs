@@ -51,7 +51,9 @@ async fn fetch_here(
         group => group?,
     };
     let image = call.broker.metadata.image();
-    let is_requested = |id: &PartitionId| requested.is_empty() || requested.contains(id);
+    let is_requested = |id: &PartitionId| {
+        if requested.is_empty() { !image.is_restorable(id.topic) } else { requested.contains(id) }
+    };
     let offsets = group.offsets.iter().filter(|(id, _)| is_requested(id));
     let unstable = group.pending.values().flat_map(|pending| pending.offsets.keys());
     Ok(v1::FetchOffsetsResponse {

@@ -3,7 +3,7 @@
 use super::decompression::Decompression;
 use super::payload;
 use crate::forward::leader_changed;
-use crate::{PeerResponse, Peers, now_ms};
+use crate::{PeerResponse, Peers};
 use ottla_commitlog::AbortedTxn;
 use ottla_commitlog::format::{BatchOptions, Compression, ProducerSequence};
 use ottla_metadata::Metadata;
@@ -223,9 +223,10 @@ impl Partitions {
         limit: usize,
     ) -> Result<Payload, ApiError> {
         let producer = Some(ProducerSequence { id, epoch, base_sequence: 0 });
+        let now_ms = self.metadata.clock().now_ms();
         let encode = move |records, compression| {
             let options = BatchOptions { producer, compression, ..BatchOptions::default() };
-            payload::encode(v1::RecordSet { records }, &options, now_ms())
+            payload::encode(v1::RecordSet { records }, &options, now_ms)
         };
         let batch = match encode(records.clone(), Compression::None) {
             Ok(batch) if batch.len() <= limit => batch,
@@ -266,7 +267,7 @@ impl Partitions {
                 self.while_leading((topic, index), &leader, response).await.map(drop)
             }
             _ => {
-                let batch = payload::batch(payload, None, false, now_ms())?;
+                let batch = payload::batch(payload, None, false, self.metadata.clock().now_ms())?;
                 let options = ProduceOptions::new(Acks::All, deadline);
                 self.replicas.produce(topic, index, batch, options).await?.wait().await.map(drop)
             }

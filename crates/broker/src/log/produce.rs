@@ -1,10 +1,10 @@
 //! Validates and appends client writes.
 
 use super::{Discarded, check_not_internal, payload};
+use crate::Broker;
 use crate::operation::{Call, Operation};
 use crate::quotas::{Quota, Throttle};
 use crate::transaction::TransactionRef;
-use crate::{Broker, now_ms};
 use ottla_commitlog::format::{FormatError, STANDARD_INFLATED_BYTES, ValidBatch};
 use ottla_metadata::records::FeatureLevel;
 use ottla_proto::v1::{self, ErrorReason};
@@ -84,7 +84,7 @@ impl Operation for Produce {
             return Err(discarded.error(&broker.catalog(), &topic));
         }
         let is_transactional = !transactional_id.is_empty();
-        let batch = payload::batch(payload, producer, is_transactional, now_ms())?;
+        let batch = payload::batch(payload, producer, is_transactional, broker.now_ms())?;
         let throttle = context.quota.charge(Quota::ProducerBytes, batch.len());
         let (bytes, record_count) = (batch.len() as u64, batch.header().record_count);
         let mut span = span(broker, &trace_parent, &topic, partition, record_count);
@@ -98,6 +98,7 @@ impl Operation for Produce {
             }
             let mut batch = recompress(broker, &topic, batch.waiting_for(self.waits_for)).await?;
             if is_transactional {
+                check_markers_written(broker, &topic)?;
                 let transaction = TransactionRef {
                     id: transactional_id.into(),
                     adds_partition: self.adds_partition,
@@ -193,6 +194,15 @@ fn span(broker: &Broker, trace_parent: &str, topic: &str, partition: u32, record
         span.set("messaging.batch.message_count", i64::from(records));
     }
     span
+}
+
+/// In a restored topic, a producer's next transaction must not merge with one that lacks its marker.
+fn check_markers_written(broker: &Broker, topic: &str) -> Result<(), ApiError> {
+    let image = broker.metadata.image();
+    match image.topic_ids.get(topic).is_some_and(|id| image.deleted.contains_key(id)) {
+        true => Err(ApiError::new(ErrorReason::LeaderNotAvailable, "the topic is being restored")),
+        false => Ok(()),
+    }
 }
 
 /// Fails unless the topic was promoted. Clients do not retry that error, so it must not result from

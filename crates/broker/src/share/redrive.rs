@@ -10,11 +10,11 @@
 use super::admin::send;
 use super::dead_letter::{header_text, rejects_record};
 use super::partition_of;
+use crate::Routing;
 use crate::auth::Permission;
 use crate::group::{CommitOffsets, CommittedBy, Committer, FetchOffsets, offsets_partition};
 use crate::log::{Fetch, FetchParams, Format, ProduceAnywhere, Selection};
 use crate::operation::{Call, Operation};
-use crate::{Routing, now_ms};
 use ottla_access::Operation::Read;
 use ottla_coordinator::group::consumer::{GroupError, MAX_OFFSET_METADATA_BYTES};
 use ottla_coordinator::share::Describe;
@@ -315,8 +315,9 @@ impl Redrive<'_> {
         let retention_ms = u64::try_from(topic.config.retention_ms).ok();
         let retention_ms = retention_ms.filter(|_| topic.config.cleanup_policy.deletes());
         let original_ms = header_text(&letter, failure::TIMESTAMP).and_then(|ms| ms.parse().ok());
-        let timestamp_ms =
-            original_ms.and_then(|ms| replay_timestamp(ms, retention_ms, now_ms().unsigned_abs()));
+        let timestamp_ms = original_ms.and_then(|ms| {
+            replay_timestamp(ms, retention_ms, self.call.broker.now_ms().unsigned_abs())
+        });
         let v1::ConsumedRecord { offset, key, value, mut headers, .. } = letter;
         headers.retain(|header| !is_failure_history(&header.name));
         headers.push(v1::Header {

@@ -1,7 +1,8 @@
 //! Delivers transaction markers to partitions.
 
+use crate::Peers;
 use crate::operation::{Call, Operation};
-use crate::{Peers, now_ms};
+use bytes::Bytes;
 use futures::FutureExt as _;
 use futures::future::{BoxFuture, join_all};
 use ottla_commitlog::format::{EndTxnMarker, Premise, TxnOutcome, ValidBatch, encode_marker};
@@ -10,11 +11,14 @@ use ottla_coordinator::transaction::{
     Marker, MarkerWriter, Producer, decode_partitions, encode_partitions,
 };
 use ottla_metadata::Metadata;
+use ottla_metadata::controller::{DeletionEvent, UpdateDeletedTopic};
 use ottla_metadata::image::Image;
+use ottla_metadata::records::DeletionState;
 use ottla_proto::internal::v1 as internal;
 use ottla_proto::v1::ErrorReason as R;
-use ottla_proto::{ApiError, GROUPS_TOPIC, Leader, NodeId, PartitionId};
+use ottla_proto::{ApiError, GROUPS_TOPIC, Leader, NodeId, PartitionId, TopicId};
 use ottla_replication::{Acks, LocalPartition, ProduceOptions, Replicas, leader_in};
+use prost::Message as _;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
@@ -67,12 +71,69 @@ impl Markers {
                 return partitions;
             };
             image = current;
-            partitions.retain(|id| is_known(&image, id));
         }
+        let mut left = BTreeSet::new();
+        let mut by_topic = BTreeMap::<TopicId, BTreeSet<PartitionId>>::new();
+        for id in partitions.extract_if(.., |id| image.deleted.contains_key(&id.topic)) {
+            by_topic.entry(id.topic).or_default().insert(id);
+        }
+        for (topic, partitions) in by_topic {
+            if !self.store(&image, topic, marker.encode(&partitions)).await {
+                left.extend(partitions);
+            }
+        }
+        partitions.retain(|id| is_known(&image, id));
+        left.extend(self.write_at_leaders(&image, marker, partitions).await);
+        left
+    }
+
+    /// Stores the marker for a deleted topic, whose transaction would otherwise stay open after a
+    /// restore. Returns false if it needs a retry.
+    async fn store(
+        &self,
+        image: &Image,
+        id: TopicId,
+        marker: internal::WriteMarkerRequest,
+    ) -> bool {
+        let deleted = &image.deleted[&id];
+        if deleted.state != DeletionState::Restorable {
+            // After a restore, the stored markers are written first.
+            return deleted.state == DeletionState::Purged;
+        }
+        let event = DeletionEvent::TransactionEnded(marker.encode_to_vec().into());
+        let request = UpdateDeletedTopic { id, offset: deleted.offset, event };
+        match Box::pin(self.metadata.administer(request, Instant::now() + TIMEOUT)).await {
+            Err(error) if error.reason == R::RecordTooLarge => {
+                tracing::warn!(topic = %id, %error, "a transaction stays open in a deleted topic");
+                true
+            }
+            result => result.is_ok(),
+        }
+    }
+
+    /// Writes the stored markers of a restored topic, in order. Returns whether all are written.
+    pub(crate) async fn write_stored(&self, image: &Image, markers: &[Bytes]) -> bool {
+        for bytes in markers {
+            let request = internal::WriteMarkerRequest::decode(&bytes[..]);
+            let Ok(Ok((marker, partitions))) = request.map(Marker::decode) else { continue };
+            if !self.write_at_leaders(image, marker, partitions).await.is_empty() {
+                return false;
+            }
+        }
+        true
+    }
+
+    /// Returns the partitions that need a retry.
+    async fn write_at_leaders(
+        &self,
+        image: &Image,
+        marker: Marker,
+        partitions: BTreeSet<PartitionId>,
+    ) -> BTreeSet<PartitionId> {
         let mut left = BTreeSet::new();
         let mut by_leader: BTreeMap<NodeId, (Leader, BTreeSet<PartitionId>)> = BTreeMap::new();
         for id in partitions {
-            match leader_in(&image, id) {
+            match leader_in(image, id) {
                 None => drop(left.insert(id)),
                 Some(leader) => {
                     let entry =
@@ -138,7 +199,7 @@ impl Markers {
         let leader_epoch = Some(leading.ok_or_else(not_leader)?.leader_epoch);
         let deadline = Instant::now() + TIMEOUT;
         let options = ProduceOptions { leader_epoch, ..ProduceOptions::new(Acks::All, deadline) };
-        let batch = batch(marker)?;
+        let batch = batch(marker, self.metadata.clock().now_ms())?;
         let written = match self.replicas.produce(topic, id.index, batch, options).await {
             Ok(ticket) => ticket.wait().await.map(drop),
             Err(error) => Err(error),
@@ -153,13 +214,13 @@ impl Markers {
     }
 }
 
-fn batch(marker: Marker) -> Result<ValidBatch, ApiError> {
+fn batch(marker: Marker, now_ms: i64) -> Result<ValidBatch, ApiError> {
     let Marker { producer: Producer { id, epoch }, commit, coordinator_epoch, .. } = marker;
     let kind = if commit { TxnOutcome::Commit } else { TxnOutcome::Abort };
     // Leader epochs fit in 31 bits.
     let coordinator_epoch = i32::try_from(coordinator_epoch.0).unwrap_or(i32::MAX);
     let content = EndTxnMarker { kind, coordinator_epoch };
-    let batch = ValidBatch::marker(encode_marker(&content, id, epoch, now_ms()));
+    let batch = ValidBatch::marker(encode_marker(&content, id, epoch, now_ms));
     let batch = batch.map_err(|error| ApiError::new(R::Internal, error.to_string()))?;
     Ok(batch.only_if(Premise::Ends(marker.epoch)))
 }

@@ -38,8 +38,8 @@ use std::process::ExitCode;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// The file that `format` writes last (docs/formats.md). A directory without it is blank.
-const META: &str = "meta.properties";
+/// A directory without either of these files is blank (docs/formats.md).
+const META: [&str; 2] = ["meta.properties", "meta.backup"];
 
 /// Format this node's empty data directories.
 ///
@@ -148,9 +148,13 @@ fn leave_user(config: &NodeConfig, name: &str, args: &Args) -> anyhow::Result<Op
 }
 
 fn is_blank(dir: &Path) -> anyhow::Result<bool> {
-    let meta = dir.join(META);
-    let exists = meta.try_exists();
-    Ok(!exists.with_context(|| format!("cannot tell whether {} exists", meta.display()))?)
+    for meta in META.map(|name| dir.join(name)) {
+        let exists = meta.try_exists();
+        if exists.with_context(|| format!("cannot tell whether {} exists", meta.display()))? {
+            return Ok(false);
+        }
+    }
+    Ok(true)
 }
 
 /// Succeeds if the cluster answers and a majority of its voters has confirmed the answer.

@@ -2,19 +2,33 @@
 
 use crate::connection::Connection;
 use ottla_cli::output::{self, Format};
-use ottla_client::Client;
+use ottla_client::{Client, v1};
+use ottla_proto::TopicId;
 use serde_json::json;
 
 /// Delete topics and all their records.
+///
+/// From feature level 6 on, `ottla topic restore` undoes this for deletion_grace_ms, by default a
+/// day, unless the disks fill.
 #[derive(clap::Args)]
 #[command(after_help = "\
 Examples:
   ottla topic delete orders
-  ottla topic delete orders refunds")]
+  ottla topic delete orders refunds
+  ottla topic delete orders --now")]
 pub(crate) struct Delete {
     /// Topic names.
     #[arg(value_name = "NAME", required = true)]
     names: Vec<String>,
+
+    /// Delete immediately and permanently. If no topic has the name, this applies to the deleted
+    /// topics that had it.
+    #[arg(long)]
+    now: bool,
+
+    /// Select one topic with this name, by an id from `ottla topic list --deleted`.
+    #[arg(long, requires = "now")]
+    id: Option<TopicId>,
 
     #[command(flatten)]
     pub(super) connection: Connection,
@@ -25,7 +39,18 @@ pub(super) async fn run(client: &Client, args: &Delete) -> anyhow::Result<()> {
     // It may not be the one that somebody had in mind.
     let from = client.cluster_id().map(|id| format!(" from cluster {id}")).unwrap_or_default();
     for name in &args.names {
-        admin.delete_topic(name).await?;
+        if args.now {
+            let topic_id = args.id.map(|id| id.to_wire().into()).unwrap_or_default();
+            admin
+                .purge_topic(v1::PurgeTopicRequest {
+                    name: name.clone(),
+                    topic_id,
+                    ..Default::default()
+                })
+                .await?;
+        } else {
+            admin.delete_topic(name).await?;
+        }
         if format == Format::Text {
             output::line(&format!("deleted topic {name}{from}"))?;
         }

@@ -1,4 +1,4 @@
-//! `ottla topic`: create, list, describe, alter, delete, elect, reassign.
+//! `ottla topic`: create, list, describe, alter, delete, restore, elect, reassign.
 
 mod alter;
 mod delete;
@@ -7,6 +7,7 @@ mod describe;
 mod elect;
 mod held;
 mod reassign;
+mod restore;
 
 pub(crate) use describe::json as describe_json;
 pub(crate) use reassign::status_json as reassignments_json;
@@ -34,6 +35,7 @@ pub(crate) enum Command {
     Alter(alter::Alter),
     #[command(alias = "rm")]
     Delete(delete::Delete),
+    Restore(restore::Restore),
     #[command(aliases = ["truncate", "purge"])]
     DeleteRecords(delete_records::DeleteRecords),
     Elect(elect::Elect),
@@ -84,12 +86,17 @@ pub(crate) struct Create {
 Examples:
   ottla topic list
   ottla topic list --sizes
+  ottla topic list --deleted
   ottla topic list --format json | jq -r '.topics[].name'")]
 pub(crate) struct List {
     /// Also show record counts, sizes, and records per second over the last minute. Counts include
     /// the offsets of compacted and aborted records, and of transaction markers.
     #[arg(long)]
     sizes: bool,
+
+    /// List the deleted topics that can be restored instead.
+    #[arg(long, conflicts_with = "sizes")]
+    deleted: bool,
 
     #[command(flatten)]
     connection: Connection,
@@ -104,6 +111,7 @@ impl Command {
             Command::Alter(args) => &args.connection,
             Command::Delete(args) => &args.connection,
             Command::DeleteRecords(args) => &args.connection,
+            Command::Restore(args) => &args.connection,
             Command::Elect(args) => &args.connection,
             Command::Reassign(args) => &args.connection,
         }
@@ -132,6 +140,8 @@ pub(crate) async fn run(command: Command) -> anyhow::Result<ExitCode> {
                 output::json(&one_or_all(all))?;
             }
         }
+        Command::Restore(args) => restore::run(&admin, args, format).await?,
+        Command::List(args) if args.deleted => restore::list(&admin, format).await?,
         Command::List(args) => list(&client, &args).await?,
         Command::Describe(args) => describe::run(&client, &args).await?,
         Command::Alter(args) => alter::run(&admin, args, format).await?,

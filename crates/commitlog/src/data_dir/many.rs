@@ -250,6 +250,16 @@ impl DataDirs {
         places
     }
 
+    /// Records that a log has returned to a directory. The next [`Self::locate`] makes that durable.
+    pub fn assign(&self, partition: PartitionId, directory: usize) {
+        let Some(dir) = self.entries.get(directory).and_then(Entry::online) else { return };
+        let mut state = self.state.lock();
+        self.forget(&mut state, partition);
+        state.assignments.directories.insert(partition, dir.identity().directory_id);
+        state.counts[directory] += 1;
+        state.stale = true;
+    }
+
     /// Notes that a log has failed: new partitions go to other directories, if there are any.
     pub fn suspect(&self, directory: usize, reason: &str) {
         if let Some(known @ None) = self.state.lock().suspect.get_mut(directory) {

@@ -3,10 +3,12 @@
 //!
 //! ```text
 //! meta.properties        JSON: version, cluster_id, node_id, directory_id
+//! meta.backup            the same with a checksum; each file repairs the other
 //! lock                   held with flock while a process uses the directory
 //! clean-shutdown         the broker epoch; only between two runs
 //! journal-0, journal-1   the write-ahead journal
 //! partitions/<topic id>-<index>/
+//! set-aside/             data that is kept for a grace period
 //! ```
 //!
 //! Only in the first one, without which a node does not start:
@@ -33,6 +35,7 @@ mod error;
 mod many;
 #[cfg(test)]
 mod many_tests;
+pub mod set_aside;
 mod stock;
 #[cfg(test)]
 mod tests;
@@ -46,6 +49,7 @@ use error::io;
 const LAYOUT_VERSION: u32 = 1;
 
 const META: &str = "meta.properties";
+const META_BACKUP: &str = "meta.backup";
 const LOCK: &str = "lock";
 const CLEAN_SHUTDOWN: &str = "clean-shutdown";
 const METADATA: &str = "metadata";
@@ -118,12 +122,8 @@ impl DataDir {
         }
         let partitions = path.join(PARTITIONS);
         create_dir_durably(&RealVfs, &partitions).map_err(io("create", &partitions))?;
-        let DirectoryIdentity { cluster_id, node_id, directory_id } = identity.clone();
-        let meta = Meta { version: LAYOUT_VERSION, cluster_id, node_id, directory_id };
         let file = path.join(META);
-        let mut text = serde_json::to_string_pretty(&meta)
-            .map_err(|error| io("write", &file)(error.into()))?;
-        text.push('\n');
+        let text = encode_meta(identity).map_err(io("write", &file))?;
         // Last, because this file makes the directory formatted.
         checkpoint::write_plain_atomically(&RealVfs, &file, text.as_bytes())
             .map_err(io("write", &file))
@@ -165,6 +165,19 @@ impl DataDir {
         create_dir_durably(&RealVfs, &partitions).map_err(io("create", &partitions))?;
         this.finish_deletions()?;
         Ok(this)
+    }
+
+    /// Rewrites each file of the identity that is missing or differs.
+    fn repair_identity(&self) -> io::Result<()> {
+        let (text, identity) = (encode_meta(&self.identity)?, Some(&self.identity));
+        if read_backup(&self.path).as_ref() != identity {
+            checkpoint::write_atomically(&RealVfs, &self.path.join(META_BACKUP), text.as_bytes())?;
+        }
+        if read_primary(&self.path).ok().flatten().as_ref() != identity {
+            tracing::warn!(dir = %self.path.display(), "repairing {META} from {META_BACKUP}");
+            checkpoint::write_plain_atomically(&RealVfs, &self.path.join(META), text.as_bytes())?;
+        }
+        Ok(())
     }
 
     /// Path of the directory.
@@ -289,17 +302,40 @@ pub(crate) fn partition_of(name: &str) -> Option<PartitionId> {
     (partition.to_string() == name).then_some(partition)
 }
 
+fn encode_meta(identity: &DirectoryIdentity) -> io::Result<String> {
+    let DirectoryIdentity { cluster_id, node_id, directory_id } = identity.clone();
+    let meta = Meta { version: LAYOUT_VERSION, cluster_id, node_id, directory_id };
+    Ok(serde_json::to_string_pretty(&meta)? + "\n")
+}
+
+/// The backup takes precedence, because a flipped bit in the other file may still be valid JSON. A
+/// directory is blank only if it has neither.
 fn read_meta(dir: &Path) -> Result<Option<DirectoryIdentity>, DataDirError> {
+    let path = dir.join(META_BACKUP);
+    match checkpoint::read(&RealVfs, &path) {
+        Ok(Some(bytes)) => decode_meta(&path, &bytes).map(Some),
+        Ok(None) => read_primary(dir),
+        Err(error) => read_primary(dir)?.ok_or_else(|| error.into()).map(Some),
+    }
+}
+
+fn read_backup(dir: &Path) -> Option<DirectoryIdentity> {
+    let path = dir.join(META_BACKUP);
+    decode_meta(&path, &checkpoint::read(&RealVfs, &path).ok()??).ok()
+}
+
+fn read_primary(dir: &Path) -> Result<Option<DirectoryIdentity>, DataDirError> {
     let path = dir.join(META);
-    let Some(bytes) = checkpoint::read_plain(&RealVfs, &path)? else {
-        return Ok(None);
-    };
-    let garbage = |reason: String| DataDirError::Garbage { path: path.clone(), reason };
-    let meta: Meta = serde_json::from_slice(&bytes).map_err(|error| garbage(error.to_string()))?;
+    checkpoint::read_plain(&RealVfs, &path)?.map(|bytes| decode_meta(&path, &bytes)).transpose()
+}
+
+fn decode_meta(path: &Path, bytes: &[u8]) -> Result<DirectoryIdentity, DataDirError> {
+    let garbage = |reason: String| DataDirError::Garbage { path: path.to_owned(), reason };
+    let meta: Meta = serde_json::from_slice(bytes).map_err(|error| garbage(error.to_string()))?;
     if meta.version != LAYOUT_VERSION {
         let version = meta.version;
         return Err(garbage(format!("layout version {version}, expected {LAYOUT_VERSION}")));
     }
     let Meta { cluster_id, node_id, directory_id, .. } = meta;
-    Ok(Some(DirectoryIdentity { cluster_id, node_id, directory_id }))
+    Ok(DirectoryIdentity { cluster_id, node_id, directory_id })
 }

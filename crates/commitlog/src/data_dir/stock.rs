@@ -42,6 +42,10 @@ pub(super) fn open_one(
 ) -> Result<(DataDir, Option<BrokerEpoch>), DataDirError> {
     let dir = DataDir::open(path)?;
     check_owner(path, dir.identity(), owner)?;
+    // A node must also start on a full disk.
+    if let Err(error) = dir.repair_identity() {
+        tracing::warn!(dir = %path.display(), %error, "failed to rewrite the directory's identity");
+    }
     let epoch = dir.take_clean_shutdown()?;
     Ok((dir, epoch))
 }

@@ -87,3 +87,32 @@ fn partitions_come_and_go() {
     assert!(dir.partitions().join("lost+found").exists());
     assert_eq!(dir.partition_dirs().expect("lists"), [partitions[2]]);
 }
+
+#[test]
+fn damaged_identities_and_assignments_are_repaired() {
+    let temp = tempfile::tempdir().expect("a directory");
+    let paths = ["a", "b"].map(|name| temp.path().join(name));
+    let owner = Owner { cluster_id: "test".to_owned(), node_id: NodeId(1) };
+    DataDirs::format(&paths, &owner).expect("formats");
+    let wanted = [0, 1]
+        .map(|index| PartitionId { topic: TopicId::random(), index })
+        .map(|partition| Wanted { partition, may_be_old: true, sole_copy: true });
+    let open = || DataDirs::open(&paths, &owner).expect("opens").locate(&wanted);
+    let places = open();
+    places.iter().flatten().for_each(|place| fs::create_dir(&place.path).expect("creates"));
+    for (dir, name) in [(0, META), (1, META), (0, META_BACKUP), (0, assignments::FILE)] {
+        let path = paths[dir].join(name);
+        let intact = fs::read(&path).expect("reads");
+        let mut flipped = intact.clone();
+        // In the JSON files, this changes the cluster id.
+        flipped[36] ^= 1;
+        for damaged in [Some(&flipped[..]), Some(&intact[..20]), Some(&[]), None] {
+            damaged
+                .map_or_else(|| fs::remove_file(&path), |it| fs::write(&path, it))
+                .expect("damages");
+            assert!(DataDirs::blank(&paths, &owner).expect("reads").is_empty());
+            assert_eq!(open(), places);
+            assert_eq!(fs::read(&path).expect("reads"), intact, "{name}");
+        }
+    }
+}

@@ -55,6 +55,22 @@ pub trait Vfs: Send + Sync {
     /// `NotFound` if there is none; the system's error.
     fn remove_file(&self, path: &Path) -> io::Result<()>;
 
+    /// Moves a directory atomically. The target's parent must exist, and the target must not.
+    ///
+    /// # Errors
+    /// `NotFound`; the system's error.
+    fn rename_dir(&self, _from: &Path, _to: &Path) -> io::Result<()> {
+        Err(io::ErrorKind::Unsupported.into())
+    }
+
+    /// Removes a directory with its contents, not atomically.
+    ///
+    /// # Errors
+    /// `NotFound`; the system's error.
+    fn remove_dir_all(&self, _dir: &Path) -> io::Result<()> {
+        Err(io::ErrorKind::Unsupported.into())
+    }
+
     /// Names of the entries of a directory, in no order.
     ///
     /// # Errors

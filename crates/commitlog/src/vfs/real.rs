@@ -41,6 +41,14 @@ impl Vfs for RealVfs {
         fs::remove_file(path)
     }
 
+    fn rename_dir(&self, from: &Path, to: &Path) -> io::Result<()> {
+        fs::rename(from, to)
+    }
+
+    fn remove_dir_all(&self, dir: &Path) -> io::Result<()> {
+        fs::remove_dir_all(dir)
+    }
+
     fn list(&self, dir: &Path) -> io::Result<Vec<String>> {
         let dir = if dir.as_os_str().is_empty() { Path::new(".") } else { dir };
         let mut names = Vec::new();

@@ -10,6 +10,7 @@ use super::node_members::NodeMembers;
 use super::shard::{Context, GroupShard as Shard};
 use crate::runtime::{self, Reply, Runtime, WriteBatch};
 use crate::transaction::Marker;
+use ottla_metadata::Metadata;
 use ottla_metadata::image::Image;
 use ottla_proto::v1::ErrorReason as R;
 use ottla_proto::{ApiError, GROUPS_TOPIC, Offset, PartitionId};
@@ -57,9 +58,9 @@ pub struct GroupCoordinator {
 impl GroupCoordinator {
     /// Starts the coordinator. Must be called within a Tokio runtime.
     #[must_use]
-    pub fn start(replicas: Replicas, options: GroupOptions) -> Self {
+    pub fn start(replicas: Replicas, metadata: Metadata, options: GroupOptions) -> Self {
         let context = Context { options, members: NodeMembers::default(), origin: Instant::now() };
-        Self { runtime: Runtime::start(replicas, context), options }
+        Self { runtime: Runtime::start(replicas, metadata, context), options }
     }
 
     /// Returns the limits and timeouts of all groups on this node.

@@ -17,12 +17,11 @@ use super::error::CoordinatorError;
 use super::node_members::{NodeMembers, ShardMembers};
 use crate::connection_fence::ConnectionFence;
 use crate::records::{EncodedRecord, UnreadableRecord};
-use crate::runtime::{
-    Mailbox, PartitionWriter, Reload, Reply, Shard, WriteBatch, encoded_size, wall_ms,
-};
+use crate::runtime::{Mailbox, PartitionWriter, Reload, Reply, Shard, WriteBatch, encoded_size};
 use crate::transaction::Marker;
 use classic::Waiter;
 use futures::future::OptionFuture;
+use ottla_metadata::Metadata;
 use ottla_metadata::image::Image;
 use ottla_proto::{ApiError, GROUPS_TOPIC, Offset, STANDARD_BATCH_BYTES};
 use std::sync::Arc;
@@ -55,6 +54,7 @@ pub(super) struct GroupShard {
     pub(super) connections: ConnectionFence,
     pub(super) members: ShardMembers,
     pub(super) images: watch::Receiver<Arc<Image>>,
+    metadata: Metadata,
     origin: Instant,
     next_retention: Instant,
     pub(super) current: BatchState,
@@ -111,7 +111,7 @@ impl Shard for GroupShard {
         _: Offset,
         _: &mut WriteBatch,
     ) -> Self {
-        let now = now(context.origin);
+        let now = now(context.origin, &partition.metadata);
         groups.begin(now);
         // The previous coordinator may accept heartbeats until its lease expires.
         classic.resume(now.monotonic + u64::from(context.options.coordinator_lease_ms));
@@ -124,6 +124,7 @@ impl Shard for GroupShard {
             connections: ConnectionFence::since(Instant::now()),
             members: context.members.register(),
             images,
+            metadata: partition.metadata.clone(),
             origin: context.origin,
             next_retention: Instant::now() + RETENTION_INTERVAL,
             current: BatchState::default(),
@@ -155,7 +156,13 @@ impl Shard for GroupShard {
             Event::RequestsOrTimeout => {}
             Event::TopicsChanged => {
                 let image = Arc::clone(&self.images.borrow_and_update());
-                let records = self.groups.follow_topics(&*image, self.now(), BACKGROUND_RECORDS);
+                let mut records =
+                    self.groups.follow_topics(&*image, self.now(), BACKGROUND_RECORDS);
+                // Commits are validated against a newer image, so a topic may be missing because it is new.
+                let newest = self.metadata.image();
+                records.retain(
+                    |it| !matches!(it, Record::Offset(_, of, None) if newest.retains(of.topic)),
+                );
                 self.apply(batch, &records);
                 if !records.is_empty() {
                     self.images.mark_changed();
@@ -163,10 +170,7 @@ impl Shard for GroupShard {
             }
             Event::Retention => {
                 self.next_retention = Instant::now() + RETENTION_INTERVAL;
-                let is_active = |id: &GroupId| self.classic.members(id) > 0;
-                let records =
-                    self.groups.forget_old_offsets(is_active, self.now(), BACKGROUND_RECORDS);
-                self.apply(batch, &records);
+                self.expire_offsets(batch);
             }
         }
         let image = Arc::clone(&self.images.borrow());
@@ -203,7 +207,20 @@ impl Shard for GroupShard {
 
 impl GroupShard {
     pub(super) fn now(&self) -> Now {
-        now(self.origin)
+        now(self.origin, &self.metadata)
+    }
+
+    fn expire_offsets(&mut self, batch: &mut WriteBatch) {
+        let Some(confirmed_ms) = self.metadata.clock().confirmed_ms() else { return };
+        let (image, now) =
+            (self.metadata.image(), Now { wall_ms: confirmed_ms.unsigned_abs(), ..self.now() });
+        // Members cannot subscribe to a deleted topic, so its offsets would count as unused.
+        let is_kept = |id: &GroupId| {
+            let mut offsets = self.groups.get(id).into_iter().flat_map(|it| it.offsets.keys());
+            self.classic.members(id) > 0 || offsets.any(|of| image.is_restorable(of.topic))
+        };
+        let records = self.groups.forget_old_offsets(is_kept, now, BACKGROUND_RECORDS);
+        self.apply(batch, &records);
     }
 
     /// Sends a result with the batch. A rejection needs a confirmation of leadership.
@@ -298,11 +315,11 @@ impl GroupShard {
     }
 }
 
-fn now(origin: Instant) -> Now {
+fn now(origin: Instant, metadata: &Metadata) -> Now {
     let millis = |duration: Duration| u64::try_from(duration.as_millis()).unwrap_or(u64::MAX);
     Now {
         monotonic: millis(origin.elapsed()),
         boottime: millis(ottla_host::boottime()),
-        wall_ms: wall_ms(),
+        wall_ms: metadata.clock().now_ms().unsigned_abs(),
     }
 }

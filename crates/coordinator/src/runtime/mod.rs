@@ -17,10 +17,11 @@ mod writer;
 pub(crate) use batch::{Reply, Response, WriteBatch, encoded_size, response};
 pub(crate) use mailbox::{Envelope, Mailbox};
 pub(crate) use shard::{Reload, Shard};
-pub(crate) use writer::{PartitionWriter, wall_ms};
+pub(crate) use writer::PartitionWriter;
 
 use failures::Failures;
 use futures::future::join_all;
+use ottla_metadata::Metadata;
 use ottla_metadata::image::Image;
 use ottla_proto::v1::ErrorReason as R;
 use ottla_proto::{ApiError, PartitionId};
@@ -39,6 +40,7 @@ const MAILBOX_REQUESTS: usize = 4096;
 /// The tasks of one coordinator's topic.
 pub(crate) struct Runtime<S> {
     replicas: Replicas,
+    metadata: Metadata,
     mailboxes: Mutex<BTreeMap<PartitionId, mpsc::Sender<Envelope<S>>>>,
     failures: Arc<Failures>,
     stop: CancellationToken,
@@ -48,9 +50,9 @@ pub(crate) struct Runtime<S> {
 impl<S: Shard> Runtime<S> {
     /// Starts a task for each partition that this node hosts, now or later. Must be called within
     /// a Tokio runtime.
-    pub(crate) fn start(replicas: Replicas, context: S::Context) -> Arc<Self> {
+    pub(crate) fn start(replicas: Replicas, metadata: Metadata, context: S::Context) -> Arc<Self> {
         let (mailboxes, failures, stop, tasks) = Default::default();
-        let runtime = Arc::new(Self { replicas, mailboxes, failures, stop, tasks });
+        let runtime = Arc::new(Self { replicas, metadata, mailboxes, failures, stop, tasks });
         runtime.tasks.spawn(Arc::clone(&runtime).follow_metadata(context));
         runtime
     }
@@ -80,11 +82,11 @@ impl<S: Shard> Runtime<S> {
     fn spawn(&self, id: PartitionId, context: S::Context) -> mpsc::Sender<Envelope<S>> {
         let (mailbox, requests) = mpsc::channel(MAILBOX_REQUESTS);
         let (stop, replicas) = (self.stop.clone(), self.replicas.clone());
-        let failures = Arc::clone(&self.failures);
+        let (failures, metadata) = (Arc::clone(&self.failures), self.metadata.clone());
         self.tasks.spawn(async move {
             tokio::select! {
                 () = stop.cancelled() => {}
-                () = task::run(replicas, id, context, requests, failures) => {}
+                () = task::run(replicas, metadata, id, context, requests, failures) => {}
             }
         });
         mailbox

@@ -8,6 +8,7 @@ use super::pipeline::Pipeline;
 use super::shard::{Reload, Shard};
 use super::writer::PartitionWriter;
 use futures::FutureExt as _;
+use ottla_metadata::Metadata;
 use ottla_proto::{LeaderEpoch, PartitionId};
 use ottla_replication::{LocalPartition, Replicas};
 use std::sync::Arc;
@@ -20,6 +21,7 @@ const RETRY_BACKOFF: Duration = Duration::from_millis(100);
 /// Serves whenever this node leads the partition. Returns when the node no longer hosts it.
 pub(super) async fn run<S: Shard>(
     replicas: Replicas,
+    metadata: Metadata,
     id: PartitionId,
     context: S::Context,
     queue: mpsc::Receiver<Envelope<S>>,
@@ -33,7 +35,13 @@ pub(super) async fn run<S: Shard>(
         let Some(epoch) = until_leader(&replicas, id, &mut replica, &mut mailbox).await else {
             return;
         };
-        let writer = PartitionWriter { replicas: replicas.clone(), topic: S::TOPIC, id, epoch };
+        let writer = PartitionWriter {
+            replicas: replicas.clone(),
+            metadata: metadata.clone(),
+            topic: S::TOPIC,
+            id,
+            epoch,
+        };
         let mut state = S::loading(&context);
         let loaded =
             writer.read(&mut replica, |key, value| S::replay(&mut state, key, value)).await;

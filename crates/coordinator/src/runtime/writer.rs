@@ -3,6 +3,7 @@
 use crate::records::{EncodedRecord, UnreadableRecord};
 use bytes::Bytes;
 use ottla_commitlog::format::{self, BatchOptions, FormatError, NewRecord, ValidBatch};
+use ottla_metadata::Metadata;
 use ottla_proto::v1::ErrorReason as R;
 use ottla_proto::{ApiError, LeaderEpoch, Offset, PartitionId, STANDARD_BATCH_BYTES};
 use ottla_replication::{
@@ -24,6 +25,8 @@ const COMMIT_TIMEOUT: Duration = Duration::from_secs(5);
 #[derive(Clone)]
 pub(crate) struct PartitionWriter {
     pub(crate) replicas: Replicas,
+    /// Its image may be newer than that of `replicas`.
+    pub(crate) metadata: Metadata,
     pub(crate) topic: &'static str,
     pub(crate) id: PartitionId,
     pub(crate) epoch: LeaderEpoch,
@@ -118,7 +121,7 @@ impl PartitionWriter {
         &self,
         records: Vec<EncodedRecord>,
     ) -> Result<ProduceTicket, ApiError> {
-        let batch = encode(records).map_err(|error| {
+        let batch = encode(records, self.metadata.clock().now_ms()).map_err(|error| {
             let message = format!("{}: the records cannot be written: {error}", self.topic);
             ApiError::new(R::Internal, message)
         })?;
@@ -130,8 +133,7 @@ impl PartitionWriter {
     }
 }
 
-fn encode(records: Vec<EncodedRecord>) -> Result<ValidBatch, FormatError> {
-    let timestamp_ms = i64::try_from(wall_ms()).unwrap_or(i64::MAX);
+fn encode(records: Vec<EncodedRecord>, timestamp_ms: i64) -> Result<ValidBatch, FormatError> {
     let record = |(key, value): EncodedRecord| {
         let (key, value) = (Some(Bytes::from(key)), value.map(Bytes::from));
         NewRecord { key, value, headers: Vec::new(), timestamp_ms }
@@ -139,9 +141,4 @@ fn encode(records: Vec<EncodedRecord>) -> Result<ValidBatch, FormatError> {
     let records: Vec<NewRecord> = records.into_iter().map(record).collect();
     let batch = format::encode_batch(&records, &BatchOptions::default())?;
     ValidBatch::new(batch, STANDARD_BATCH_BYTES)
-}
-
-/// Milliseconds since the Unix epoch, by this node's clock.
-pub(crate) fn wall_ms() -> u64 {
-    ottla_host::wall_clock_ms().unsigned_abs()
 }

@@ -1,22 +1,26 @@
 //! Wall-clock time that does not jump.
 
-use crate::runtime::wall_ms;
+use ottla_host::ClusterClock;
 use std::time::Duration;
 use tokio::time::Instant;
 
 /// Drift beyond which the wall clock counts as having been set.
 const SET_MS: u64 = 1_000;
 
+/// How far this node's time may be ahead of the confirmed one, which lags by message delays.
+const MAX_LEAD_MS: i64 = 10_000;
+
 /// The Unix time at the start, plus the monotonic time since.
-#[derive(Clone, Copy, Debug)]
+#[derive(Debug)]
 pub(crate) struct Clock {
     started: Instant,
     at: u64,
+    cluster: ClusterClock,
 }
 
 impl Clock {
-    pub(crate) fn start() -> Self {
-        Self { started: Instant::now(), at: wall_ms() }
+    pub(crate) fn start(cluster: &ClusterClock) -> Self {
+        Self { started: Instant::now(), at: wall_ms(cluster), cluster: cluster.clone() }
     }
 
     pub(crate) fn now(&self) -> u64 {
@@ -32,6 +36,27 @@ impl Clock {
 
     /// Returns whether the wall clock was set since the start.
     pub(crate) fn was_set(&self) -> bool {
-        wall_ms().abs_diff(self.now()) > SET_MS
+        wall_ms(&self.cluster).abs_diff(self.now()) > SET_MS
+    }
+}
+
+/// Jobs expire by this time, so it is never far ahead of what a majority of nodes confirms.
+fn wall_ms(cluster: &ClusterClock) -> u64 {
+    let limit = cluster.confirmed_ms().map_or(i64::MAX, |ms| ms.saturating_add(MAX_LEAD_MS));
+    cluster.now_ms().min(limit).unsigned_abs()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_clock_that_is_ahead_of_the_only_known_peer_expires_no_jobs() {
+        let (cluster, peer_ms) =
+            (ClusterClock::default(), ottla_host::wall_clock_ms() - 86_400_000);
+        let before = Clock::start(&cluster);
+        cluster.observe(&[2, 3].into(), [(2, peer_ms)]);
+        assert!(before.was_set());
+        assert!(Clock::start(&cluster).now().abs_diff(peer_ms.unsigned_abs()) < 60_000);
     }
 }

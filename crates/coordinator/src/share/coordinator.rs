@@ -6,6 +6,7 @@ use super::requests::Needed;
 use super::shard::ShareShard as Shard;
 use crate::group::consumer::GroupId;
 use crate::runtime::{Reply, Runtime, WriteBatch};
+use ottla_metadata::Metadata;
 use ottla_proto::ApiError;
 use ottla_proto::v1::{DescribeShareGroupResponse, ErrorReason as R};
 use ottla_replication::Replicas;
@@ -23,9 +24,9 @@ pub struct ShareCoordinator {
 impl ShareCoordinator {
     /// Starts the coordinator. Must be called within a Tokio runtime.
     #[must_use]
-    pub fn start(replicas: Replicas, jobs: Arc<dyn JobLog>) -> Self {
+    pub fn start(replicas: Replicas, metadata: Metadata, jobs: Arc<dyn JobLog>) -> Self {
         let board = Arc::<Board>::default();
-        Self { runtime: Runtime::start(replicas, (jobs, Arc::clone(&board))), board }
+        Self { runtime: Runtime::start(replicas, metadata, (jobs, Arc::clone(&board))), board }
     }
 
     /// Stops all tasks. Pending requests fail.

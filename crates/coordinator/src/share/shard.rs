@@ -28,6 +28,7 @@ use crate::runtime::{Mailbox, PartitionWriter, Reload, Shard, WriteBatch};
 use fetch::PendingFetch;
 use futures::future::OptionFuture;
 use linger::Linger;
+use ottla_metadata::Metadata;
 use ottla_metadata::image::Image;
 use ottla_proto::{ApiError, Offset, PartitionId, RequestId, SHARES_TOPIC};
 use std::collections::{BTreeMap, BTreeSet, HashSet};
@@ -49,6 +50,7 @@ pub(super) struct ShareShard {
     partition: PartitionId,
     images: watch::Receiver<Arc<Image>>,
     jobs: Arc<dyn JobLog>,
+    metadata: Metadata,
     board: Arc<Board>,
     clock: Clock,
     sessions: Interval,
@@ -115,7 +117,7 @@ impl Shard for ShareShard {
         _: Offset,
         batch: &mut WriteBatch,
     ) -> Self {
-        let clock = Clock::start();
+        let clock = Clock::start(partition.metadata.clock());
         let mut sessions = interval(SESSION_INTERVAL);
         sessions.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let mut images = partition.replicas.images();
@@ -126,6 +128,7 @@ impl Shard for ShareShard {
         let mut shard = Self {
             partition: partition.id,
             images,
+            metadata: partition.metadata.clone(),
             jobs: Arc::clone(jobs),
             board: Arc::clone(board),
             clock,
@@ -148,6 +151,7 @@ impl Shard for ShareShard {
             refills: Vec::new(),
             must_flush: false,
         };
+        shard.follow_topics(batch);
         shard.deliver(batch);
         shard.follow_up(batch);
         shard

@@ -97,6 +97,8 @@ pub(crate) struct Bound {
 /// A loaded share group. `T` is a pending fetch.
 pub(crate) struct Entry<T> {
     pub(crate) group: Group,
+    /// The queues of deleted topics that can be restored. They are stored, but inactive.
+    pub(crate) parked: BTreeMap<PartitionId, Queue>,
     pub(crate) waiting: VecDeque<T>,
     pub(crate) topics: BTreeMap<String, Topic>,
     pub(crate) bindings: BTreeMap<String, Bound>,
@@ -123,6 +125,7 @@ impl<T> Default for Entry<T> {
         let (set, cache, users, letter_problem, cancelled, idle_since, notice) = Default::default();
         Self {
             group,
+            parked: BTreeMap::new(),
             waiting,
             topics,
             bindings,
@@ -145,6 +148,7 @@ impl<T> Entry<T> {
         self.set.as_ref().is_none_or(|set| *set == v1::ShareGroupOptions::default())
             && self.bindings.is_empty()
             && self.push.is_none()
+            && self.parked.is_empty()
             && self.group.queues().next().is_none()
             && self.group.members().next().is_none()
     }

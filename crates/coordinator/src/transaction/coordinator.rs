@@ -8,6 +8,7 @@ use super::open::Open;
 use super::shard::{Attempt, Context, Handler, TransactionShard};
 use crate::runtime::Runtime;
 use futures::future::{BoxFuture, try_join_all};
+use ottla_metadata::Metadata;
 use ottla_proto::v1::{CommitProgress, ErrorReason as R};
 use ottla_proto::{ApiError, PartitionId};
 use ottla_replication::Replicas;
@@ -33,12 +34,14 @@ impl TransactionCoordinator {
     #[must_use]
     pub fn start(
         replicas: Replicas,
+        metadata: Metadata,
         options: TransactionOptions,
         markers: Arc<dyn MarkerWriter>,
         producer_ids: Arc<dyn ProducerIdSource>,
     ) -> Self {
         let open = Open::default();
-        let runtime = Runtime::start(replicas, Context { options, markers, open: open.clone() });
+        let runtime =
+            Runtime::start(replicas, metadata, Context { options, markers, open: open.clone() });
         Self { runtime, producer_ids, open }
     }
 

@@ -13,11 +13,10 @@ use super::open::{Open, ShardOpen};
 use super::requests::{Abort, AddPartitions, Added, Describe, EndRequest};
 use crate::connection_fence::ConnectionFence;
 use crate::records::UnreadableRecord;
-use crate::runtime::{
-    Envelope, Mailbox, PartitionWriter, Reload, Reply, Shard, WriteBatch, wall_ms,
-};
+use crate::runtime::{Envelope, Mailbox, PartitionWriter, Reload, Reply, Shard, WriteBatch};
 use futures::FutureExt as _;
 use futures::future::OptionFuture;
+use ottla_host::ClusterClock;
 use ottla_proto::v1::CommitProgress;
 use ottla_proto::{LeaderEpoch, Offset, TRANSACTIONS_TOPIC};
 use std::sync::Arc;
@@ -56,6 +55,7 @@ pub(super) struct TransactionShard {
     partition: u32,
     epoch: LeaderEpoch,
     transactions: Transactions,
+    clock: ClusterClock,
     connections: ConnectionFence,
     markers: MarkerTasks,
     /// Outcomes in the current batch. Their markers are written once it commits.
@@ -115,6 +115,7 @@ impl Shard for TransactionShard {
         Self {
             partition: partition.id.index,
             epoch: partition.epoch,
+            clock: partition.metadata.clock().clone(),
             transactions,
             connections: ConnectionFence::since(Instant::now()),
             markers,
@@ -150,11 +151,12 @@ impl Shard for TransactionShard {
         let resumed = self.paused_until.take_if(|until| *until <= Instant::now()).is_some();
         let retry = resumed || !event.marked.is_empty();
         for (id, marker) in event.marked {
-            let complete = self.transactions.complete(&id, marker, wall_ms());
+            let complete = self.transactions.complete(&id, marker, self.now_ms());
             self.apply(batch, complete);
         }
         if event.check_timeouts {
-            let expired = self.transactions.expire(wall_ms(), EXPIRED_PER_BATCH);
+            let confirmed_ms = self.clock.confirmed_ms().map(i64::unsigned_abs);
+            let expired = self.transactions.expire(self.now_ms(), confirmed_ms, EXPIRED_PER_BATCH);
             if expired.len() == EXPIRED_PER_BATCH {
                 self.expiry.reset_immediately();
             }
@@ -182,6 +184,10 @@ impl Shard for TransactionShard {
 }
 
 impl TransactionShard {
+    fn now_ms(&self) -> u64 {
+        self.clock.now_ms().unsigned_abs()
+    }
+
     /// Applies a record, and adds it to the batch.
     fn apply(&mut self, batch: &mut WriteBatch, record: Option<Record>) {
         let Some(record) = record else { return };
@@ -219,7 +225,7 @@ impl TransactionShard {
         init: &Attempt<Init>,
     ) -> Result<Producer> {
         let (result, record) =
-            match self.transactions.init(&init.id, init.request, init.fresh_id, wall_ms())? {
+            match self.transactions.init(&init.id, init.request, init.fresh_id, self.now_ms())? {
                 Initialized::As(producer, record) => (Ok(producer), record),
                 Initialized::After(aborted) => (Err(TransactionError::Concurrent), Some(aborted)),
             };
@@ -236,7 +242,7 @@ impl TransactionShard {
         if verify_only {
             partitions.iter().try_for_each(|id| self.transactions.check(&add.id, producer, *id))?;
         } else {
-            let record = self.transactions.add(&add.id, producer, partitions, wall_ms())?;
+            let record = self.transactions.add(&add.id, producer, partitions, self.now_ms())?;
             self.connections.check(producer.id, connected_at, Instant::now())?;
             self.apply(batch, record);
         }
@@ -250,7 +256,7 @@ impl TransactionShard {
     ) -> Result<Producer> {
         let EndRequest { end, connected_at } = attempt.request;
         let (producer, record) =
-            self.transactions.end(&attempt.id, end, attempt.fresh_id, wall_ms())?;
+            self.transactions.end(&attempt.id, end, attempt.fresh_id, self.now_ms())?;
         self.connections.check(end.producer.id, connected_at, Instant::now())?;
         if record.is_some() && self.paused_until.is_some() {
             return Err(TransactionError::Concurrent);
@@ -260,7 +266,7 @@ impl TransactionShard {
     }
 
     pub(super) fn abort(&mut self, batch: &mut WriteBatch, abort: &Attempt<Abort>) -> Result<()> {
-        let record = self.transactions.abort(&abort.id, wall_ms())?;
+        let record = self.transactions.abort(&abort.id, self.now_ms())?;
         self.apply(batch, record);
         Ok(())
     }

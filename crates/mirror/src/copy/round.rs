@@ -11,7 +11,7 @@ use crate::link::Link;
 use crate::source::{Address, Connection, SourceLeader, unavailable};
 use append::Pending;
 use fetch::Observation;
-use ottla_host::{blocking, wall_clock_ms};
+use ottla_host::blocking;
 use ottla_metadata::controller::MirrorAction;
 use ottla_metadata::image::Image;
 use ottla_metadata::records::{MirrorCheckpoint, StopReason};
@@ -171,7 +171,7 @@ impl Round {
         };
         let settle = append::settle(&link, pending);
         let (fetched, settled) = tokio::join!(fetch, settle);
-        let at_ms = wall_clock_ms();
+        let at_ms = link.node.metadata.clock().now_ms();
         for cursor in &mut self.cursors {
             match settled.get(&cursor.id) {
                 Some(Ok(())) => cursor.succeed(&link),

@@ -42,6 +42,8 @@ pub(crate) struct Situation<'a> {
     pub(crate) interval_ms: u64,
     pub(crate) key_id: u64,
     pub(crate) now_ms: i64,
+    /// The time for retention, which a majority of nodes has reached.
+    pub(crate) confirmed_ms: Option<i64>,
 }
 
 impl Situation<'_> {
@@ -92,7 +94,8 @@ impl Situation<'_> {
         let mut excess = self.retention.bytes.map_or(0, |keep| total.saturating_sub(keep));
         let mut start = self.remote.start;
         for span in oldest {
-            let age_ms = u64::try_from(self.now_ms.saturating_sub(span.max_timestamp)).unwrap_or(0);
+            let age_ms = self.confirmed_ms.map_or(0, |now| now.saturating_sub(span.max_timestamp));
+            let age_ms = u64::try_from(age_ms).unwrap_or(0);
             let is_held =
                 self.held.is_some_and(|it| span.until > it.from && age_ms <= it.longest_ms);
             let is_expired = self.retention.ms.is_some_and(|keep| age_ms > keep);

@@ -147,6 +147,7 @@ fn idle(remote: &RemoteLog) -> Situation<'_> {
         interval_ms: 60,
         key_id: 0,
         now_ms: 1_000,
+        confirmed_ms: Some(1_000),
     }
 }
 
@@ -207,4 +208,15 @@ fn a_compacted_log_is_copied_again_when_it_has_shrunk_but_not_when_it_has_diverg
     };
     assert_eq!(large().next_step(), Some(Step::Upload));
     assert_eq!(Situation { continues: false, ..large() }.next_step(), Some(Step::Reconcile));
+}
+
+#[test]
+fn retention_follows_only_the_confirmed_time() {
+    let (remote, later) = (remote(), 1 << 40);
+    let retention = Retention { ms: Some(1 << 30), bytes: None };
+    let expires = |confirmed_ms| {
+        Situation { retention, now_ms: later, confirmed_ms, ..idle(&remote) }.next_step()
+            == Some(Step::Expire)
+    };
+    assert_eq!([None, Some(1_000), Some(later)].map(expires), [false, false, true]);
 }

@@ -7,7 +7,6 @@ use crate::progress::Measured;
 use crate::tier::CLUSTER_TIMEOUT;
 use crate::{Result, Tier};
 use ottla_commitlog::{Held, Log};
-use ottla_host::wall_clock_ms;
 use ottla_metadata::controller::RemoteCommand;
 use ottla_metadata::image::Topic;
 use ottla_metadata::records::{BucketClaim, RemoteLog, Tiering};
@@ -82,7 +81,8 @@ impl Partition {
             object_bytes: options.object_bytes,
             interval_ms: u64::try_from(options.upload_interval.as_millis()).unwrap_or(u64::MAX),
             key_id: self.tier.bucket.keys().active(),
-            now_ms: wall_clock_ms(),
+            confirmed_ms: self.tier.metadata.clock().confirmed_ms(),
+            now_ms: self.tier.metadata.clock().now_ms(),
         }
     }
 

@@ -8,7 +8,7 @@ use crate::core::manifest::{Entry, Manifest};
 use crate::core::names::{self, Kind};
 use crate::core::object::{BLOCK_BYTES, ObjectBuilder};
 use ottla_commitlog::{Log, LogError};
-use ottla_host::{blocking, wall_clock_ms};
+use ottla_host::blocking;
 use ottla_metadata::records::{BucketClaim, ObjectId, RemoteLog};
 use ottla_proto::Offset;
 use std::sync::Arc;
@@ -54,7 +54,7 @@ impl Partition {
             start,
             end,
             last_epoch,
-            uploaded_at_ms: wall_clock_ms(),
+            uploaded_at_ms: self.tier.metadata.clock().now_ms(),
             ..RemoteLog::default()
         }
     }

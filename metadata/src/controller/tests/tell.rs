@@ -116,6 +116,10 @@ impl Stage {
             MetadataRecord::AclAdded(r) => format!("from now on {}", r.acl),
             MetadataRecord::AclRemoved(r) => format!("no more: {}", r.acl),
             MetadataRecord::DecoyKeyDrawn(_) => "a secret was drawn".to_owned(),
+            MetadataRecord::DeletedTopicChanged(r) => match &r.deleted {
+                Some(it) => format!("topic {} is {:?}", it.topic.name, it.state),
+                None => "a deleted topic is forgotten".to_owned(),
+            },
             MetadataRecord::RemoteChanged(r) => format!("{r:?}"),
             MetadataRecord::GroupConfigChanged(r) => format!("group {}: {:?}", r.group, r.config),
             MetadataRecord::MirrorChanged(r) => format!("mirror: {r:?}"),
@@ -131,7 +135,10 @@ impl Stage {
                 Reply::Done
                 | Reply::GroupConfigAltered
                 | Reply::MirrorChanged
-                | Reply::RemoteChanged,
+                | Reply::RemoteChanged
+                | Reply::TopicPurged
+                | Reply::TopicRestored(_)
+                | Reply::DeletedTopicUpdated,
             ) => "done".to_owned(),
             Ok(Reply::Registered { broker_epoch, clean_restart }) => {
                 format!("epoch {broker_epoch}{}", if *clean_restart { ", clean" } else { "" })

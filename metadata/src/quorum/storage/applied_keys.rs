@@ -28,6 +28,7 @@ const DECOY_KEY: u8 = 13;
 const MIRROR: u8 = 14;
 const GROUP_CONFIG: u8 = 15;
 const REMOTE: u8 = 16;
+const DELETED: u8 = 17;
 
 fn broker_key(node: NodeId) -> Vec<u8> {
     [&[BROKER], &node.0.to_be_bytes()[..]].concat()
@@ -51,6 +52,10 @@ fn request_key(id: RequestId) -> Vec<u8> {
 
 fn topic_key(topic: TopicId) -> Vec<u8> {
     [&[TOPIC], &topic.0.as_bytes()[..]].concat()
+}
+
+fn deleted_key(topic: TopicId) -> Vec<u8> {
+    [&[DELETED], &topic.0.as_bytes()[..]].concat()
 }
 
 fn partition_key(id: PartitionId) -> Vec<u8> {
@@ -126,6 +131,7 @@ fn key_of(record: &MetadataRecord) -> Option<Vec<u8>> {
         MetadataRecord::MirrorChanged(record) => Some(mirror_key(record).0),
         MetadataRecord::GroupConfigChanged(record) => Some(group_config_key(&record.group)),
         MetadataRecord::RemoteChanged(record) => Some(remote_key(record)),
+        MetadataRecord::DeletedTopicChanged(record) => Some(deleted_key(record.id)),
         // The end mark, and records that never occur in a snapshot.
         MetadataRecord::SnapshotEnded(_)
         | MetadataRecord::BrokerFenced(_)
@@ -208,6 +214,14 @@ pub(crate) fn changes(before: &Image, after: &Image) -> BTreeMap<Vec<u8>, Option
             DiffItem::Remove(&directory, _) => {
                 drop(writes.insert(retired_key(directory), None));
             }
+        }
+    }
+    for change in before.deleted.diff(&after.deleted) {
+        match change {
+            DiffItem::Add(&id, deleted) | DiffItem::Update { new: (&id, deleted), .. } => {
+                changed.deleted.insert(id, Arc::clone(deleted));
+            }
+            DiffItem::Remove(&id, _) => drop(writes.insert(deleted_key(id), None)),
         }
     }
     for change in before.requests.diff(&after.requests) {

@@ -178,6 +178,8 @@ options! {
         CompressionType::Producer, CompressionType::Producer, CompressionType::Zstd;
     /// How long compaction keeps a tombstone after it was first cleaned.
     delete_retention_ms: u64 = "delete.retention.ms", DAY_MS, 0, MAX_LONG;
+    /// Whether requests to delete the topic are rejected, even those of superusers.
+    deletion_protection: bool = "deletion.protection", false, false, true;
     /// Whether an acknowledged record is synced to disk, or only in the memory of its replicas.
     durability: Durability = "durability", Durability::Disk, Durability::Disk, Durability::Memory;
     /// How many records may stay unsynced if no producer waits for a sync. The largest value means

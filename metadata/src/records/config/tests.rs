@@ -28,6 +28,7 @@ fn defaults_are_kafkas_but_for_safety() {
             "cleanup.policy=delete Default",
             "compression.type=producer Default",
             "delete.retention.ms=86400000 Default",
+            "deletion.protection=false Default",
             "durability=disk Default",
             "flush.messages=9223372036854775807 Default",
             "flush.ms=9223372036854775807 Default",

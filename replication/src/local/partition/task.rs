@@ -1,4 +1,4 @@
-//! The life of a partition's task: it opens the log, runs the replica, and deletes the log if
+//! The life of a partition's task: it opens the log, runs the replica, and retires the log if
 //! the partition has left this node.
 //!
 //! Not its job: what the replica does meanwhile (`actor`).
@@ -6,8 +6,10 @@
 use crate::core::{DeletionRefusal, FollowRefusal, ProduceRefusal, SessionRef, View};
 use crate::local::Context;
 use crate::local::journals::{GroupCommit, Journals};
+use crate::local::leaving::logs;
 use crate::local::partition::actor::Actor;
 use crate::local::partition::{Directive, Message, Partition, Start, is_full, requests};
+use crate::room::set_aside;
 use futures::FutureExt;
 use ottla_commitlog::data_dir::Place;
 use ottla_commitlog::{Log, LogConfig, OpenMode, Recovery};
@@ -43,11 +45,7 @@ pub(super) async fn run(
     let delete = matches!(*directives.borrow(), Directive::Delete);
     if delete {
         partition.is_gone();
-        if let Some(log) = partition.log().map(Arc::clone) {
-            // A panic has been logged, and the files must go in any case.
-            let _ = blocking(move || log.discard()).await;
-        }
-        delete_data(&context, partition.id).await;
+        retire_log(&context, &partition).await;
         context.leaving.end(partition.id);
     }
 }
@@ -67,7 +65,7 @@ async fn take_part(
 ) {
     let config = *partition.config.lock();
     let opened = match start.place {
-        Ok(place) => match open(context, place, config, directives).await {
+        Ok(place) => match open(context, partition.id, place, config, directives).await {
             Some(opened) => opened,
             None => return partition.leave_closed(context),
         },
@@ -136,11 +134,14 @@ async fn refuse_all(context: &Context, id: PartitionId, mut messages: mpsc::Rece
 /// since a new replica needs space and an operator can free some.
 async fn open(
     context: &Context,
+    id: PartitionId,
     place: Place,
     config: LogConfig,
     directives: &mut watch::Receiver<Directive>,
 ) -> Option<Result<(Log, Recovery, Arc<GroupCommit>), String>> {
-    let mode = if context.clean_start { OpenMode::Clean } else { OpenMode::Recover };
+    let has_returned = context.leaving.take_returned(id);
+    let mode =
+        if context.clean_start && !has_returned { OpenMode::Clean } else { OpenMode::Recover };
     let mut told = false;
     loop {
         let slot = tokio::select! {
@@ -178,11 +179,22 @@ async fn open(
     }
 }
 
-async fn delete_data(context: &Arc<Context>, id: PartitionId) {
-    let data_dirs = Arc::clone(&context.data_dirs);
-    match blocking(move || data_dirs.delete_partition(id)).await {
-        Ok(Ok(())) => tracing::info!(partition = %id, "log deleted"),
-        Ok(Err(error)) => tracing::error!(partition = %id, %error, "log could not be deleted"),
-        Err(error) => tracing::error!(partition = %id, %error, "log could not be deleted"),
-    }
+async fn retire_log(context: &Arc<Context>, partition: &Partition) {
+    let (context, id, log) = (Arc::clone(context), partition.id, partition.log().map(Arc::clone));
+    let evidence = set_aside::evidence(&context.cluster.images().borrow(), context.node_id, id);
+    let opened_in = partition.directory().filter(|_| log.is_some());
+    let retired = blocking(move || {
+        if let Some(log) = log {
+            // The journal forgets the log, so its segments must have every record.
+            if evidence.is_none()
+                && let Err(error) = log.close()
+            {
+                tracing::debug!(partition = %id, %error, "the log is already closed or offline");
+            }
+            log.discard();
+        }
+        logs::retire(&context, id, opened_in, evidence);
+    });
+    // A panic has been logged.
+    let _ = retired.await;
 }

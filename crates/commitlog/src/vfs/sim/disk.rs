@@ -168,6 +168,13 @@ impl Disk {
         }
     }
 
+    /// Unlinks a directory, and returns it with all directories below it.
+    pub(super) fn take_tree(&mut self, root: &Path) -> io::Result<Vec<(PathBuf, Dir)>> {
+        let (parent, name) = split(root)?;
+        self.dir(&parent)?.subdirs.remove(&name).ok_or(io::ErrorKind::NotFound)?;
+        Ok(self.dirs.extract_if(.., |path, _| path.starts_with(root)).collect())
+    }
+
     /// Of the directories whose names are not durable, each survives or not, with everything
     /// in it.
     fn survive_dirs(&mut self, draw: &mut Draw) {

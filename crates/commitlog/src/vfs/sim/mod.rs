@@ -236,6 +236,28 @@ impl Vfs for SimVfs {
         disk.change_name(&dir, NameChange::Unlink(name))
     }
 
+    /// The move is durable immediately. Unsynced changes inside the directory are not.
+    fn rename_dir(&self, from: &Path, to: &Path) -> io::Result<()> {
+        let mut disk = self.0.lock();
+        disk.check(Operation::Rename, to)?;
+        let (parent, name) = split(to)?;
+        if disk.dir(&parent)?.subdirs.contains_key(&name) {
+            return Err(io::ErrorKind::AlreadyExists.into());
+        }
+        for (path, dir) in disk.take_tree(from)? {
+            let inner = path.components().skip(from.components().count());
+            disk.dirs.insert(to.components().chain(inner).collect(), dir);
+        }
+        disk.dir(&parent)?.subdirs.insert(name, true);
+        Ok(())
+    }
+
+    fn remove_dir_all(&self, dir: &Path) -> io::Result<()> {
+        let mut disk = self.0.lock();
+        disk.check(Operation::Remove, dir)?;
+        disk.take_tree(dir).map(drop)
+    }
+
     fn list(&self, dir: &Path) -> io::Result<Vec<String>> {
         let mut disk = self.0.lock();
         let dir = disk.dir(dir)?;

@@ -115,11 +115,11 @@ impl Groups {
         Ok(offsets.chain(pending).chain([Record::Group(id.clone(), None)]).collect())
     }
 
-    /// Deletes offsets of deleted topics, about `limit` at most.
+    /// Deletes offsets of topics that cannot be restored, about `limit` at most.
     pub(super) fn forget_topics(&self, topics: &dyn Topics, limit: usize) -> Vec<Record> {
         let mut records = Vec::new();
         for (id, group) in &self.groups {
-            let gone = group.offsets.keys().filter(|of| topics.partitions(of.topic) == 0);
+            let gone = group.offsets.keys().filter(|of| !topics.retains(of.topic));
             records.extend(gone.take(limit).map(|of| Record::Offset(id.clone(), *of, None)));
             if records.len() >= limit {
                 break;

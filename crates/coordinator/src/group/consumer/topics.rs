@@ -18,11 +18,20 @@ pub trait Topics {
     /// Its number of partitions; 0 if there is no such topic.
     fn partitions(&self, id: TopicId) -> u32;
 
+    /// Whether the topic exists or can be restored.
+    fn retains(&self, id: TopicId) -> bool {
+        self.partitions(id) > 0
+    }
+
     /// Whether the partition has a replica on a node in this rack.
     fn is_in_rack(&self, id: PartitionId, rack: &str) -> bool;
 }
 
 impl Topics for Image {
+    fn retains(&self, id: TopicId) -> bool {
+        Image::retains(self, id)
+    }
+
     fn by_name(&self, name: &str) -> Option<TopicId> {
         self.topic_ids.get(name).copied()
     }

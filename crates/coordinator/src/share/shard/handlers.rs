@@ -134,9 +134,14 @@ impl ShareShard {
     /// Returns the index of the shard's partition, and the records that its groups need.
     pub(crate) fn needed(&self) -> (u32, Needed) {
         let queues = || {
-            let groups = self.groups.values().map(|entry| &entry.group);
-            groups.flat_map(|group| {
-                group.queues().map(|(id, queue)| (id, queue, group.options().keep_ms))
+            // Parked queues count, because retention resumes as soon as their topic is restored.
+            self.groups.values().flat_map(|entry| {
+                let parked = entry.parked.iter().map(|(id, queue)| (*id, queue));
+                entry
+                    .group
+                    .queues()
+                    .chain(parked)
+                    .map(|(id, queue)| (id, queue, entry.group.options().keep_ms))
             })
         };
         let ranges = (RANGES_PER_REPORT / queues().count().max(1)).clamp(1, RANGES_PER_QUEUE);

@@ -9,15 +9,18 @@ use crate::share::state::{Entry, Topic};
 use ottla_metadata::image::Image;
 use ottla_metadata::records::FeatureLevel;
 use ottla_proto::{Offset, PartitionId, TopicId};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 impl ShareShard {
-    /// Removes the queues of deleted topics, and adds those of new partitions.
+    /// Parks or removes the queues of deleted topics, and adds those of new partitions.
     pub(super) fn follow_topics(&mut self, batch: &mut WriteBatch) {
         let (image, now) = (Arc::clone(&self.images.borrow()), self.clock.now());
         for id in self.groups.keys().cloned().collect::<Vec<_>>() {
-            self.remove_queues(batch, &id, |queue| !image.topics.contains_key(&queue.topic));
+            // The newest image decides, because a topic may be missing from an older one.
+            let newest = self.metadata.image();
+            self.remove_queues(batch, &id, |queue| !newest.retains(queue.topic));
+            self.update_parked(batch, &id, &image);
             if let Some(entry) = self.groups.get_mut(&id)
                 && entry.sync_subscriptions(batch, &id, &image, now)
             {
@@ -26,6 +29,33 @@ impl ShareShard {
             }
         }
         self.remove_empty_groups(batch);
+    }
+
+    /// Parks the queues of deleted topics, and resumes those of restored ones.
+    fn update_parked(&mut self, batch: &mut WriteBatch, id: &GroupId, image: &Image) {
+        let Some(entry) = self.groups.get_mut(id) else { return };
+        let queues = entry.group.queues().map(|(queue, _)| queue);
+        for queue in queues.filter(|it| image.is_restorable(it.topic)).collect::<Vec<_>>() {
+            entry.write_changes(batch, id, queue, image.feature_level);
+            entry.parked.extend(entry.group.remove(queue).map(|parked| (queue, parked)));
+            self.held_bytes -= entry.evict(queue);
+        }
+        let restored = entry.parked.extract_if(.., |it, _| image.topics.contains_key(&it.topic));
+        let (restored, mut unsubscribed) = (restored.collect::<Vec<_>>(), BTreeSet::new());
+        if restored.is_empty() {
+            return;
+        }
+        for (partition, mut queue) in restored {
+            queue.set_options(entry.group.options().of_queues());
+            entry.group.add(partition, queue);
+            // Subscriptions and bindings go by name, so they do not follow a renamed topic.
+            if !entry.topics.contains_key(&image.topics[&partition.topic].name) {
+                unsubscribed.insert(partition);
+            }
+        }
+        entry.topics_changed(batch);
+        self.active.insert(id.clone());
+        self.remove_queues(batch, id, |queue| unsubscribed.contains(queue));
     }
 
     pub(super) fn remove_empty_groups(&mut self, batch: &mut WriteBatch) {
@@ -77,9 +107,16 @@ impl ShareShard {
         which: impl Fn(&PartitionId) -> bool,
     ) {
         let Some(entry) = self.groups.get_mut(id) else { return };
-        let queues: Vec<_> = entry.group.queues().map(|(queue, _)| queue).filter(which).collect();
+        let queues: Vec<_> = entry
+            .group
+            .queues()
+            .map(|(queue, _)| queue)
+            .chain(entry.parked.keys().copied())
+            .filter(which)
+            .collect();
         for queue in queues {
-            for block in entry.group.remove(queue).map(Queue::forget).unwrap_or_default() {
+            let removed = entry.group.remove(queue).or_else(|| entry.parked.remove(&queue));
+            for block in removed.map(Queue::forget).unwrap_or_default() {
                 append(batch, id, [ShareRecord::Queue(queue, block)]);
             }
             append(batch, id, [ShareRecord::Forgotten(queue)]);
@@ -93,7 +130,7 @@ impl Entry<PendingFetch> {
     /// Adds a partition's queue, unless it exists. It starts at `at`, or at 0 if the partition is
     /// newer than the subscription to its topic.
     pub(super) fn add_queue(&mut self, image: &Image, id: PartitionId, at: Offset, now: Millis) {
-        if self.group.has(id) {
+        if self.group.has(id) || self.parked.contains_key(&id) {
             return;
         }
         let topic = image.topics.get(&id.topic).and_then(|topic| self.topics.get(&topic.name));

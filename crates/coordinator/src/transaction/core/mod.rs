@@ -173,9 +173,13 @@ impl Transactions {
     }
 
     /// Aborts transactions that take too long, and forgets ids that nobody uses: at most `limit`.
+    /// Ids expire only by the time that a majority of nodes confirms.
     #[must_use]
-    pub fn expire(&self, now_ms: u64, limit: usize) -> Vec<Record> {
-        let due = self.by_id.iter().filter(|(_, one)| one.deadline(&self.options) <= now_ms);
+    pub fn expire(&self, now_ms: u64, confirmed_ms: Option<u64>, limit: usize) -> Vec<Record> {
+        let due = self.by_id.iter().filter(|(_, one)| {
+            let is_open = matches!(one.state, State::Ongoing { .. });
+            Some(one.deadline(&self.options)) <= if is_open { Some(now_ms) } else { confirmed_ms }
+        });
         let record = |(id, transaction): (&TransactionalId, &Transaction)| match &transaction.state
         {
             State::Ongoing { partitions, .. } => {

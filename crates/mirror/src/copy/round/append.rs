@@ -94,7 +94,9 @@ async fn finish(link: &Link, pending: Pending) -> Result<()> {
     if let Some(partition) = link.state.progress.lock().partitions.get_mut(&id) {
         partition.synced_at_ms = partition.synced_at_ms.max(synced_at_ms);
     }
-    if delete_before.is_some() {
+    // The request names the topic, which may have been replaced or promoted since the fetch.
+    let is_followed = link.node.metadata.image().mirrors.following(id.topic).is_some();
+    if delete_before.is_some() && is_followed {
         let (replicas, deadline) = (&link.node.replicas, Instant::now() + APPEND_TIMEOUT);
         Box::pin(replicas.delete_records(&topic, id.index, delete_before, deadline)).await?;
     }

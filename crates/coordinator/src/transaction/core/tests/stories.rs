@@ -68,7 +68,7 @@ impl Story {
 
     fn pass(&mut self, time: Duration) {
         self.now_ms += time.as_millis() as u64;
-        for record in self.transactions.expire(self.now_ms, 10) {
+        for record in self.transactions.expire(self.now_ms, Some(self.now_ms), 10) {
             self.transactions.replay(record);
         }
     }

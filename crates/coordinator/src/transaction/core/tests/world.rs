@@ -242,7 +242,9 @@ impl World {
 
     pub(super) fn pass(&mut self, ms: u64) {
         self.now_ms += ms;
-        for record in self.transactions.expire(self.now_ms, usize::MAX) {
+        let unconfirmed = self.transactions.expire(u64::MAX / 2, None, usize::MAX);
+        assert!(unconfirmed.iter().all(|it| it.transaction.is_some()), "one clock expired an id");
+        for record in self.transactions.expire(self.now_ms, Some(self.now_ms), usize::MAX) {
             self.write(Some(record));
         }
     }

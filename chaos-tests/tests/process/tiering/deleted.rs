@@ -1,0 +1,151 @@
+//! Deleted topics are restored with their local and remote records, positions and transactions.
+
+use super::recovery::until_deleted;
+use super::{TIERED, TOPIC, files, read, start, until_offloaded, value, write};
+use crate::kafka_calls;
+use crate::queue_edges::{JOBS, next};
+use anyhow::ensure;
+use ottla_chaos::process::{Cluster, wait_until};
+use ottla_client::{Producer, ProducerOptions, ProducerRecord};
+use ottla_kafka::ErrorCode;
+use ottla_kafka::messages::DeleteTopicsRequest;
+use serde_json::{Value, json};
+use std::path::PathBuf;
+
+async fn kafka_delete(cluster: &Cluster, topic: &str) -> anyhow::Result<ErrorCode> {
+    let topic_names = vec![topic.to_owned()];
+    let request = DeleteTopicsRequest { topic_names, timeout_ms: 30_000, ..Default::default() };
+    Ok(kafka_calls::connect(cluster, 1).await?.ask(5, &request).await?.responses[0].error_code)
+}
+
+fn deleted(cluster: &Cluster) -> anyhow::Result<Value> {
+    Ok(cluster.ottla(&["topic", "list", "--deleted"])?["topics"].take())
+}
+
+fn fails(cluster: &Cluster, args: &[&str], expected: &str) {
+    let error = cluster.ottla(args).unwrap_err().to_string();
+    assert!(error.contains(expected), "{error}");
+}
+
+/// Returns the segments that node 1 has set aside.
+async fn until_set_aside(cluster: &Cluster) -> anyhow::Result<Vec<PathBuf>> {
+    wait_until("the log is set aside", async || {
+        let segments = files(&cluster.nodes()[0].data_dir().join("set-aside"), ".log");
+        ensure!(!segments.is_empty());
+        Ok(segments)
+    })
+    .await
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "minutes: .ci/long faults"]
+async fn a_topic_is_restored_with_its_positions_after_all_nodes_were_killed() -> anyhow::Result<()>
+{
+    let (dir, mut cluster, client) = start(3).await?;
+    cluster.create_topic(JOBS, 1, &TIERED).await?;
+    write(&client, JOBS, 0..5).await?;
+    until_offloaded(&client, JOBS).await?;
+    cluster.ottla(&["topic", "alter", JOBS, "--config", "remote.log.copy.disable=true"])?;
+    write(&client, JOBS, 5..9).await?;
+    cluster.ottla(&["group", "seek", "readers", JOBS, "--to", "7"])?;
+    let mut jobs = client.work_queue(JOBS).open();
+    next(&mut jobs).await?.accept().await?;
+    jobs.close().await;
+
+    cluster.node(3).kill()?;
+    assert_eq!(kafka_delete(&cluster, JOBS).await?, ErrorCode::None);
+    until_set_aside(&cluster).await?;
+    (1..=2).try_for_each(|node| cluster.node(node).kill().map(drop))?;
+    (1..=3).try_for_each(|node| cluster.node(node).start())?;
+    cluster.wait_healthy().await?;
+    super::restore::until_cataloged(dir.path()).await?;
+    // The sweep that deletes these catalogs has one without the topic as its base.
+    let mut catalogs = files(&dir.path().join("bucket/catalogs"), "");
+    catalogs.retain(|path| !path.to_string_lossy().contains('#'));
+    until_deleted(&catalogs).await?;
+    assert!(client.admin().describe_group("readers").await?.offsets.is_empty());
+    assert_eq!(deleted(&cluster)?[0]["lost_partitions"], json!([]));
+
+    cluster.ottla(&["topic", "restore", JOBS])?;
+    write(&client, JOBS, 9..10).await?;
+    cluster.wait_healthy().await?;
+    assert!(read(&cluster, JOBS)?.into_iter().eq(0..10));
+    assert_eq!(client.admin().describe_group("readers").await?.offsets[0].offset, 7);
+    let mut jobs = client.work_queue(JOBS).open();
+    assert_eq!(next(&mut jobs).await?.value_str(), value(1));
+    assert_eq!(deleted(&cluster)?, json!([]));
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn transactions_that_end_while_a_topic_is_deleted_keep_their_outcome() -> anyhow::Result<()> {
+    let (_dir, cluster, client) = start(1).await?;
+    cluster.create_topic(TOPIC, 1, &[]).await?;
+    let [first, second] = ["first", "second"].map(|id| {
+        let transactional_id = Some(id.to_owned());
+        Producer::new(&client, ProducerOptions { transactional_id, ..ProducerOptions::default() })
+    });
+    let (mut aborted, mut committed) = (first.begin().await?, second.begin().await?);
+    first.send_and_wait(TOPIC, ProducerRecord::value("0")).await?;
+    second.send_and_wait(TOPIC, ProducerRecord::value("1")).await?;
+    client.admin().delete_topic(TOPIC).await?;
+    aborted.abort().await?;
+    committed.commit().await?;
+
+    cluster.create_topic(TOPIC, 1, &[]).await?;
+    fails(&cluster, &["topic", "restore", TOPIC], "--as");
+    cluster.ottla(&["topic", "restore", TOPIC, "--as", "old"])?;
+    let mut later = first.begin().await?;
+    first.send_and_wait("old", ProducerRecord::value("2")).await?;
+    later.commit().await?;
+    wait_until("all markers are written", async || {
+        let numbers = read(&cluster, "old")?;
+        ensure!(numbers == [1, 2], "{numbers:?}");
+        Ok(())
+    })
+    .await
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_protected_topic_is_not_deleted_and_a_purged_or_expired_one_is_gone() -> anyhow::Result<()>
+{
+    let (_dir, cluster, client) = start(1).await?;
+    let purge = ["topic", "delete", TOPIC, "--now"];
+    for removal in [purge, ["cluster", "config", "--set", "deletion_grace_ms=1"]] {
+        cluster.create_topic(TOPIC, 1, &[("deletion.protection", "true")]).await?;
+        write(&client, TOPIC, 0..1).await?;
+        assert_eq!(kafka_delete(&cluster, TOPIC).await?, ErrorCode::InvalidRequest);
+        fails(&cluster, &purge[..3], "is protected");
+        fails(&cluster, &purge, "is protected");
+        cluster.ottla(&["topic", "alter", TOPIC, "--config", "deletion.protection=false"])?;
+        cluster.ottla(&purge[..3])?;
+        let segments = until_set_aside(&cluster).await?;
+        cluster.ottla(&removal)?;
+        until_deleted(&segments).await?;
+        fails(&cluster, &["topic", "restore", TOPIC], "UNKNOWN_TOPIC");
+    }
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_restore_without_the_logs_needs_consent() -> anyhow::Result<()> {
+    let (_dir, cluster, client) = start(1).await?;
+    cluster.create_topic(TOPIC, 1, &TIERED).await?;
+    write(&client, TOPIC, 0..2).await?;
+    until_offloaded(&client, TOPIC).await?;
+    cluster.ottla(&["topic", "alter", TOPIC, "--config", "remote.log.copy.disable=true"])?;
+    write(&client, TOPIC, 2..3).await?;
+    client.admin().delete_topic(TOPIC).await?;
+    until_set_aside(&cluster).await?;
+    std::fs::remove_dir_all(cluster.nodes()[0].data_dir().join("set-aside"))?;
+    wait_until("the loss is listed", async || {
+        ensure!(deleted(&cluster)?[0]["lost_partitions"] == json!([0]));
+        Ok(())
+    })
+    .await?;
+    fails(&cluster, &["topic", "restore", TOPIC], "--accept-loss");
+    cluster.ottla(&["topic", "restore", TOPIC, "--accept-loss"])?;
+    write(&client, TOPIC, 3..4).await?;
+    assert_eq!(read(&cluster, TOPIC)?, [0, 1, 3]);
+    Ok(())
+}
