@@ -153,7 +153,7 @@ impl Planner<'_> {
         if all().any(|it| it.remains.committed > log.remains.last) {
             warn("some committed entries are in no surviving metadata log");
         }
-        if image.remote.has_records() {
+        if image.uploaded_logs().next().is_some() {
             warn("the latest uploads may be unknown; run `ottla bucket verify` afterwards");
         }
         if let Some(identity) = identities.first() {
