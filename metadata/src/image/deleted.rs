@@ -34,7 +34,11 @@ impl Image {
     /// The partitions of a deleted topic of which no node of the cluster has a complete log.
     #[must_use]
     pub fn lost_partitions(&self, deleted: &DeletedTopic) -> Vec<u32> {
-        let exists = |node: &NodeId| self.brokers.contains_key(node);
+        let exists = |node: &NodeId| {
+            self.brokers
+                .get(node)
+                .is_some_and(|it| !self.retired_directories.contains_key(&it.directory))
+        };
         let lost = (0..).zip(&deleted.partitions).filter(|(_, it)| !it.complete.iter().any(exists));
         lost.map(|(index, _)| index).collect()
     }

@@ -214,6 +214,10 @@ impl Planner<'_> {
             *count = (*count).max(id.index + 1);
             resembles.extend(log.resembles.as_deref());
         }
+        // A node that was down may still have the logs of a deleted topic. It sets them aside.
+        found.retain(|id, _| {
+            self.image.topics.contains_key(id) || !self.image.deleted.contains_key(id)
+        });
         for id in self.request.names.keys() {
             require(found.contains_key(id) && !self.image.topics.contains_key(id), || {
                 format!("--name {id}: no unnamed topic has this id")
