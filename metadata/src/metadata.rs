@@ -94,7 +94,7 @@ impl Metadata {
             let unjoined = self.context.unjoined.lock().take().ok_or(MetadataError::Closed)?;
             self.pin(self.image().identity).await?;
             let way = if self.context.was_blank { Some(self.introduce().await?) } else { None };
-            startup::start(&self.context, unjoined, way).await
+            Box::pin(startup::start(&self.context, unjoined, way)).await
         })
     }
 

@@ -60,7 +60,12 @@ impl StoppedNode {
         for dir in &self.dirs {
             let problems = verify_data_dir(dir.path(), Owner::Unknown)?;
             if problems.iter().any(|problem| problem.severity == Severity::Torn) {
-                Journal::open(&self.metadata.shared, dir.path(), DEFAULT_JOURNAL_BYTES)?;
+                Journal::open(
+                    &self.metadata.shared,
+                    dir.path(),
+                    DEFAULT_JOURNAL_BYTES,
+                    ottla_host::wall_clock_ms(),
+                )?;
             }
         }
         Ok(())
