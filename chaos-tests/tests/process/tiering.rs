@@ -27,7 +27,7 @@ fn options(dir: &Path) -> String {
     format!(
         "{KAFKA_LISTEN}remote_storage_url = \"file://{}/bucket\"\nremote_object_bytes = 8192\n\
          remote_upload_interval_ms = 200\nremote_delete_delay_ms = 1000\n\
-         log_retention_check_ms = 50\nlog_cleaner_backoff_ms = 50\n",
+         log_retention_check_ms = 50\nlog_cleaner_backoff_ms = 50\ndisk_alert_free_bytes = 0\n",
         dir.display()
     )
 }

@@ -89,6 +89,9 @@ const COMMANDS: &[(&str, &str)] = &[
     ("cluster remove 3", "!NODE_IN_USE"),
     ("topic delete-records jobs --before end", "jobs"),
     ("topic delete jobs", "jobs"),
+    ("topic list --deleted", "jobs"),
+    ("topic restore jobs", "restored topic jobs"),
+    ("topic delete jobs --now", "jobs"),
     (
         "bench produce --bootstrap $BOOTSTRAP --partitions 1 --duration 200ms --warm-up 0s",
         "records",
