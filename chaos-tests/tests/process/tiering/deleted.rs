@@ -29,12 +29,13 @@ fn fails(cluster: &Cluster, args: &[&str], expected: &str) {
 
 /// Returns the segments that node 1 has set aside.
 async fn until_set_aside(cluster: &Cluster) -> anyhow::Result<Vec<PathBuf>> {
+    let segments = || files(&cluster.nodes()[0].data_dir().join("set-aside"), ".log");
     wait_until("the log is set aside", async || {
-        let segments = files(&cluster.nodes()[0].data_dir().join("set-aside"), ".log");
-        ensure!(!segments.is_empty());
-        Ok(segments)
+        ensure!(!segments().is_empty());
+        Ok(())
     })
-    .await
+    .await?;
+    Ok(segments())
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
