@@ -88,6 +88,15 @@ pub(super) async fn discard_unstorable(
     unset: &mut Vec<String>,
 ) -> Result<(), ApiError> {
     let metadata = &call.broker.metadata;
+    // Tools write back every option that was described, including this one's default.
+    let protection = "deletion.protection";
+    if metadata.image().feature_level < FeatureLevel::SAFE_RECOVERY
+        && set.keys().chain(unset.iter()).any(|name| name == protection)
+        && metadata.current_image(call.deadline).await?.feature_level < FeatureLevel::SAFE_RECOVERY
+    {
+        set.retain(|name, value| name != protection || !value.eq_ignore_ascii_case("false"));
+        unset.retain(|name| name != protection);
+    }
     if metadata.image().feature_level >= FeatureLevel::KAFKA_OPTIONS
         || set.keys().chain(unset.iter()).all(|name| !is_kafka_option(name))
     {
