@@ -1,6 +1,7 @@
 //! The commands of the controller and their replies.
 
 use super::Chosen;
+use super::log_comparison::LogSummary;
 use crate::image::{Partition, Topic};
 use crate::records::{Addresses, ConfigResource, FeatureLevel, FeatureLevels};
 use bytes::Bytes;
@@ -77,7 +78,7 @@ pub enum Command {
     /// A broker lost the disk under some of its replicas. Answered by [`Reply::Done`].
     ReportOffline(ReportOffline),
     /// A broker describes its logs of partitions that have no leader.
-    ReportLogs(super::ReportLogs),
+    ReportLogs(ReportLogs),
     /// A broker requests a block of producer ids. Answered by [`Reply::ProducerIds`].
     AllocateProducerIds {
         /// Id of the broker.
@@ -522,4 +523,12 @@ pub struct PartitionState {
     /// The minimum ISR size by which the controller decided which replicas are eligible beside
     /// this ISR. Nothing may be committed below it.
     pub min_isr: usize,
+}
+
+/// A broker's logs of partitions that have no leader.
+#[derive(Clone, Debug, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
+pub struct ReportLogs {
+    pub node_id: NodeId,
+    pub broker_epoch: BrokerEpoch,
+    pub logs: Vec<(PartitionId, LogSummary)>,
 }

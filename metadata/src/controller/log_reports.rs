@@ -2,26 +2,17 @@
 //!
 //! Reports are soft state: brokers repeat them until the partition has a leader.
 
-use super::Reply;
 use super::brokers::current_broker;
 use super::draft::Draft;
 use super::log_comparison::{LogSummary, MAX_REPORTED_EPOCHS, Winner, compare, compares_logs};
 use super::partitions::{PartitionTarget, partition_change};
+use super::{Reply, ReportLogs};
 use crate::image::{Image, Partition};
 use ottla_proto::{ApiError, BrokerEpoch, NodeId, PartitionId};
-use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
 /// The most logs in one [`ReportLogs`].
 pub const MAX_REPORTED_LOGS: usize = 1000;
-
-/// A broker's logs of partitions that have no leader.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct ReportLogs {
-    pub node_id: NodeId,
-    pub broker_epoch: BrokerEpoch,
-    pub logs: Vec<(PartitionId, LogSummary)>,
-}
 
 /// At most one report for each replica of a leaderless partition.
 #[derive(Clone, Debug, Default)]

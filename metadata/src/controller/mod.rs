@@ -67,11 +67,11 @@ pub use command::{
     AlterAcls, AlterConfig, AlterGroupConfig, AlterPartition, AlterTopicConfig, AlterUser,
     CancelReassignment, Command, CreatePartitions, CreateTopic, ElectLeader, Election, Expected,
     Heartbeat, IsrProposal, PartitionOutcome, PartitionState, PlannedTopic, Reassign,
-    RegisterBroker, Reply, ReportOffline, Requested,
+    RegisterBroker, Reply, ReportLogs, ReportOffline, Requested,
 };
 pub use hand_over::{Leadership, leaderships_moved_by};
 pub use log_comparison::{LogCondition, LogSummary, MAX_REPORTED_EPOCHS};
-pub use log_reports::{MAX_REPORTED_LOGS, ReportLogs};
+pub use log_reports::MAX_REPORTED_LOGS;
 pub use members::{
     MAX_MEMBER_LAG, MAX_VOTERS, Member, Quorum, check_departure, check_gone, check_promotion,
     unknown as unknown_node,

@@ -23,6 +23,9 @@ use ottla_proto::{LeaderEpoch, Offset};
 use std::path::Path;
 use std::sync::Arc;
 
+/// Followers diverge in the last epochs. The scrubber checks the older ones.
+const CHECKED_BOUNDARIES: usize = 2;
+
 /// The segments on disk, and what is known of them while the log is opened.
 pub(super) struct Opening<'a> {
     pub(super) vfs: &'a dyn Vfs,
@@ -50,7 +53,7 @@ impl<'a> Opening<'a> {
         let mut bases = segment::bases(vfs, dir, "log")?;
         let recorded = read_start(vfs, dir)?;
         if set_aside.is_some() {
-            evidence::keep_lost_start(vfs, dir, recorded, &mut bases)?;
+            keep_lost_start(vfs, dir, recorded, &mut bases)?;
         }
         let start = recorded.max(bases.first().copied()).unwrap_or(0);
         let recovery = Recovery::default();
@@ -167,6 +170,19 @@ impl<'a> Opening<'a> {
         Ok(epochs)
     }
 
+    /// Whether the readable batches on both sides of the last changes of epoch agree with `epochs`.
+    fn confirms_last_boundaries(&self, epochs: &Epochs, end: Offset) -> bool {
+        let boundaries = epochs.iter().skip(epochs.len().saturating_sub(CHECKED_BOUNDARIES).max(1));
+        let offsets = boundaries.flat_map(|(_, start)| [start - 1, start]);
+        offsets.filter(|offset| (self.start..end).contains(offset)).all(|offset| {
+            let slot = self.slots.iter().rfind(|slot| slot.segment.base <= offset);
+            let interval = self.config.index_interval_bytes;
+            let found =
+                slot.and_then(|it| it.segment.locate(self.vfs, offset, it.size, interval).ok()?);
+            found.is_none_or(|(header, _)| epochs.epoch_of(offset) == Some(header.leader_epoch))
+        })
+    }
+
     /// Notes a batch's epoch, unless the whole batch is below the log start.
     pub(super) fn note_epoch(&self, epochs: &mut Epochs, header: &BatchHeader) {
         if header.last_offset() >= self.start && epochs.last() < Some(header.leader_epoch) {
@@ -251,6 +267,27 @@ impl Recovery {
             );
         }
     }
+}
+
+/// Puts an empty segment in the place of lost first ones, so that their records count as damaged.
+/// A higher log start would make the other replicas delete them too.
+fn keep_lost_start(
+    vfs: &dyn Vfs,
+    dir: &Path,
+    recorded: Option<Offset>,
+    bases: &mut Vec<Offset>,
+) -> Result<(), LogError> {
+    let Some(&first) = bases.first().filter(|first| **first > recorded.unwrap_or(0)) else {
+        return Ok(());
+    };
+    let by_epochs = read_epochs(vfs, dir)?.and_then(|epochs| Some(epochs.iter().next()?.1));
+    let start = recorded.max(by_epochs).unwrap_or(0);
+    if start < first {
+        evidence::write_marker(vfs, dir, "its first segment is missing")?;
+        Segment::create(vfs, dir, start)?;
+        bases.insert(0, start);
+    }
+    Ok(())
 }
 
 /// The recorded epochs; `None` if there are none that can be read.
