@@ -3,8 +3,9 @@
 //! The applied image is not read: it is a cache, which every start verifies before using it.
 
 use crate::context::Context;
+use crate::quorum::MetadataRaft;
 use crate::quorum::storage::log_files::LogFiles;
-use crate::quorum::{MetadataRaft, identity};
+use crate::quorum::storage::pin;
 use openraft::async_runtime::watch::WatchReceiver;
 use std::io;
 use std::sync::Arc;
@@ -68,7 +69,7 @@ async fn scrub(
     let rewritten = blocking(log, LogFiles::scrub_checkpoints).await?;
     report.repaired.extend(rewritten.iter().map(|path| format!("rewrote {}", path.display())));
     if let Some(&pinned) = context.identity.pinned.get()
-        && blocking(log, move |log| identity::write_pin(&log.dir, pinned)).await?
+        && blocking(log, move |log| pin::write_pin(&log.dir, pinned)).await?
     {
         report.repaired.push("rewrote the cluster-identity file".to_owned());
     }

@@ -2,8 +2,8 @@
 
 use crate::context::Context;
 use crate::context::eviction::Evicted;
-use crate::quorum::identity;
 use crate::quorum::storage::disk_room;
+use crate::quorum::storage::pin;
 use ottla_proto::v1::ErrorReason;
 use ottla_proto::{ApiError, ClusterIdentity};
 use std::collections::BTreeSet;
@@ -18,7 +18,7 @@ pub(crate) async fn pin(context: &Context, identity: ClusterIdentity) -> Result<
         )));
     }
     let dir = context.options.dir.clone();
-    let write = move || identity::write_pin(&dir, identity);
+    let write = move || pin::write_pin(&dir, identity);
     if let Err(error) = disk_room::with_room(&context.log_writer, write).await {
         tracing::warn!(%error, "the next scrub or start will pin the cluster's identity");
     }

@@ -5,35 +5,13 @@
 //! lost its metadata cannot take its partition logs into another cluster.
 
 use crate::image::Image;
-use crate::quorum::storage::files::{MetadataDir, Stored};
 use crate::quorum::types;
 use bytes::Bytes;
-use ottla_commitlog::checkpoint;
 use ottla_proto::v1::ErrorReason;
 use ottla_proto::{ApiError, ClusterIdentity, DirectoryId, NodeId};
 use serde::{Deserialize, Serialize};
-use std::io;
 use std::sync::{Arc, OnceLock};
 use tokio::sync::watch;
-
-const PIN_FILE: &str = "cluster-identity";
-
-pub(crate) fn read_pin(dir: &MetadataDir) -> io::Result<Stored<ClusterIdentity>> {
-    let parse = |bytes: &[u8]| str::from_utf8(bytes).ok()?.trim().parse().ok();
-    dir.read_checkpoint(&dir.data_dir.join(PIN_FILE), parse)
-}
-
-/// Writes the pin unless the file has it already. Returns whether it wrote.
-pub(crate) fn write_pin(dir: &MetadataDir, identity: ClusterIdentity) -> io::Result<bool> {
-    let path = dir.data_dir.join(PIN_FILE);
-    match read_pin(dir)? {
-        Stored::Intact(found) if found == identity => return Ok(false),
-        Stored::Missing => {}
-        _ => dir.set_aside(std::slice::from_ref(&path))?,
-    }
-    checkpoint::write_atomically(dir.vfs(), &path, format!("{identity}\n").as_bytes())?;
-    Ok(true)
-}
 
 /// How a node describes itself to one peer.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]

@@ -12,11 +12,11 @@ pub use inventory::{Inventory, LogSummary, Remains};
 pub use planner::{Plan, RecoveryError, RecoveryReport, Request, plan};
 
 use crate::image::Image;
-use crate::quorum::identity;
 use crate::quorum::incompatible::Incompatible;
 use crate::quorum::storage::applied::{Applied, AppliedStore};
 use crate::quorum::storage::database::Databases;
 use crate::quorum::storage::files::{self, IMAGE, MetadataDir, SNAPSHOT, VOTE};
+use crate::quorum::storage::pin;
 use crate::quorum::storage::salvage::Salvage;
 use crate::quorum::storage::segments::Scan;
 use crate::quorum::storage::snapshot::{self, SnapshotBytes};
@@ -72,7 +72,7 @@ pub fn read_remains(
         state_machine::replay(&mut state, entry.clone(), FeatureLevels::SUPPORTED)?;
     }
     let mut remains = Remains {
-        identity: identity::read_pin(dir)?.intact().or(state.image.identity),
+        identity: pin::read_pin(dir)?.intact().or(state.image.identity),
         voters: state.membership.membership().voter_ids().map(NodeId).collect(),
         last: state.last,
         committed,

@@ -9,6 +9,7 @@ mod hint_file;
 pub(crate) mod log_files;
 pub(crate) mod log_store;
 mod log_writer;
+pub(crate) mod pin;
 pub(crate) mod salvage;
 pub(crate) mod segments;
 pub(crate) mod snapshot;

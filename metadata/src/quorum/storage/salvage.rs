@@ -5,7 +5,6 @@
 //! less than the node once had, the node is marked as recovering before any file changes, and
 //! abstains from elections (`membership::survey`).
 
-use crate::quorum::identity;
 use crate::quorum::incompatible::Incompatible;
 use crate::quorum::storage::applied::{Applied, AppliedStore};
 use crate::quorum::storage::database::Databases;
@@ -13,6 +12,7 @@ use crate::quorum::storage::files::{IMAGE, JOINING, MetadataDir, PURGED, SNAPSHO
 use crate::quorum::storage::log_files::LogFiles;
 use crate::quorum::storage::log_files::LogStoreError;
 use crate::quorum::storage::log_store::LogStore;
+use crate::quorum::storage::pin;
 use crate::quorum::storage::segments::{self, Scan, next_index};
 use crate::quorum::storage::snapshot::{self, SnapshotStore};
 use crate::quorum::storage::state_machine::StateMachine;
@@ -207,7 +207,7 @@ pub(crate) fn open(
     let mut salvage = Salvage::read(dir, &applied)?;
     Incompatible::check(&salvage.base.image, levels, "the applied metadata")
         .map_err(io::Error::from)?;
-    let pinned = identity::read_pin(dir)?.intact();
+    let pinned = pin::read_pin(dir)?.intact();
     let witness = Arc::new(WitnessStore::open(dir)?);
     salvage.preserve(dir, &witness)?;
     if salvage.lost_vote() {
