@@ -1,7 +1,7 @@
 //! Deleted topics are restored with their local and remote records, positions and transactions.
 
 use super::recovery::until_deleted;
-use super::{TIERED, TOPIC, files, read, start, until_offloaded, value, write};
+use super::{TIERED, TOPIC, files, read, start, until_offloaded, write};
 use crate::kafka_calls;
 use crate::queue_edges::{JOBS, next};
 use anyhow::ensure;
@@ -52,6 +52,7 @@ async fn a_topic_is_restored_with_its_positions_after_all_nodes_were_killed() ->
     let mut jobs = client.work_queue(JOBS).open();
     next(&mut jobs).await?.accept().await?;
     jobs.close().await;
+    cluster.ottla(&["queue", "set", JOBS, "--lease", "5s"])?;
 
     cluster.node(3).kill()?;
     assert_eq!(kafka_delete(&cluster, JOBS).await?, ErrorCode::None);
@@ -73,7 +74,14 @@ async fn a_topic_is_restored_with_its_positions_after_all_nodes_were_killed() ->
     assert!(read(&cluster, JOBS)?.into_iter().eq(0..10));
     assert_eq!(client.admin().describe_group("readers").await?.offsets[0].offset, 7);
     let mut jobs = client.work_queue(JOBS).open();
-    assert_eq!(next(&mut jobs).await?.value_str(), value(1));
+    // Jobs that the first worker had prefetched may stay leased at first, so the order varies.
+    let mut delivered = std::collections::BTreeSet::new();
+    while delivered.len() < 9 {
+        let job = next(&mut jobs).await?;
+        delivered.insert(job.value_str().parse::<u64>()?);
+        job.accept().await?;
+    }
+    assert_eq!(delivered, (1..10).collect());
     assert_eq!(deleted(&cluster)?, json!([]));
     Ok(())
 }
