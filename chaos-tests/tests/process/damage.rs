@@ -139,7 +139,7 @@ async fn matrix(is_clean: bool) -> anyhow::Result<()> {
     let mut older = read_all(&RealVfs, &dir)?;
     let kinds: BTreeSet<String> = older.keys().map(|path| kind(&dir, path, &older)).collect();
     fixture.start().await?;
-    let cases = kinds.iter().flat_map(|kind| Damage::ALL.map(|damage| (kind, damage)));
+    let cases = kinds.iter().rev().flat_map(|kind| Damage::ALL.map(|damage| (kind, damage)));
     for ((wanted, damage), case) in cases.zip(1_u64..) {
         println!("{case}: {damage:?} of {wanted}, clean stop: {is_clean}");
         fixture.stop(is_clean, case)?;

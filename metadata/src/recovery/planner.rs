@@ -244,7 +244,9 @@ impl Planner<'_> {
             format!("recovered-{id}")
         });
         require(!self.image.topic_ids.contains_key(&name), || format!("topic `{name}` exists"))?;
-        check_topic_name(&name).map_err(|error| RecoveryError(error.message))?;
+        if !ottla_proto::is_internal_topic(&name) {
+            check_topic_name(&name).map_err(|error| RecoveryError(error.message))?;
+        }
         let is_state = [GROUPS_TOPIC, SHARES_TOPIC, TRANSACTIONS_TOPIC].contains(&name.as_str());
         let config = TopicConfig::parse([
             ("cleanup.policy", if is_state { "compact" } else { "delete" }),
