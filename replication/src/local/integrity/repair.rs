@@ -194,6 +194,11 @@ impl Job<'_> {
             if is_in_sync {
                 deleted_below = deleted_below.max(log_start.min(wanted.end));
             }
+            // Without leader epochs to check them against, uploaded records are evicted instead.
+            let is_uploaded = self.partition.remote().is_some_and(|it| it.end >= wanted.end);
+            if is_uploaded && matches!(source, Source::Bucket) && !batches.is_empty() {
+                deleted_below = wanted.end;
+            }
             let repair = Arc::clone(repair);
             if on_disk(move || repair.lock().append(&batches, is_in_sync)).await? > 0 {
                 return Ok(());
@@ -202,7 +207,7 @@ impl Job<'_> {
         if deleted_below <= wanted.start {
             return Err(RepairError::NoCopy(wanted.start));
         }
-        // The records were deleted, and this replica has missed that or lost its checkpoint.
+        // This replica missed the deletion or eviction, or lost its checkpoints.
         let log = Arc::clone(self.log);
         on_disk(move || log.delete_before(deleted_below)).await?;
         self.partition.send(Message::StartRaised).await;
