@@ -118,7 +118,8 @@ def set_and_delete_kafka_defaults(peer: Peer, version: int) -> None:
     resource = {"ResourceType": TOPIC, "ResourceName": topic}
     describe = {"Resources": [resource | {"ConfigurationKeys": None}]}
     described = peer.quietly("DescribeConfigs", HIGHEST, **describe)["Results"][0]["Configs"]
-    defaults = {one["Name"]: one["Value"] for one in described if one["Name"] not in ("deletion.protection", "durability")}
+    own = ("deletion.protection", "durability")
+    defaults = {one["Name"]: one["Value"] for one in described if one["Name"] not in own}
     defaults["max.message.bytes"] = "1048588"
 
     def change(step: str, operation: int) -> None:
