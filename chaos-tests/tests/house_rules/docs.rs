@@ -151,8 +151,6 @@ fn the_glossary_names_existing_types() {
 #[test]
 fn the_changelog_starts_with_the_current_version() {
     let changelog = read("CHANGELOG.md");
-    let mut versions =
-        changelog.lines().filter_map(|line| line.strip_prefix("## ")?.split(' ').next());
-    let newest = versions.find(|version| *version != "Unreleased");
+    let newest = changelog.lines().find_map(|line| line.strip_prefix("## ")?.split(' ').next());
     assert_eq!(newest, Some(env!("CARGO_PKG_VERSION")));
 }

@@ -7,4 +7,4 @@ namespace: ottla
 resources: [namespace.yaml, ottla.yaml]
 images:
   # newName: that of your registry.
-  - {name: ottla, newTag: 0.3.0}
+  - {name: ottla, newTag: 0.4.0}

@@ -9,7 +9,7 @@ metadata:
   labels:
     app.kubernetes.io/name: ottla
     app.kubernetes.io/instance: ottla
-    app.kubernetes.io/version: "0.3.0"
+    app.kubernetes.io/version: "0.4.0"
 spec:
   maxUnavailable: 1
   selector:
@@ -25,7 +25,7 @@ metadata:
   labels:
     app.kubernetes.io/name: ottla
     app.kubernetes.io/instance: ottla
-    app.kubernetes.io/version: "0.3.0"
+    app.kubernetes.io/version: "0.4.0"
 data:
   OTTLA_CLUSTER_ID: "ottla"
   # Read by `ottla node format`, when a pod is started.
@@ -44,7 +44,7 @@ metadata:
   labels:
     app.kubernetes.io/name: ottla
     app.kubernetes.io/instance: ottla
-    app.kubernetes.io/version: "0.3.0"
+    app.kubernetes.io/version: "0.4.0"
 spec:
   clusterIP: None
   publishNotReadyAddresses: true
@@ -64,7 +64,7 @@ metadata:
   labels:
     app.kubernetes.io/name: ottla
     app.kubernetes.io/instance: ottla
-    app.kubernetes.io/version: "0.3.0"
+    app.kubernetes.io/version: "0.4.0"
 spec:
   selector:
     app.kubernetes.io/name: ottla
@@ -80,7 +80,7 @@ metadata:
   labels:
     app.kubernetes.io/name: ottla
     app.kubernetes.io/instance: ottla
-    app.kubernetes.io/version: "0.3.0"
+    app.kubernetes.io/version: "0.4.0"
 spec:
   serviceName: ottla-nodes
   replicas: 3
@@ -137,7 +137,7 @@ spec:
         # becomes of a blank one.
         - name: format
           args: [node, format]
-          image: ottla:0.3.0
+          image: ottla:0.4.0
           imagePullPolicy: IfNotPresent
           env:
             - name: POD_NAMESPACE
@@ -161,7 +161,7 @@ spec:
       containers:
         - name: ottla
           args: [node]
-          image: ottla:0.3.0
+          image: ottla:0.4.0
           imagePullPolicy: IfNotPresent
           env:
             - name: POD_NAMESPACE
