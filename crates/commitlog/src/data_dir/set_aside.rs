@@ -3,6 +3,7 @@
 use super::{PARTITIONS, partition_of};
 use crate::vfs::{Vfs, create_dir_durably};
 use ottla_proto::PartitionId;
+use std::fmt::Display;
 use std::io::{self, ErrorKind::NotFound};
 use std::path::{Path, PathBuf};
 
@@ -23,9 +24,14 @@ pub struct Entry {
     pub data_dir: PathBuf,
 }
 
-#[must_use]
-pub fn entry_path(data_dir: &Path, partition: PartitionId, at_ms: i64, kind: &str) -> PathBuf {
+fn entry_path(data_dir: &Path, partition: impl Display, at_ms: i64, kind: &str) -> PathBuf {
     data_dir.join(SET_ASIDE).join(format!("{partition}.{at_ms}.{kind}"))
+}
+
+/// The directory for a tail of the partition in `log_dir`.
+pub(crate) fn tail_dir(log_dir: &Path, at_ms: i64) -> PathBuf {
+    let data_dir = log_dir.ancestors().take(3).last().unwrap_or(log_dir);
+    entry_path(data_dir, log_dir.file_name().unwrap_or_default().display(), at_ms, "tail")
 }
 
 fn names(vfs: &dyn Vfs, dir: &Path) -> io::Result<Vec<String>> {

@@ -3,18 +3,12 @@
 use super::Log;
 use super::segment::log_path;
 use super::walk::SCAN_CHUNK_BYTES;
+pub(super) use crate::data_dir::set_aside::tail_dir;
 use crate::vfs::{Vfs, VfsFile, create_dir_durably};
 use crate::{LogError, lacks_room};
 use ottla_proto::Offset;
 use std::ops::Range;
-use std::path::{Path, PathBuf};
-
-/// The directory for a tail of the partition in `log_dir`.
-pub(super) fn tail_dir(log_dir: &Path, now_ms: i64) -> PathBuf {
-    let name = log_dir.file_name().unwrap_or_default().display();
-    let partitions = log_dir.parent().unwrap_or(log_dir);
-    partitions.with_file_name("set-aside").join(format!("{name}.{now_ms}.tail"))
-}
+use std::path::Path;
 
 /// Durably copies part of a file. On a full disk the copy gives way, as all that is set aside does.
 pub(super) fn copy(
