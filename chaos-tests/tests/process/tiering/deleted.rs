@@ -1,12 +1,12 @@
 //! Deleted topics are restored with their local and remote records, positions and transactions.
 
 use super::recovery::until_deleted;
-use super::{TIERED, TOPIC, files, read, start, until_offloaded, write};
+use super::{TIERED, TOPIC, files, read, start, until_offloaded, value, write};
 use crate::kafka_calls;
 use crate::queue_edges::{JOBS, next};
 use anyhow::ensure;
 use ottla_chaos::process::{Cluster, wait_until};
-use ottla_client::{Producer, ProducerOptions, ProducerRecord};
+use ottla_client::{Client, Producer, ProducerOptions, ProducerRecord};
 use ottla_kafka::ErrorCode;
 use ottla_kafka::messages::DeleteTopicsRequest;
 use serde_json::{Value, json};
@@ -25,6 +25,15 @@ fn deleted(cluster: &Cluster) -> anyhow::Result<Value> {
 fn fails(cluster: &Cluster, args: &[&str], expected: &str) {
     let error = cluster.ottla(args).unwrap_err().to_string();
     assert!(error.contains(expected), "{error}");
+}
+
+async fn until_no_workers(client: &Client) -> anyhow::Result<()> {
+    wait_until("the workers have left", async || {
+        let group = client.admin().describe_share_group(JOBS).await?.group.unwrap_or_default();
+        ensure!((group.workers, group.leased) == (0, 0), "{group:?}");
+        Ok(())
+    })
+    .await
 }
 
 /// Returns the segments that node 1 has set aside.
@@ -52,7 +61,9 @@ async fn a_topic_is_restored_with_its_positions_after_all_nodes_were_killed() ->
     let mut jobs = client.work_queue(JOBS).open();
     next(&mut jobs).await?.accept().await?;
     jobs.close().await;
-    cluster.ottla(&["queue", "set", JOBS, "--lease", "5s"])?;
+    // The worker's unused credit leases returned jobs again, until its node has left the queue for
+    // it. If that node were killed first, those leases would survive the restore.
+    until_no_workers(&client).await?;
 
     cluster.node(3).kill()?;
     assert_eq!(kafka_delete(&cluster, JOBS).await?, ErrorCode::None);
@@ -74,14 +85,7 @@ async fn a_topic_is_restored_with_its_positions_after_all_nodes_were_killed() ->
     assert!(read(&cluster, JOBS)?.into_iter().eq(0..10));
     assert_eq!(client.admin().describe_group("readers").await?.offsets[0].offset, 7);
     let mut jobs = client.work_queue(JOBS).open();
-    // Jobs that the first worker had prefetched may stay leased at first, so the order varies.
-    let mut delivered = std::collections::BTreeSet::new();
-    while delivered.len() < 9 {
-        let job = next(&mut jobs).await?;
-        delivered.insert(job.value_str().parse::<u64>()?);
-        job.accept().await?;
-    }
-    assert_eq!(delivered, (1..10).collect());
+    assert_eq!(next(&mut jobs).await?.value_str(), value(1));
     assert_eq!(deleted(&cluster)?, json!([]));
     Ok(())
 }
