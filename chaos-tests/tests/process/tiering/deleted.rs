@@ -162,3 +162,36 @@ async fn a_restore_without_the_logs_needs_consent() -> anyhow::Result<()> {
     assert_eq!(read(&cluster, TOPIC)?, [0, 1, 3]);
     Ok(())
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_queue_follows_a_renamed_topic_with_its_position_and_bindings() -> anyhow::Result<()> {
+    let (_dir, mut cluster, client) = start(1).await?;
+    cluster.create_topic(JOBS, 1, &[]).await?;
+    cluster.ottla(&["queue", "bind", JOBS, JOBS, "--routing-key", "job"])?;
+    let work = async |client: &Client, topic: &str| {
+        for key in ["other", "job"] {
+            let record = ProducerRecord::value(format!("{key} of {topic}")).routing_key(key);
+            client.producer().send_and_wait(topic, record).await?;
+        }
+        let mut jobs = client.queue(JOBS).open();
+        let job = next(&mut jobs).await?;
+        assert_eq!(job.value_str(), format!("job of {topic}"));
+        job.accept().await?;
+        jobs.close().await;
+        until_no_workers(client).await
+    };
+    work(&client, JOBS).await?;
+    client.admin().delete_topic(JOBS).await?;
+    cluster.ottla(&["topic", "restore", JOBS, "--as", "second"])?;
+    work(&client, "second").await?;
+
+    // The name is reused, and the coordinator restarts before the restore.
+    client.admin().delete_topic("second").await?;
+    cluster.create_topic("second", 1, &[]).await?;
+    work(&crate::queues::client(&cluster).await?, "second").await?;
+    cluster.node(1).stop()?;
+    cluster.node(1).start()?;
+    cluster.wait_healthy().await?;
+    cluster.ottla(&["topic", "restore", "second", "--as", "third"])?;
+    work(&client, "third").await
+}

@@ -19,7 +19,7 @@ pub(crate) struct Restore {
     /// The name that the topic had.
     name: String,
 
-    /// Restore it under another name. Queues continue only under the original name.
+    /// Restore it under another name. Its groups and queues continue under that name.
     #[arg(long = "as", value_name = "NAME")]
     new_name: Option<String>,
 

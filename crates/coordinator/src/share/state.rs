@@ -25,6 +25,9 @@ use std::sync::Arc;
 /// one per hour for three days.
 const PUSH_DELIVERIES: u32 = 84;
 
+/// Starts the record key of parked bindings. No topic name contains it.
+pub(crate) const PARKED_PREFIX: char = '/';
+
 /// The replayed records.
 #[derive(Debug, Default)]
 pub(crate) struct State {
@@ -99,6 +102,8 @@ pub(crate) struct Entry<T> {
     pub(crate) group: Group,
     /// The queues of deleted topics that can be restored. They are stored, but inactive.
     pub(crate) parked: BTreeMap<PartitionId, Queue>,
+    /// The bindings of deleted topics whose names were reused, by record key. One per such topic.
+    pub(crate) parked_bindings: BTreeMap<String, ShareBindingsValue>,
     pub(crate) waiting: VecDeque<T>,
     pub(crate) topics: BTreeMap<String, Topic>,
     pub(crate) bindings: BTreeMap<String, Bound>,
@@ -126,6 +131,7 @@ impl<T> Default for Entry<T> {
         Self {
             group,
             parked: BTreeMap::new(),
+            parked_bindings: BTreeMap::new(),
             waiting,
             topics,
             bindings,
@@ -169,6 +175,10 @@ impl<T> Entry<T> {
                 self.topics.insert(name.clone(), topic);
             }
             ShareRecord::Topic(name, None) => _ = self.topics.remove(name),
+            ShareRecord::Bindings(key, value) if key.starts_with(PARKED_PREFIX) => match value {
+                Some(value) => _ = self.parked_bindings.insert(key.clone(), (**value).clone()),
+                None => _ = self.parked_bindings.remove(key),
+            },
             ShareRecord::Bindings(name, Some(value)) => {
                 let ShareBindingsValue { topic_id, bindings } = (**value).clone();
                 let (topic, bindings) =

@@ -87,7 +87,9 @@ impl ShareShard {
             removed.push(name);
         }
         let is_removed = |partition: &PartitionId| {
-            image.topics.get(&partition.topic).is_some_and(|topic| removed.contains(&topic.name))
+            let existing = image.topics.get(&partition.topic).map(|topic| &topic.name);
+            let deleted = image.deleted.get(&partition.topic).map(|it| &it.topic.name);
+            existing.or(deleted).is_some_and(|name| removed.contains(name))
         };
         self.remove_queues(batch, id, is_removed);
         // The first read of a partition would subscribe to its topic again.

@@ -7,7 +7,7 @@ use crate::runtime::WriteBatch;
 use crate::share::core::{ShareRecord, bindings};
 use crate::share::requests::Subscribe;
 use crate::share::requests::read_partition;
-use crate::share::state::{Entry, needs_level_5};
+use crate::share::state::{Entry, PARKED_PREFIX, needs_level_5};
 use ottla_metadata::image::Image;
 use ottla_metadata::records::FeatureLevel;
 use ottla_proto::internal::v1 as wire;
@@ -126,22 +126,63 @@ impl Entry<PendingFetch> {
             );
             return Err(ApiError::new(R::InvalidConfig, message));
         }
-        let name = bindings.topic.clone();
-        let value =
-            wire::ShareBindingsValue { topic_id: topic.to_wire().into(), bindings: Some(bindings) };
-        Ok(ShareRecord::Bindings(name, Some(Box::new(value))))
+        Ok(record(bindings.topic.clone(), Some(topic), bindings))
     }
 
-    /// Drops the replaced filters of re-created topics, whose offsets start again.
+    /// Updates the bindings of topics that were re-created, or restored under another name.
     pub(super) fn sync_bindings(&mut self, batch: &mut WriteBatch, id: &GroupId, image: &Image) {
-        let recreated = self.bindings.iter().filter_map(|(name, bound)| {
-            let topic = image.topic_by_name(name).filter(|topic| Some(topic.id) != bound.topic)?;
-            let bindings = v1::TopicBindings { earlier: Vec::new(), ..bound.bindings.clone() };
-            self.bindings_record(topic.id, bindings).ok()
-        });
-        let records: Vec<_> = recreated.collect();
-        if !records.is_empty() {
-            self.set(batch, id, records);
+        for step in [Self::detach_bindings, Self::resume_bindings] {
+            let records = step(self, image);
+            if !records.is_empty() {
+                self.set(batch, id, records);
+            }
         }
     }
+
+    /// A name keeps its filters for its next topic, except the replaced ones, because offsets start
+    /// again. The previous topic's bindings are parked for its restore.
+    fn detach_bindings(&self, image: &Image) -> Vec<ShareRecord> {
+        let mut records = Vec::new();
+        for (name, bound) in &self.bindings {
+            let current = image.topic_ids.get(name).copied();
+            let exists = bound.topic.is_some_and(|topic| image.topics.contains_key(&topic));
+            if current == bound.topic || (current.is_none() && !exists) {
+                continue;
+            }
+            if let Some(previous) = bound.topic.filter(|topic| image.retains(*topic)) {
+                let key = format!("{PARKED_PREFIX}{previous}");
+                records.push(record(key, bound.topic, bound.bindings.clone()));
+            }
+            let bindings = v1::TopicBindings { earlier: Vec::new(), ..bound.bindings.clone() };
+            records.push(record(name.clone(), current, bindings));
+        }
+        records
+    }
+
+    /// Moves parked bindings to the name of their restored topic, unless that name has its own.
+    /// Removes those whose queues are gone.
+    fn resume_bindings(&self, image: &Image) -> Vec<ShareRecord> {
+        let mut records = Vec::new();
+        for (key, value) in &self.parked_bindings {
+            let mut queues =
+                self.group.queues().map(|(id, _)| id).chain(self.parked.keys().copied());
+            let id = TopicId::from_wire(&value.topic_id);
+            if let Some(id) = id.filter(|id| queues.any(|queue| queue.topic == *id)) {
+                let Some(name) = image.topics.get(&id).map(|topic| &topic.name) else { continue };
+                if !self.bindings.contains_key(name) {
+                    let parked = value.bindings.clone().unwrap_or_default();
+                    let bindings = v1::TopicBindings { topic: name.clone(), ..parked };
+                    records.push(record(name.clone(), Some(id), bindings));
+                }
+            }
+            records.push(ShareRecord::Bindings(key.clone(), None));
+        }
+        records
+    }
+}
+
+fn record(key: String, topic: Option<TopicId>, bindings: v1::TopicBindings) -> ShareRecord {
+    let topic_id = topic.map(|id| id.to_wire().into()).unwrap_or_default();
+    let value = wire::ShareBindingsValue { topic_id, bindings: Some(bindings) };
+    ShareRecord::Bindings(key, Some(Box::new(value)))
 }

@@ -9,7 +9,7 @@ use crate::share::state::{Entry, Topic};
 use ottla_metadata::image::Image;
 use ottla_metadata::records::FeatureLevel;
 use ottla_proto::{Offset, PartitionId, TopicId};
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 impl ShareShard {
@@ -41,21 +41,16 @@ impl ShareShard {
             self.held_bytes -= entry.evict(queue);
         }
         let restored = entry.parked.extract_if(.., |it, _| image.topics.contains_key(&it.topic));
-        let (restored, mut unsubscribed) = (restored.collect::<Vec<_>>(), BTreeSet::new());
+        let restored: Vec<_> = restored.collect();
         if restored.is_empty() {
             return;
         }
         for (partition, mut queue) in restored {
             queue.set_options(entry.group.options().of_queues());
             entry.group.add(partition, queue);
-            // Subscriptions and bindings go by name, so they do not follow a renamed topic.
-            if !entry.topics.contains_key(&image.topics[&partition.topic].name) {
-                unsubscribed.insert(partition);
-            }
         }
         entry.topics_changed(batch);
         self.active.insert(id.clone());
-        self.remove_queues(batch, id, |queue| unsubscribed.contains(queue));
     }
 
     pub(super) fn remove_empty_groups(&mut self, batch: &mut WriteBatch) {
@@ -92,9 +87,10 @@ impl ShareShard {
         }
         let options = entry.has_options().then_some(ShareRecord::Options(None));
         let topics = entry.topics.into_iter().filter(|(_, topic)| topic.is_stored);
+        let bindings = entry.bindings.into_keys().chain(entry.parked_bindings.into_keys());
         let settings = topics
             .map(|(name, _)| ShareRecord::Topic(name, None))
-            .chain(entry.bindings.into_keys().map(|name| ShareRecord::Bindings(name, None)))
+            .chain(bindings.map(|name| ShareRecord::Bindings(name, None)))
             .chain(entry.push.map(|_| ShareRecord::Push(None)))
             .chain(entry.limit_set_by.map(|_| ShareRecord::LimitSetBy(None)));
         append(batch, id, settings.chain(options));
