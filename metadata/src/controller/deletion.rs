@@ -233,7 +233,9 @@ pub(super) fn update(draft: &mut Draft, request: UpdateDeletedTopic) -> Result<R
         {
             let bytes: usize = all.values().flat_map(|it| &it.markers).map(|it| it.len()).sum();
             if bytes + marker.len() > MAX_MARKER_BYTES {
-                return Err(ApiError::new(R::RecordTooLarge, "too many markers are stored"));
+                let message =
+                    "too many markers are stored: restore the topic, or delete it with --now";
+                return Err(ApiError::new(R::RecordTooLarge, message));
             }
             next.markers.push(marker);
         }

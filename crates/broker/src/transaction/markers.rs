@@ -22,10 +22,13 @@ use prost::Message as _;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::time::{Instant, timeout};
+use tokio::time::{Instant, sleep, timeout};
 
 /// Timeout for one leader. The coordinator then retries with the current leader.
 const TIMEOUT: Duration = Duration::from_secs(5);
+
+/// Backoff while the metadata has no space for a marker. The coordinator keeps the outcome meanwhile.
+const FULL_BACKOFF: Duration = Duration::from_secs(5);
 
 /// Writes markers to partitions, wherever their leaders are.
 #[derive(Clone)]
@@ -72,18 +75,17 @@ impl Markers {
             };
             image = current;
         }
-        let mut left = BTreeSet::new();
         let mut by_topic = BTreeMap::<TopicId, BTreeSet<PartitionId>>::new();
         for id in partitions.extract_if(.., |id| image.deleted.contains_key(&id.topic)) {
             by_topic.entry(id.topic).or_default().insert(id);
         }
+        partitions.retain(|id| is_known(&image, id));
+        let mut left = self.write_at_leaders(&image, marker, partitions).await;
         for (topic, partitions) in by_topic {
             if !self.store(&image, topic, marker.encode(&partitions)).await {
                 left.extend(partitions);
             }
         }
-        partitions.retain(|id| is_known(&image, id));
-        left.extend(self.write_at_leaders(&image, marker, partitions).await);
         left
     }
 
@@ -104,8 +106,10 @@ impl Markers {
         let request = UpdateDeletedTopic { id, offset: deleted.offset, event };
         match Box::pin(self.metadata.administer(request, Instant::now() + TIMEOUT)).await {
             Err(error) if error.reason == R::RecordTooLarge => {
-                tracing::warn!(topic = %id, %error, "a transaction stays open in a deleted topic");
-                true
+                let topic = &deleted.topic.name;
+                tracing::warn!(topic, %error, "a transaction waits for a deleted topic");
+                sleep(FULL_BACKOFF).await;
+                false
             }
             result => result.is_ok(),
         }

@@ -124,3 +124,17 @@ fn nothing_is_kept_while_older_nodes_may_run() {
     deleted(draft, 1, 1);
     assert!(draft.image().deleted.is_empty());
 }
+
+#[test]
+fn a_marker_beyond_the_limit_is_rejected_until_a_purge_frees_space() {
+    let draft = &mut cluster(FeatureLevel::SAFE_RECOVERY);
+    let (full, other) = (deleted(draft, 1, 1), deleted(draft, 2, 1));
+    let [large, small] = [(full, MAX_MARKER_BYTES), (other, 1)].map(|(id, bytes)| {
+        event(draft, id, DeletionEvent::TransactionEnded(vec![0; bytes].into()))
+    });
+    update(draft, large).unwrap();
+    assert_eq!(update(draft, small.clone()).unwrap_err().reason, R::RecordTooLarge);
+    purge(draft, &PurgeTopic { name: "t".into(), id: Some(full) }, Some(8)).unwrap();
+    update(draft, small).unwrap();
+    assert_eq!(draft.image().deleted[&other].markers.len(), 1);
+}
