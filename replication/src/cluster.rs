@@ -3,7 +3,7 @@
 use futures::FutureExt;
 use futures::future::BoxFuture;
 use ottla_host::ClusterClock;
-use ottla_metadata::controller::{IsrProposal, LogSummary, PartitionOutcome};
+use ottla_metadata::controller::{IsrProposal, LogSummary, PartitionOutcome, UpdateDeletedTopic};
 use ottla_metadata::image::Image;
 use ottla_metadata::{Metadata, ScrubReport};
 use ottla_proto::{ApiError, BrokerEpoch, PartitionId};
@@ -19,6 +19,13 @@ pub trait Cluster: Send + Sync + 'static {
     /// An image with everything that was committed when this was called (a linearizable read).
     /// Fails if no majority of the quorum can be reached until `deadline`.
     fn current_image(&self, deadline: Instant) -> BoxFuture<'_, Result<Arc<Image>, ApiError>>;
+
+    /// Sends an event about a deleted topic to the active controller.
+    fn update_deleted_topic(
+        &self,
+        request: UpdateDeletedTopic,
+        deadline: Instant,
+    ) -> BoxFuture<'_, Result<(), ApiError>>;
 
     /// Waits for this process's registration. It does not change while the process lives.
     fn registered(&self) -> BoxFuture<'_, BrokerEpoch>;
@@ -56,6 +63,14 @@ impl Cluster for Metadata {
 
     fn current_image(&self, deadline: Instant) -> BoxFuture<'_, Result<Arc<Image>, ApiError>> {
         Metadata::current_image(self, deadline).boxed()
+    }
+
+    fn update_deleted_topic(
+        &self,
+        request: UpdateDeletedTopic,
+        deadline: Instant,
+    ) -> BoxFuture<'_, Result<(), ApiError>> {
+        self.administer(request, deadline).map(|result| result.map(drop)).boxed()
     }
 
     fn registered(&self) -> BoxFuture<'_, BrokerEpoch> {

@@ -90,7 +90,6 @@ pub use local::disks::{DiskStatus, LocalLog};
 pub use local::holds::{HoldReport, Needs};
 pub use local::integrity::Integrity;
 pub use local::leader_in;
-pub use local::leaving::LostLogs;
 pub use local::opening::OpeningProgress;
 pub use local::partition::LocalPartition;
 pub use local::serve::ReplicationRpc;

@@ -311,12 +311,6 @@ impl Replicas {
         counts
     }
 
-    /// The logs of deleted topics that this node no longer has. Each check of the disks updates it.
-    #[must_use]
-    pub fn lost_logs(&self) -> watch::Receiver<crate::local::leaving::LostLogs> {
-        self.context.leaving.lost.subscribe()
-    }
-
     /// The data directories, with the free space found by the last check.
     #[must_use]
     pub fn disks(&self) -> Vec<DiskStatus> {

@@ -4,14 +4,10 @@
 pub(crate) mod logs;
 pub(crate) mod reaper;
 
-use ottla_proto::{MetadataOffset, PartitionId, TopicId};
+use ottla_proto::PartitionId;
 use parking_lot::Mutex;
 use std::collections::{BTreeMap, BTreeSet};
-use tokio::sync::{Notify, watch};
-
-/// The partitions of restorable topics whose logs this node should have but does not, by topic and
-/// offset of the deletion.
-pub type LostLogs = BTreeMap<(TopicId, MetadataOffset), Vec<u32>>;
+use tokio::sync::Notify;
 
 #[derive(Default)]
 pub(crate) struct Leaving {
@@ -22,7 +18,6 @@ pub(crate) struct Leaving {
     returned: Mutex<BTreeSet<PartitionId>>,
     /// The bytes that are set aside, by data directory.
     bytes: Mutex<BTreeMap<usize, u64>>,
-    pub(crate) lost: watch::Sender<LostLogs>,
 }
 
 impl Leaving {

@@ -3,8 +3,9 @@
 use super::Thresholds;
 use ottla_commitlog::data_dir::set_aside::{Entry, LOG, REMOVING};
 use ottla_commitlog::vfs::Space;
+use ottla_metadata::controller::{DeletionEvent, UpdateDeletedTopic};
 use ottla_metadata::image::Image;
-use ottla_metadata::records::{DeletionState, FeatureLevel};
+use ottla_metadata::records::{DeletedTopic, DeletionState, FeatureLevel};
 use ottla_proto::{NodeId, PartitionId};
 use std::time::Duration;
 
@@ -44,19 +45,38 @@ impl Policy<'_> {
             _ if entry.kind == REMOVING => Some("its removal had started"),
             Some(DeletionState::Purged) => Some(PURGED),
             Some(DeletionState::Restorable) if entry.kind == LOG => None,
-            _ if self.is_returning(entry) => None,
+            _ if is_returning(self.image, self.node, entry) => None,
             _ => {
                 let age_ms = u64::try_from(self.confirmed_ms?.saturating_sub(entry.at_ms)).ok()?;
                 (Duration::from_millis(age_ms) >= self.grace).then_some("the grace period is over")
             }
         }
     }
+}
 
-    /// Whether it is a log that its partition depends on, and that is about to return to service.
-    pub(crate) fn is_returning(&self, entry: &Entry) -> bool {
-        let partition = self.image.partitions.get(&entry.partition).filter(|_| entry.kind == LOG);
-        partition.is_some_and(|it| it.elr.contains(&self.node) || it.isr == [self.node])
-    }
+/// Whether an entry is a log that its partition depends on, and that is about to return to service.
+pub(crate) fn is_returning(image: &Image, node: NodeId, entry: &Entry) -> bool {
+    let partition = image.partitions.get(&entry.partition).filter(|_| entry.kind == LOG);
+    partition.is_some_and(|it| it.elr.contains(&node) || it.isr == [node])
+}
+
+/// The report of a node's lost logs, if a restore of the topic would rely on any of them.
+pub(crate) fn loss_report(
+    deleted: &DeletedTopic,
+    node: NodeId,
+    is_lost: impl Fn(PartitionId) -> bool,
+) -> Option<UpdateDeletedTopic> {
+    let topic = deleted.topic.id;
+    let partitions: Vec<u32> = (0..)
+        .zip(&deleted.partitions)
+        .filter(|&(index, it)| it.complete.contains(&node) && is_lost(PartitionId { topic, index }))
+        .map(|(index, _)| index)
+        .collect();
+    (!partitions.is_empty()).then_some(UpdateDeletedTopic {
+        id: topic,
+        offset: deleted.offset,
+        event: DeletionEvent::LogsLost { node, partitions },
+    })
 }
 
 #[cfg(test)]

@@ -15,6 +15,7 @@ use ottla_commitlog::{DEFAULT_HOT_TAIL_BYTES, Shared};
 use ottla_metadata::controller::{
     AlterPartition, Command, Controller, ControllerOptions, CreateTopic, Heartbeat, IsrProposal,
     LogSummary, PartitionOutcome, RegisterBroker, Reply, ReportLogs, ReportOffline,
+    UpdateDeletedTopic,
 };
 use ottla_metadata::image::Image;
 use ottla_metadata::records::FeatureLevels;
@@ -170,6 +171,15 @@ impl Cluster for Process {
             Err(ApiError::new(R::ControllerNotAvailable, "no majority"))
         };
         std::future::ready(answer).boxed()
+    }
+
+    fn update_deleted_topic(
+        &self,
+        request: UpdateDeletedTopic,
+        _: Instant,
+    ) -> BoxFuture<'_, Result<(), ApiError>> {
+        std::future::ready(self.quorum.submit(Command::UpdateDeletedTopic(request)).map(drop))
+            .boxed()
     }
 
     fn registered(&self) -> BoxFuture<'_, BrokerEpoch> {

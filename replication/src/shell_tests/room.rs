@@ -156,12 +156,12 @@ async fn a_deleted_log_survives_a_power_loss_and_gives_way_before_writes_fail() 
     for node in [down, full] {
         until_set_aside(&three, node, &[id]).await;
     }
-    let mut lost = three.node(full).replicas.lost_logs();
-    assert!(lost.borrow().is_empty());
+    let is_complete =
+        || three.quorum.image().deleted[&id.topic].partitions[0].complete.contains(&full);
+    assert!(is_complete());
     assert_eq!(has_seen(&three, full, 149).await, Room::Low);
     until_set_aside(&three, full, &[]).await;
-    let reported = lost.wait_for(|lost| lost.values().eq([&[0]]));
-    drop(tokio::time::timeout(PATIENCE, reported).await.expect("reported").expect("runs"));
+    assert!(!is_complete(), "the loss is committed before the log is removed");
 
     let request =
         RestoreTopic { name: "t".into(), id: None, new_name: "t".into(), accept_loss: false };

@@ -31,29 +31,8 @@ impl Operation for v1::ListDeletedTopicsRequest {
     }
 }
 
-pub(crate) async fn run(broker: &Broker) {
-    tokio::join!(report_lost_logs(broker), remove_entries(broker));
-}
-
-/// Lets a restore know which logs have given way. Each check of the disks retries a failure.
-async fn report_lost_logs(broker: &Broker) {
-    let mut checks = broker.replicas.lost_logs();
-    while checks.changed().await.is_ok() {
-        let lost = checks.borrow_and_update().clone();
-        for ((id, offset), partitions) in lost {
-            update(
-                broker,
-                id,
-                offset,
-                DeletionEvent::LogsLost { node: broker.node_id, partitions },
-            )
-            .await;
-        }
-    }
-}
-
 /// The controller's node expires deleted topics, and writes the markers of restored ones.
-async fn remove_entries(broker: &Broker) {
+pub(crate) async fn run(broker: &Broker) {
     loop {
         sleep(CHECK_INTERVAL).await;
         let image = broker.metadata.image();
