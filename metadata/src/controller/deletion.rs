@@ -190,16 +190,14 @@ fn restored_partition(
     index: usize,
 ) -> Partition {
     let spare = nodes.iter().cycle().skip(index % nodes.len().max(1)).take(nodes.len());
-    let mut seen = BTreeSet::new();
-    let mut replicas: Vec<NodeId> =
-        (old.complete.iter().chain(&old.replicas).chain(spare).copied())
-            .filter(|node| image.brokers.contains_key(node) && seen.insert(*node))
-            .take(old.replicas.len())
-            .collect();
+    let (complete, mut seen) = (image.complete_replicas(old), BTreeSet::new());
+    let mut replicas: Vec<NodeId> = (complete.iter().chain(&old.replicas).chain(spare).copied())
+        .filter(|node| image.brokers.contains_key(node) && seen.insert(*node))
+        .take(old.replicas.len())
+        .collect();
     replicas
         .sort_by_key(|node| old.replicas.iter().position(|it| it == node).unwrap_or(usize::MAX));
-    let complete: Vec<_> =
-        replicas.iter().copied().filter(|it| old.complete.contains(it)).collect();
+    let complete: Vec<_> = replicas.iter().copied().filter(|it| complete.contains(it)).collect();
     let (leader_epoch, is_lost) = (old.leader_epoch.next(), complete.is_empty());
     Partition {
         leader: None,

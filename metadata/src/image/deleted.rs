@@ -1,7 +1,7 @@
 //! What an image knows about deleted topics.
 
 use super::Image;
-use crate::records::{DeletedTopic, DeletedTopicChanged, DeletionState};
+use crate::records::{DeletedPartition, DeletedTopic, DeletedTopicChanged, DeletionState};
 use ottla_proto::{NodeId, TopicId};
 use std::sync::Arc;
 
@@ -34,13 +34,19 @@ impl Image {
     /// The partitions of a deleted topic of which no node of the cluster has a complete log.
     #[must_use]
     pub fn lost_partitions(&self, deleted: &DeletedTopic) -> Vec<u32> {
+        let lost =
+            (0..).zip(&deleted.partitions).filter(|(_, it)| self.complete_replicas(it).is_empty());
+        lost.map(|(index, _)| index).collect()
+    }
+
+    /// The nodes that have a complete log, without those that were removed or lost their disk.
+    pub(crate) fn complete_replicas(&self, partition: &DeletedPartition) -> Vec<NodeId> {
         let exists = |node: &NodeId| {
             self.brokers
                 .get(node)
                 .is_some_and(|it| !self.retired_directories.contains_key(&it.directory))
         };
-        let lost = (0..).zip(&deleted.partitions).filter(|(_, it)| !it.complete.iter().any(exists));
-        lost.map(|(index, _)| index).collect()
+        partition.complete.iter().copied().filter(exists).collect()
     }
 
     pub(super) fn replay_deleted(&mut self, record: &DeletedTopicChanged) {

@@ -1,6 +1,8 @@
 use super::*;
 use crate::controller::{CreateTopic, topics};
-use crate::records::{BrokerRegistered, BrokerUnregistered, FeatureLevelFinalised, MetadataRecord};
+use crate::records::{
+    BrokerRegistered, BrokerUnregistered, DirectoryRetired, FeatureLevelFinalised, MetadataRecord,
+};
 use ottla_proto::{BrokerEpoch, DirectoryId, IncarnationId, LeaderEpoch};
 
 fn cluster(level: FeatureLevel) -> Draft {
@@ -137,4 +139,14 @@ fn a_marker_beyond_the_limit_is_rejected_until_a_purge_frees_space() {
     purge(draft, &PurgeTopic { name: "t".into(), id: Some(full) }, Some(8)).unwrap();
     update(draft, small).unwrap();
     assert_eq!(draft.image().deleted[&other].markers.len(), 1);
+}
+
+#[test]
+fn a_node_whose_disk_was_replaced_is_not_eligible() {
+    let draft = &mut cluster(FeatureLevel::SAFE_RECOVERY);
+    let id = deleted(draft, 1, 1);
+    let [node_id, intact] = draft.image().deleted[&id].partitions[0].replicas[..] else { panic!() };
+    let directory = draft.image().brokers[&node_id].directory;
+    draft.push(DirectoryRetired { node_id, directory });
+    assert_eq!(undo(draft, "t", false).unwrap().partitions[0].elr, [intact]);
 }
