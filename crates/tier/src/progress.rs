@@ -4,6 +4,8 @@ use ottla_proto::Offset;
 use std::time::Duration;
 use tokio::time::Instant;
 
+pub(crate) const MAX_BACKOFF: Duration = Duration::from_secs(8);
+
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Progress {
     pub(crate) pending_bytes: u64,
@@ -16,6 +18,13 @@ pub(crate) struct Progress {
     pub(crate) backoff: Duration,
     pub(crate) retry_at: Option<Instant>,
     pub(crate) measured: Option<Measured>,
+}
+
+impl Progress {
+    /// Whether its steps have failed for longer than a failover explains.
+    pub(crate) fn is_stalled(&self) -> bool {
+        !self.error.is_empty() && self.backoff >= MAX_BACKOFF
+    }
 }
 
 /// The local bytes before the end of the remote log. It saves a disk read while both offsets stay.

@@ -69,7 +69,12 @@ impl Tier {
     /// Why this node cannot use the bucket.
     #[must_use]
     pub fn problems(&self) -> Vec<String> {
-        let problems = self.problems.lock();
+        let mut problems = self.problems.lock().clone();
+        let stalled = self.progress.lock().values().filter(|it| it.is_stalled()).count();
+        // The check of the bucket reports an outage once for all partitions.
+        if stalled > 0 && self.verified_claim().is_ok() {
+            problems.insert("stalled partitions", format!("{stalled}, see `ottla bucket status`"));
+        }
         problems
             .iter()
             .map(|(work, problem)| format!("tiered storage: {work}: {problem}"))

@@ -224,6 +224,7 @@ async fn a_copy_that_conflicts_with_the_new_leader_is_kept_and_reported() -> any
     let (_dir, mut cluster, client) = start(3).await?;
     elect_uncleanly(&mut cluster, &client, true).await?;
     until_reported(&cluster, "The bucket's copy is kept").await?;
+    until_reported(&cluster, "stalled partitions: 1").await?;
     assert_eq!(tiering(&client, TOPIC).await?.1.remote_end_offset, 20);
     Ok(())
 }

@@ -6,7 +6,7 @@ mod partition;
 mod reconcile;
 mod write;
 
-use crate::progress::{Measured, Progress};
+use crate::progress::{MAX_BACKOFF, Measured, Progress};
 use crate::{Result, Tier};
 use ottla_host::blocking;
 use ottla_metadata::records::Tiering;
@@ -28,7 +28,6 @@ const CONCURRENT_STEPS: usize = 32;
 const BUFFERED_OBJECTS: u64 = 4;
 
 const MIN_BACKOFF: Duration = Duration::from_millis(250);
-const MAX_BACKOFF: Duration = Duration::from_secs(8);
 
 pub(crate) async fn run(tier: &Arc<Tier>) {
     let options = &tier.bucket.options;
