@@ -426,6 +426,32 @@ async fn every_grpc_call_needs_its_right() -> anyhow::Result<()> {
     Ok(())
 }
 
+/// Other ACLs apply to the new name, so the caller must be allowed to read the records already.
+#[tokio::test]
+async fn a_restore_under_another_name_needs_every_permission() -> anyhow::Result<()> {
+    let guarded = Guarded::start().await?;
+    let admin = &guarded.admin;
+    admin.delete_topic(NAME).await?;
+    let needed = [(O::Delete, NAME), (O::Read, NAME), (O::Create, "new")]
+        .map(|(operation, name)| acl("alice", operation, K::Topic, name));
+    admin.alter_acls(needed.to_vec(), vec![]).await?;
+    let alice = guarded.admin_as("alice").await?;
+    let request = v1::RestoreTopicRequest {
+        name: NAME.into(),
+        new_name: "new".into(),
+        accept_loss: true,
+        ..Default::default()
+    };
+    for missing in needed {
+        admin.alter_acls(vec![], vec![missing.clone()]).await?;
+        let result = alice.restore_topic(request.clone()).await;
+        assert!(result.is_err_and(|error| error.is(R::AccessDenied)), "without {missing:?}");
+        admin.alter_acls(vec![missing], vec![]).await?;
+    }
+    assert_eq!(alice.restore_topic(request).await?.name, "new");
+    Ok(())
+}
+
 /// The nodes write dead letters and keep jobs with their own rights.
 #[tokio::test]
 async fn a_queue_is_no_way_around_the_rights_of_a_topic() -> anyhow::Result<()> {

@@ -88,26 +88,29 @@ pub(super) async fn discard_unstorable(
     unset: &mut Vec<String>,
 ) -> Result<(), ApiError> {
     let metadata = &call.broker.metadata;
-    // Tools write back every option that was described, including this one's default.
-    let protection = "deletion.protection";
-    if metadata.image().feature_level < FeatureLevel::SAFE_RECOVERY
-        && set.keys().chain(unset.iter()).any(|name| name == protection)
-        && metadata.current_image(call.deadline).await?.feature_level < FeatureLevel::SAFE_RECOVERY
-    {
-        set.retain(|name, value| name != protection || !value.eq_ignore_ascii_case("false"));
-        unset.retain(|name| name != protection);
-    }
-    if metadata.image().feature_level >= FeatureLevel::KAFKA_OPTIONS
-        || set.keys().chain(unset.iter()).all(|name| !is_kafka_option(name))
-    {
-        return Ok(());
-    }
-    // This node may not have seen the upgrade yet.
-    if metadata.current_image(call.deadline).await?.feature_level < FeatureLevel::KAFKA_OPTIONS {
-        set.retain(|name, value| !is_discardable(name, value));
-        unset.retain(|name| !is_kafka_option(name));
+    let level = metadata.image().feature_level;
+    if set.keys().chain(unset.iter()).any(|name| is_unstorable(level, name)) {
+        // This node may not have seen the upgrade yet.
+        discard_at(metadata.current_image(call.deadline).await?.feature_level, set, unset);
     }
     Ok(())
+}
+
+const PROTECTION: &str = "deletion.protection";
+
+fn is_unstorable(level: FeatureLevel, name: &str) -> bool {
+    (level < FeatureLevel::SAFE_RECOVERY && name == PROTECTION)
+        || (level < FeatureLevel::KAFKA_OPTIONS && is_kafka_option(name))
+}
+
+/// Tools write back every option that was described, including the defaults.
+fn discard_at(level: FeatureLevel, set: &mut HashMap<String, String>, unset: &mut Vec<String>) {
+    let has_no_effect = |name: &str, value: &str| match name {
+        PROTECTION => value.eq_ignore_ascii_case("false"),
+        _ => is_discardable(name, value),
+    };
+    set.retain(|name, value| !(is_unstorable(level, name) && has_no_effect(name, value)));
+    unset.retain(|name| !is_unstorable(level, name));
 }
 
 pub enum ConfigTarget {
@@ -283,4 +286,21 @@ impl Operation for AlterQuota {
 fn client_quotas(broker: &Broker, image: &Image) -> ClientQuotas {
     let set = image.settings_of(ConfigResource::Cluster).nodes.client_quotas.clone();
     set.unwrap_or_else(|| broker.quotas.in_force())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_the_default_of_deletion_protection_is_discarded_below_level_6() {
+        for (level, value, kept) in
+            [(5, "false", (0, 0)), (5, "true", (1, 0)), (6, "false", (1, 1))]
+        {
+            let mut set = HashMap::from([(PROTECTION.to_owned(), value.to_owned())]);
+            let mut unset = vec![PROTECTION.to_owned()];
+            discard_at(FeatureLevel(level), &mut set, &mut unset);
+            assert_eq!((set.len(), unset.len()), kept, "{value} at level {level}");
+        }
+    }
 }
