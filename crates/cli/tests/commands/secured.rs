@@ -96,6 +96,7 @@ const COMMANDS: &[(&str, &str)] = &[
         "bench produce --bootstrap $BOOTSTRAP --partitions 1 --duration 200ms --warm-up 0s",
         "records",
     ),
+    ("topic list --deleted --format json", r#""topics":[]"#),
     ("node health --http $HTTP", "ready"),
     ("node --config dev/node-1/ottla.toml --check", "valid"),
     ("node format --config dev/node-1/ottla.toml", "already formatted"),

@@ -9,11 +9,25 @@ use super::setting::Setting;
 use anyhow::Context as _;
 use clap::value_parser;
 use ottla_cli::flags::{CONNECTION_OPTIONS, each_once, key_value};
-use ottla_client::{Client, ClientOptions, Credentials, HostPort, NewTopic};
+use ottla_client::{Client, ClientOptions, Credentials, HostPort, NewTopic, v1};
 use ottla_host::Usage;
 use serde_json::{Value, json};
 use std::path::Path;
 use std::time::Duration;
+
+/// The first feature level that keeps deleted topics. Below it, a node may lack `PurgeTopic`.
+const RESTORE_LEVEL: u32 = 6;
+
+/// A restorable topic would take disk space from those that an operator may want back.
+async fn delete_permanently(client: &Client, topic: &str) -> anyhow::Result<()> {
+    let admin = client.admin();
+    if admin.cluster_info().await?.feature_level < RESTORE_LEVEL {
+        return Ok(admin.delete_topic(topic).await?);
+    }
+    Ok(admin
+        .purge_topic(v1::PurgeTopicRequest { name: topic.to_owned(), ..Default::default() })
+        .await?)
+}
 
 /// Flags that select the cluster and topic.
 #[derive(clap::Args, Clone, Debug)]
@@ -91,7 +105,7 @@ impl Target {
         if !bed.is_own {
             return loaded;
         }
-        let deleted = bed.client.admin().delete_topic(&bed.topic).await;
+        let deleted = delete_permanently(&bed.client, &bed.topic).await;
         let loaded = loaded?;
         deleted.with_context(|| format!("cannot delete the temporary topic {}", bed.topic))?;
         Ok(loaded)
