@@ -1,5 +1,5 @@
 use super::*;
-use crate::controller::{CreateTopic, topics};
+use crate::controller::{CreateTopic, Reassign, reassign, topics};
 use crate::records::{
     BrokerRegistered, BrokerUnregistered, DirectoryRetired, FeatureLevelFinalised, MetadataRecord,
 };
@@ -149,4 +149,20 @@ fn a_node_whose_disk_was_replaced_is_not_eligible() {
     let directory = draft.image().brokers[&node_id].directory;
     draft.push(DirectoryRetired { node_id, directory });
     assert_eq!(undo(draft, "t", false).unwrap().partitions[0].elr, [intact]);
+}
+
+#[test]
+fn a_deletion_cancels_a_reassignment_and_prevents_new_ones() {
+    let draft = &mut cluster(FeatureLevel::SAFE_RECOVERY);
+    let id = create(draft, 1, 1);
+    let origin = draft.image().partition(id, 0).unwrap().replicas.clone();
+    let target = (1..=3).map(NodeId).filter(|node| *node != origin[0]).collect();
+    let request =
+        Reassign { topic: "t".into(), partitions: vec![(0, target)], validate_only: false };
+    reassign::begin(draft, &request).unwrap();
+    delete(draft, "t", Some(7)).unwrap();
+    assert_eq!(reassign::begin(draft, &request).unwrap_err().reason, R::UnknownTopic);
+    let restored = undo(draft, "t", false).unwrap().partitions.remove(0);
+    assert_eq!((&restored.replicas, &restored.elr), (&origin, &origin));
+    assert!(restored.reassignment.is_none());
 }
