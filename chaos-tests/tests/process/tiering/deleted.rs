@@ -1,12 +1,12 @@
 //! Deleted topics are restored with their local and remote records, positions and transactions.
 
 use super::recovery::until_deleted;
-use super::{TIERED, TOPIC, files, read, start, until_offloaded, write};
+use super::{TIERED, TOPIC, files, read, start, until_offloaded, value, write};
 use crate::kafka_calls;
 use crate::queue_edges::{JOBS, next};
 use anyhow::ensure;
 use ottla_chaos::process::{Cluster, wait_until};
-use ottla_client::{Producer, ProducerOptions, ProducerRecord};
+use ottla_client::{Client, Producer, ProducerOptions, ProducerRecord};
 use ottla_kafka::ErrorCode;
 use ottla_kafka::messages::DeleteTopicsRequest;
 use serde_json::{Value, json};
@@ -25,6 +25,15 @@ fn deleted(cluster: &Cluster) -> anyhow::Result<Value> {
 fn fails(cluster: &Cluster, args: &[&str], expected: &str) {
     let error = cluster.ottla(args).unwrap_err().to_string();
     assert!(error.contains(expected), "{error}");
+}
+
+async fn until_no_workers(client: &Client) -> anyhow::Result<()> {
+    wait_until("the workers have left", async || {
+        let group = client.admin().describe_share_group(JOBS).await?.group.unwrap_or_default();
+        ensure!((group.workers, group.leased) == (0, 0), "{group:?}");
+        Ok(())
+    })
+    .await
 }
 
 /// Returns the segments that node 1 has set aside.
@@ -52,7 +61,9 @@ async fn a_topic_is_restored_with_its_positions_after_all_nodes_were_killed() ->
     let mut jobs = client.work_queue(JOBS).open();
     next(&mut jobs).await?.accept().await?;
     jobs.close().await;
-    cluster.ottla(&["queue", "set", JOBS, "--lease", "5s"])?;
+    // The worker's unused credit leases returned jobs again, until its node has left the queue for
+    // it. If that node were killed first, those leases would survive the restore.
+    until_no_workers(&client).await?;
 
     cluster.node(3).kill()?;
     assert_eq!(kafka_delete(&cluster, JOBS).await?, ErrorCode::None);
@@ -74,14 +85,7 @@ async fn a_topic_is_restored_with_its_positions_after_all_nodes_were_killed() ->
     assert!(read(&cluster, JOBS)?.into_iter().eq(0..10));
     assert_eq!(client.admin().describe_group("readers").await?.offsets[0].offset, 7);
     let mut jobs = client.work_queue(JOBS).open();
-    // Jobs that the first worker had prefetched may stay leased at first, so the order varies.
-    let mut delivered = std::collections::BTreeSet::new();
-    while delivered.len() < 9 {
-        let job = next(&mut jobs).await?;
-        delivered.insert(job.value_str().parse::<u64>()?);
-        job.accept().await?;
-    }
-    assert_eq!(delivered, (1..10).collect());
+    assert_eq!(next(&mut jobs).await?.value_str(), value(1));
     assert_eq!(deleted(&cluster)?, json!([]));
     Ok(())
 }
@@ -157,4 +161,37 @@ async fn a_restore_without_the_logs_needs_consent() -> anyhow::Result<()> {
     write(&client, TOPIC, 3..4).await?;
     assert_eq!(read(&cluster, TOPIC)?, [0, 1, 3]);
     Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_queue_follows_a_renamed_topic_with_its_position_and_bindings() -> anyhow::Result<()> {
+    let (_dir, mut cluster, client) = start(1).await?;
+    cluster.create_topic(JOBS, 1, &[]).await?;
+    cluster.ottla(&["queue", "bind", JOBS, JOBS, "--routing-key", "job"])?;
+    let work = async |client: &Client, topic: &str| {
+        for key in ["other", "job"] {
+            let record = ProducerRecord::value(format!("{key} of {topic}")).routing_key(key);
+            client.producer().send_and_wait(topic, record).await?;
+        }
+        let mut jobs = client.queue(JOBS).open();
+        let job = next(&mut jobs).await?;
+        assert_eq!(job.value_str(), format!("job of {topic}"));
+        job.accept().await?;
+        jobs.close().await;
+        until_no_workers(client).await
+    };
+    work(&client, JOBS).await?;
+    client.admin().delete_topic(JOBS).await?;
+    cluster.ottla(&["topic", "restore", JOBS, "--as", "second"])?;
+    work(&client, "second").await?;
+
+    // The name is reused, and the coordinator restarts before the restore.
+    client.admin().delete_topic("second").await?;
+    cluster.create_topic("second", 1, &[]).await?;
+    work(&crate::queues::client(&cluster).await?, "second").await?;
+    cluster.node(1).stop()?;
+    cluster.node(1).start()?;
+    cluster.wait_healthy().await?;
+    cluster.ottla(&["topic", "restore", "second", "--as", "third"])?;
+    work(&client, "third").await
 }

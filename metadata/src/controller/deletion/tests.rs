@@ -1,6 +1,8 @@
 use super::*;
-use crate::controller::{CreateTopic, topics};
-use crate::records::{BrokerRegistered, BrokerUnregistered, FeatureLevelFinalised, MetadataRecord};
+use crate::controller::{CreateTopic, Reassign, reassign, topics};
+use crate::records::{
+    BrokerRegistered, BrokerUnregistered, DirectoryRetired, FeatureLevelFinalised, MetadataRecord,
+};
 use ottla_proto::{BrokerEpoch, DirectoryId, IncarnationId, LeaderEpoch};
 
 fn cluster(level: FeatureLevel) -> Draft {
@@ -123,4 +125,44 @@ fn nothing_is_kept_while_older_nodes_may_run() {
     let draft = &mut cluster(FeatureLevel::TIERING);
     deleted(draft, 1, 1);
     assert!(draft.image().deleted.is_empty());
+}
+
+#[test]
+fn a_marker_beyond_the_limit_is_rejected_until_a_purge_frees_space() {
+    let draft = &mut cluster(FeatureLevel::SAFE_RECOVERY);
+    let (full, other) = (deleted(draft, 1, 1), deleted(draft, 2, 1));
+    let [large, small] = [(full, MAX_MARKER_BYTES), (other, 1)].map(|(id, bytes)| {
+        event(draft, id, DeletionEvent::TransactionEnded(vec![0; bytes].into()))
+    });
+    update(draft, large).unwrap();
+    assert_eq!(update(draft, small.clone()).unwrap_err().reason, R::RecordTooLarge);
+    purge(draft, &PurgeTopic { name: "t".into(), id: Some(full) }, Some(8)).unwrap();
+    update(draft, small).unwrap();
+    assert_eq!(draft.image().deleted[&other].markers.len(), 1);
+}
+
+#[test]
+fn a_node_whose_disk_was_replaced_is_not_eligible() {
+    let draft = &mut cluster(FeatureLevel::SAFE_RECOVERY);
+    let id = deleted(draft, 1, 1);
+    let [node_id, intact] = draft.image().deleted[&id].partitions[0].replicas[..] else { panic!() };
+    let directory = draft.image().brokers[&node_id].directory;
+    draft.push(DirectoryRetired { node_id, directory });
+    assert_eq!(undo(draft, "t", false).unwrap().partitions[0].elr, [intact]);
+}
+
+#[test]
+fn a_deletion_cancels_a_reassignment_and_prevents_new_ones() {
+    let draft = &mut cluster(FeatureLevel::SAFE_RECOVERY);
+    let id = create(draft, 1, 1);
+    let origin = draft.image().partition(id, 0).unwrap().replicas.clone();
+    let target = (1..=3).map(NodeId).filter(|node| *node != origin[0]).collect();
+    let request =
+        Reassign { topic: "t".into(), partitions: vec![(0, target)], validate_only: false };
+    reassign::begin(draft, &request).unwrap();
+    delete(draft, "t", Some(7)).unwrap();
+    assert_eq!(reassign::begin(draft, &request).unwrap_err().reason, R::UnknownTopic);
+    let restored = undo(draft, "t", false).unwrap().partitions.remove(0);
+    assert_eq!((&restored.replicas, &restored.elr), (&origin, &origin));
+    assert!(restored.reassignment.is_none());
 }
