@@ -61,6 +61,9 @@ pub struct LogConfig {
     pub journaled: bool,
     /// Whether the log copies another cluster's. A leader then appends only mirrored batches.
     pub mirrored: bool,
+    /// The first leader epoch under the topic's current name. Clients count sequences by name, so a
+    /// producer that last wrote before it starts again at 0.
+    pub renamed_at: Option<ottla_proto::LeaderEpoch>,
 }
 
 /// How much of a log is kept. `None` is no limit.
@@ -111,6 +114,7 @@ impl Default for LogConfig {
             flush_messages: None,
             journaled: false,
             mirrored: false,
+            renamed_at: None,
         }
     }
 }

@@ -131,7 +131,7 @@ pub(super) fn restore(draft: &mut Draft, request: &RestoreTopic) -> Result<Reply
         (draft.image().clone(), request);
     let deleted = find(&image, name, *id).pop().ok_or_else(|| {
         let message = format!("there is no deleted topic `{name}` that can be restored");
-        ApiError::new(R::UnknownTopic, message)
+        ApiError::new(R::UnknownTopic, message).with("deleted", true)
     })?;
     check_topic_name(new_name)?;
     if image.topic_ids.contains_key(new_name) {
@@ -146,13 +146,19 @@ pub(super) fn restore(draft: &mut Draft, request: &RestoreTopic) -> Result<Reply
             deleted.partitions.len()
         )));
     }
-    let (topic, id) = (restored_topic(&image, deleted, new_name)?, deleted.topic.id);
+    let (mut topic, id) = (restored_topic(&image, deleted, new_name)?, deleted.topic.id);
     let nodes: Vec<NodeId> = candidates(&image).iter().map(|it| it.node).collect();
     let partitions = deleted.partitions.iter().enumerate();
-    let partitions: Vec<_> =
+    let mut partitions: Vec<_> =
         partitions.map(|(index, it)| restored_partition(&image, it, &nodes, index)).collect();
     if partitions.iter().any(|partition| partition.replicas.is_empty()) {
         return Err(ApiError::new(R::InvalidReplicationFactor, "no node accepts replicas"));
+    }
+    if let Some(epoch) =
+        partitions.iter().map(|it| it.leader_epoch).max().filter(|_| new_name != name)
+    {
+        partitions.iter_mut().for_each(|partition| partition.leader_epoch = epoch);
+        topic.renamed = Some((epoch, topic.partitions));
     }
     draft.push(topic.clone());
     create_partitions(draft, id, 0, &partitions);

@@ -218,6 +218,7 @@ fn present(image: &Image, id: TopicId, name: &str) -> PlannedTopic {
         partitions: 0,
         config: TopicConfig::default(),
         memory_until: MetadataOffset(0),
+        renamed: None,
     };
     let topic = image.topics.get(&id).map_or_else(gone, |topic| (**topic).clone());
     PlannedTopic { topic, partitions }

@@ -172,7 +172,8 @@ fn plan(image: &Image, request: &CreateTopic) -> Result<PlannedTopic, ApiError> 
     }
     let config = none.altered(&configs, &BTreeSet::new()).map_err(invalid_config)?;
     let (id, name) = (request.topic_id, request.name.clone());
-    let topic = Topic { id, name, partitions, config, memory_until: MetadataOffset(0) };
+    let topic =
+        Topic { id, name, partitions, config, memory_until: MetadataOffset(0), renamed: None };
     let assignments = match &request.assignments {
         given if !given.is_empty() => chosen(image, &topic, 0, None, given)?,
         _ => {

@@ -36,7 +36,7 @@ fn broker(node: u64, incarnation: u128, epoch: u64) -> BrokerRegistered {
 
 fn topic(id: TopicId, name: &str, partitions: u32) -> TopicCreated {
     let (name, config) = (name.to_owned(), TopicConfig::default());
-    TopicCreated { id, name, partitions, config, memory_until: MetadataOffset(0) }
+    TopicCreated { id, name, partitions, config, memory_until: MetadataOffset(0), renamed: None }
 }
 
 fn partition(topic: TopicId, index: u32) -> PartitionCreated {

@@ -379,7 +379,7 @@ pub(crate) fn record() -> impl Strategy<Value = MetadataRecord> {
         (uuid(), ".*", any::<u32>(), options(), 0..9_u64).prop_map(
             |(id, name, partitions, config, until)| {
                 let (id, memory_until) = (TopicId(id), MetadataOffset(until));
-                TopicCreated { id, name, partitions, config, memory_until }.into()
+                TopicCreated { id, name, partitions, config, memory_until, renamed: None }.into()
             }
         ),
         (uuid(), options())

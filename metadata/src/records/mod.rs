@@ -272,6 +272,7 @@ impl MetadataRecord {
         let options = self.topic_options();
         match self {
             Self::DeletedTopicChanged(_) => SAFE_RECOVERY_VERSION,
+            Self::TopicCreated(record) if record.renamed.is_some() => SAFE_RECOVERY_VERSION,
             _ if options.is_some_and(|it| it.deletion_protection.is_some()) => {
                 SAFE_RECOVERY_VERSION
             }

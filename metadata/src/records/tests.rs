@@ -196,7 +196,14 @@ fn ignored_options_and_an_empty_cleanup_policy_need_their_level() {
         for record in [
             MetadataRecord::from(TopicConfigChanged { id, config: config.clone() }),
             MetadataRecord::from(ConfigChanged { resource, topics: config.clone(), nodes }),
-            MetadataRecord::from(TopicCreated { id, name, partitions: 1, config, memory_until }),
+            MetadataRecord::from(TopicCreated {
+                id,
+                name,
+                partitions: 1,
+                config,
+                memory_until,
+                renamed: None,
+            }),
         ] {
             assert_eq!(record.level(), FeatureLevel::KAFKA_OPTIONS, "{option:?}");
             assert_eq!(MetadataRecord::decode(&record.encode()), Ok(record));

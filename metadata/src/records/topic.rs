@@ -1,7 +1,7 @@
 //! Records about topics.
 
 use super::TopicConfig;
-use ottla_proto::{MetadataOffset, TopicId};
+use ottla_proto::{LeaderEpoch, MetadataOffset, TopicId};
 use serde::{Deserialize, Serialize};
 
 /// A topic was created. One `PartitionCreated` for each partition follows in the same batch.
@@ -20,6 +20,9 @@ pub struct TopicCreated {
     /// offset.
     #[serde(default, skip_serializing_if = "is_never")]
     pub memory_until: MetadataOffset,
+    /// If it was restored under another name: the leader epoch and the number of its partitions then.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub renamed: Option<(LeaderEpoch, u32)>,
 }
 
 #[expect(clippy::trivially_copy_pass_by_ref, reason = "for serde")]

@@ -53,6 +53,8 @@ pub struct RecoveryReport {
     /// Their data directories are retired.
     pub lost_nodes: BTreeSet<NodeId>,
     pub topics: Vec<String>,
+    /// Those that `ottla topic restore` can still restore.
+    pub deleted_topics: Vec<String>,
     /// Partitions of which no replica survives that is known to have been in sync.
     pub incomplete_partitions: Vec<String>,
     /// Partitions of which no replica survives.
@@ -95,6 +97,7 @@ pub fn plan(request: &Request) -> Result<Plan, RecoveryError> {
     image.next_producer_id = seen.saturating_add(PRODUCER_ID_MARGIN);
     image.offset.0 += OFFSET_MARGIN;
     report.topics = image.topic_ids.keys().cloned().collect();
+    report.deleted_topics = image.restorable().iter().map(|it| it.topic.name.clone()).collect();
     let image = Image::from_records(&image.to_records())
         .map_err(|error| RecoveryError(format!("the recovered metadata is invalid: {error}")))?;
     Ok(Plan {
@@ -143,7 +146,7 @@ impl Planner<'_> {
             self.image.feature_level = FeatureLevel::JOURNAL;
             self.report.source = "the partition logs alone".to_owned();
             warn(
-                "topic names and options, users, ACLs, mirrors and the index of tiered records are lost",
+                "topic names and options, deleted topics, users, ACLs, mirrors and the index of tiered records are lost",
             );
             warn("a topic lacks its last partitions if no surviving node has a log of them");
         } else {
@@ -255,7 +258,14 @@ impl Planner<'_> {
             ("retention.bytes", "-1"),
         ]);
         let config = config.map_err(|error| RecoveryError(error.to_string()))?;
-        Ok(Topic { id, name, partitions: 0, config, memory_until: MetadataOffset(0) })
+        Ok(Topic {
+            id,
+            name,
+            partitions: 0,
+            config,
+            memory_until: MetadataOffset(0),
+            renamed: None,
+        })
     }
 
     fn settle_partitions(&mut self) {

@@ -470,3 +470,21 @@ async fn a_majority_forms_and_the_rest_joins() {
     cluster.node(NodeId(3)).unfenced_here(&[1, 2, 3]).await;
     cluster.node(NodeId(3)).create("together").await.expect("creates");
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_controller_rejects_a_node_of_another_identity() {
+    use crate::context::controller_connection::connect;
+    use ottla_proto::internal::v1::ReadIndexRequest;
+    let cluster = Cluster::formed().await;
+    let leader = cluster.leader().await;
+    let mut images = cluster.nodes[&leader].metadata.images();
+    drop(images.wait_for(|image| image.identity.is_some()).await.expect("the node runs"));
+    let (host, port) = cluster.voters[&leader].clone();
+    let (network, peer) =
+        (cluster.options(leader).network, crate::quorum::types::Peer { host, port });
+    let foreign = Some(ottla_proto::ClusterIdentity(uuid::Uuid::from_u128(7)));
+    let mut client =
+        connect(&network, foreign, leader, &peer, Duration::from_mins(1)).await.expect("connects");
+    let status = client.read_index(ReadIndexRequest {}).await.expect_err("is rejected");
+    assert!(status.message().contains("cluster identity"), "{status}");
+}

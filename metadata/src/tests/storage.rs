@@ -217,6 +217,7 @@ async fn every_kind_of_fact_survives_a_restart() {
             partitions: 1,
             config: TopicConfig::default(),
             memory_until: MetadataOffset(1),
+            renamed: None,
         }
         .into(),
         created.into(),

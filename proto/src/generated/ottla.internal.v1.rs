@@ -3047,16 +3047,24 @@ pub struct ReadReplicaRequest {
     /// The first batch is returned even if it is larger.
     #[prost(uint32, tag = "4")]
     pub max_bytes: u32,
+    /// Requests the producer state instead of batches.
+    #[prost(bool, tag = "5")]
+    pub producers: bool,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ReadReplicaResponse {
     /// Verified batches, starting with the one that contains the offset. Empty if the replica does not
-    /// have that offset on disk.
+    /// have a valid copy of that offset on disk.
     #[prost(bytes = "bytes", tag = "1")]
     pub batches: ::prost::bytes::Bytes,
     /// Records below this offset were deleted from the partition.
     #[prost(uint64, tag = "2")]
     pub log_start: u64,
+    /// The producer state at the requested offset, or at the replica's first offset if that is higher.
+    #[prost(bytes = "bytes", tag = "3")]
+    pub producers: ::prost::bytes::Bytes,
+    #[prost(uint64, tag = "4")]
+    pub producers_offset: u64,
 }
 /// Generated client implementations.
 pub mod replication_service_client {

@@ -1,5 +1,6 @@
 //! Keeps this node's stored data intact: `scrubber` finds damage, and `repair` fixes it.
 
+mod copies;
 mod repair;
 mod scrubber;
 
@@ -54,6 +55,9 @@ pub(crate) fn report(context: &Context) -> Integrity {
                 "is damaged at offset {} and not yet repaired: {}",
                 damage.offset, damage.reason
             ));
+        }
+        if log.has_lost_producers() {
+            add("has lost producer state, which is not yet repaired".to_owned());
         }
         if let Some(from) = status.rejected_truncation {
             add(format!("keeps committed records from offset {from} that its leader lacks"));

@@ -193,7 +193,8 @@ fn settle(context: &Arc<Context>, image: &Image, id: PartitionId, start: Option<
     let mirrored =
         image.mirrors.following(id.topic).is_some() || image.remote.restoring.contains(&id);
     let remote = image.offloaded(id).cloned();
-    let config = LogConfig { journaled, mirrored, ..log_config(&topic.config) };
+    let renamed_at = topic.renamed.and_then(|(epoch, count)| (id.index < count).then_some(epoch));
+    let config = LogConfig { journaled, mirrored, renamed_at, ..log_config(&topic.config) };
     if let Some(known) = context.partition(id) {
         known.configure(config);
         known.set_adding(partition.adding());

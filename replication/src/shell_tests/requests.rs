@@ -85,10 +85,12 @@ async fn a_leader_is_waited_for() {
     let id = three.quorum.create_topic("t", &[]);
     let leader = three.quorum.leader(id);
     let followers = three.quorum.followers(id);
+    // A replica that never learned that it was in sync would wait for the others' logs.
+    three.node(leader).until(id, "it is in sync", |status| status.was_in_sync).await;
     for node in &followers {
         three.take(*node).die().await;
     }
-    // The last one is fenced, and stays the last member of the ISR.
+    // The last one is fenced, and stays eligible.
     let fenced = three.quorum.image().brokers[&leader].epoch;
     let gone = Command::BrokerGone { node_id: leader, broker_epoch: fenced };
     three.quorum.submit(gone).expect("fenced");

@@ -25,7 +25,9 @@ pub enum FileKind {
     RecoveryPoint,
     /// The checksum of a transaction index.
     TxnChecksum,
-    /// Marks a replica that may have lost records.
+    /// The sizes of the compacted segments.
+    SegmentSizes,
+    /// Marks a replica that may have lost records or producer state.
     Suspect,
     /// Left by an interrupted change.
     Leftover,
@@ -42,7 +44,8 @@ impl FileKind {
             crate::log::START_FILE => return Self::Start,
             crate::log::CLEANER_FILE => return Self::Cleaner,
             crate::log::RECOVERY_POINT_FILE => return Self::RecoveryPoint,
-            crate::log::SUSPECT_FILE => return Self::Suspect,
+            crate::log::SIZES_FILE => return Self::SegmentSizes,
+            crate::log::SUSPECT_FILE | crate::log::PRODUCERS_LOST_FILE => return Self::Suspect,
             _ => {}
         }
         let Some((stem, extension)) = name.rsplit_once('.') else {

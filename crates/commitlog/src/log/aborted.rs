@@ -14,6 +14,7 @@ use crate::vfs::Vfs;
 use ottla_proto::Offset;
 use std::io;
 use std::path::Path;
+use std::sync::atomic::Ordering::Relaxed;
 
 impl Log {
     /// The last stable offset for a high watermark: the first record of a transaction that is
@@ -27,23 +28,23 @@ impl Log {
         unstable.map_or(high_watermark, |first| high_watermark.min(first.max(state.start)))
     }
 
-    /// Whether a transaction has ever been seen; if not, none was aborted.
+    /// Whether the log may have seen a transaction; if not, none was aborted.
     #[must_use]
     pub fn has_seen_transactions(&self) -> bool {
-        self.state.read().producers.has_seen_transactions()
+        self.state.read().producers.has_seen_transactions() || self.has_lost_producers()
     }
 
     /// The aborted transactions with records in `from..upper`, in the order of their markers.
     /// `upper` is at most the last stable offset.
     ///
     /// # Errors
-    /// `OutOfRange`, as [`Log::read`]; `Io`; `Corrupt` if an index must be rebuilt from bad
-    /// batches.
+    /// `OutOfRange`, as [`Log::read`]; `Io`; `Corrupt` while damage may hide an abort.
     pub fn aborted_transactions(
         &self,
         from: Offset,
         upper: Offset,
     ) -> Result<Vec<AbortedTxn>, LogError> {
+        self.check_producers()?;
         loop {
             let (slots, first, generation) = {
                 let state = self.state.read();
@@ -74,14 +75,24 @@ impl Log {
         let mut found = Vec::new();
         for at in first..slots.len() {
             let segment = &slots[at].segment;
+            if segment.base >= upper && self.stable_before(segment) >= upper {
+                break;
+            }
+            if let Some(next) = slots.get(at + 1) {
+                self.check_complete(&slots[at], next.segment.base)?;
+            }
             let mut index = segment.aborted.lock();
             let before = found.len();
-            let searched = index.load(vfs).and_then(|()| index.find(vfs, from, upper, &mut found));
+            let searched = index
+                .load(vfs, &*segment.file)
+                .and_then(|()| index.find(vfs, from, upper, &mut found));
             let complete = match searched {
                 Ok(complete) => complete,
                 Err(error) => {
                     found.truncate(before);
-                    rebuild(vfs, &self.dir, &slots[..=at], interval, &mut index, &error)?;
+                    if rebuild(vfs, &self.dir, &slots[..=at], interval, &mut index, &error)? {
+                        self.lose_producers();
+                    }
                     index
                         .find(vfs, from, upper, &mut found)
                         .map_err(|error| LogError::io("read", &segment.path, error))?
@@ -91,7 +102,27 @@ impl Log {
                 break;
             }
         }
-        Ok(found)
+        self.check_producers().map(|()| found)
+    }
+
+    /// Every transaction that started below this offset ended before the segment.
+    fn stable_before(&self, segment: &Segment) -> Offset {
+        *segment.stable_before.get_or_init(|| {
+            let producers = snapshots::read(self.vfs(), &self.dir, segment.base);
+            producers.map_or(0, |it| it.first_unstable(segment.base).unwrap_or(segment.base))
+        })
+    }
+
+    /// Fails if records are missing between the segment and `end`. One of them may be an abort.
+    fn check_complete(&self, slot: &Slot, end: Offset) -> Result<(), LogError> {
+        let (segment, interval) = (&slot.segment, self.config().index_interval_bytes);
+        if segment.verified_end.load(Relaxed) != end {
+            let missing =
+                || LogError::corrupt(&segment.path, slot.size, "its last records are missing");
+            segment.locate(self.vfs(), end - 1, slot.size, interval)?.ok_or_else(missing)?;
+            segment.verified_end.store(end, Relaxed);
+        }
+        Ok(())
     }
 
     /// Ensures that markers in the next append can be noted: entries that an earlier full disk
@@ -114,13 +145,13 @@ impl Log {
         if !self.state.read().producers.has_seen_transactions() {
             return Ok(());
         }
-        let sealed = finished.aborted.lock().seal(self.vfs());
+        let sealed = finished.aborted.lock().seal(self.vfs(), &*finished.file);
         sealed.map_err(|error| self.txn_error(finished, error))
     }
 }
 
-/// Rebuilds the index of aborted transactions of the last of `slots`. It must not have been
-/// loaded before.
+/// Rebuilds the index of aborted transactions of the last of `slots`. Returns true if the producer
+/// state before it is partial, so that the index may be wrong.
 pub(super) fn rebuild(
     vfs: &dyn Vfs,
     dir: &Path,
@@ -128,29 +159,20 @@ pub(super) fn rebuild(
     interval: u32,
     index: &mut TxnIndex,
     why: &io::Error,
-) -> Result<(), LogError> {
-    let Some((slot, _)) = slots.split_last() else { return Ok(()) };
+) -> Result<bool, LogError> {
+    let Some(slot) = slots.last() else { return Ok(false) };
     let segment = &slot.segment;
     tracing::info!(path = %segment.path.display(), %why, "rebuilding the aborted transactions");
-    let Restored { mut producers, .. } =
+    let Restored { mut producers, is_partial, .. } =
         snapshots::state_at(vfs, dir, slots, segment.base, interval)?;
     let mut rebuilt = TxnIndex::empty(&segment.path);
-    snapshots::replay(
-        vfs,
-        slot,
-        segment.base,
-        Offset::MAX,
-        interval,
-        &mut producers,
-        &mut |entry| {
-            rebuilt.note(entry);
-        },
-    )?;
+    let mut note = |entry| rebuilt.note(entry);
+    snapshots::replay(vfs, slot, segment.base..Offset::MAX, interval, &mut producers, &mut note)?;
     rebuilt.detached = index.detached;
     *index = rebuilt;
-    // It is derived data: if the disk refuses it, it stays in memory.
+    // It is derived data: if the write fails, it stays in memory.
     if !index.detached
-        && let Err(error) = index.seal(vfs)
+        && let Err(error) = index.seal(vfs, &*segment.file)
     {
         tracing::warn!(
             path = %segment.path.display(),
@@ -158,5 +180,5 @@ pub(super) fn rebuild(
             "failed to write the aborted transaction index"
         );
     }
-    Ok(())
+    Ok(is_partial)
 }

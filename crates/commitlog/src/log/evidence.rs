@@ -11,10 +11,15 @@ use std::path::Path;
 use std::sync::atomic::Ordering::Relaxed;
 
 pub(crate) const SUSPECT_FILE: &str = "suspect";
+pub(crate) const PRODUCERS_LOST_FILE: &str = "producers-lost";
 
 pub(super) fn write_marker(vfs: &dyn Vfs, dir: &Path, reason: &str) -> Result<(), LogError> {
     tracing::warn!(dir = %dir.display(), reason, "REPLICA_SUSPECT: this log may have lost records");
-    let path = dir.join(SUSPECT_FILE);
+    create(vfs, dir, SUSPECT_FILE)
+}
+
+pub(super) fn create(vfs: &dyn Vfs, dir: &Path, name: &str) -> Result<(), LogError> {
+    let path = dir.join(name);
     let written = vfs.create(&path).and_then(|_| vfs.sync_dir(dir));
     written.map_err(|error| LogError::io("create", &path, error))
 }
@@ -41,20 +46,25 @@ impl Log {
     /// # Errors
     /// `Io`.
     pub fn clear_suspicion(&self) -> Result<(), LogError> {
-        let path = self.dir.join(SUSPECT_FILE);
+        self.remove_durably(SUSPECT_FILE)?;
+        self.is_suspect.store(false, Relaxed);
+        Ok(())
+    }
+
+    pub(super) fn remove_durably(&self, name: &str) -> Result<(), LogError> {
+        let path = self.dir.join(name);
         match self.vfs().remove_file(&path).and_then(|()| self.vfs().sync_dir(&self.dir)) {
             Err(error) if error.kind() != NotFound => Err(LogError::io("remove", &path, error)),
-            _ => {
-                self.is_suspect.store(false, Relaxed);
-                Ok(())
-            }
+            _ => Ok(()),
         }
     }
 
-    pub(super) fn load_suspicion(&self) -> Result<(), LogError> {
+    pub(super) fn load_markers(&self) -> Result<(), LogError> {
         let names =
             self.vfs().list(&self.dir).map_err(|error| LogError::io("list", &self.dir, error))?;
         self.is_suspect.store(names.iter().any(|name| name == SUSPECT_FILE), Relaxed);
+        self.has_lost_producers
+            .store(names.iter().any(|name| name == PRODUCERS_LOST_FILE), Relaxed);
         Ok(())
     }
 }

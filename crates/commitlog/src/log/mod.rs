@@ -42,6 +42,7 @@ pub(crate) mod journal;
 mod open;
 mod open_producers;
 mod opening;
+mod producer_repair;
 mod producer_state;
 mod read;
 mod recovery;
@@ -66,9 +67,9 @@ mod tests;
 
 pub use crate::config::MAX_OFFSET;
 pub use append::{MAX_APPEND_BYTES, detach};
-pub(crate) use compact::CLEANER_FILE;
+pub(crate) use compact::{CLEANER_FILE, SIZES_FILE};
 pub use compact::{Cleaner, Compacted, CompactionEnd, DEFAULT_KEY_MAP_BYTES, Dirtiness, Repair};
-pub(crate) use evidence::SUSPECT_FILE;
+pub(crate) use evidence::{PRODUCERS_LOST_FILE, SUSPECT_FILE};
 pub use held::Held;
 pub use opening::Recovery;
 pub use producer_state::Placement;
@@ -160,6 +161,9 @@ pub struct Log {
     damage: Mutex<BTreeMap<Offset, Damage>>,
     /// Whether the directory has the marker of `evidence`.
     is_suspect: AtomicBool,
+    has_lost_producers: AtomicBool,
+    /// Whether the log belongs to a partition, whose node repairs it.
+    is_replica: bool,
 }
 
 /// State that only a change of the log needs.

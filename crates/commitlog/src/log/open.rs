@@ -62,7 +62,8 @@ impl Log {
         let vfs = shared.vfs();
         if let Some(slot) = blank(vfs, dir)? {
             let state = State::blank(slot);
-            let log = Self::of(shared, dir, config, state, false, Points::none());
+            let mut log = Self::of(shared, dir, config, state, false, Points::none());
+            log.is_replica = set_aside.is_some();
             return Ok((log, Recovery::default()));
         }
         let mut opening = Opening::find(vfs, dir, config, set_aside)?;
@@ -101,9 +102,11 @@ impl Log {
             uncleanable: false,
             offline: None,
         };
-        let log = Self::of(shared, dir, config, state, true, Points::of(point));
+        let mut log = Self::of(shared, dir, config, state, true, Points::of(point));
         if set_aside.is_some() {
-            log.load_suspicion()?;
+            log.is_replica = true;
+            log.load_markers()?;
+            log.find_outdated()?;
         }
         if recovery.segments_scanned > 0 {
             log.keep_recovered();
@@ -134,6 +137,8 @@ impl Log {
             journal: None,
             damage: Mutex::default(),
             is_suspect: false.into(),
+            has_lost_producers: false.into(),
+            is_replica: false,
         }
     }
 }

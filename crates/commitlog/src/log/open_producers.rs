@@ -3,8 +3,8 @@
 
 use super::aborted::rebuild;
 use super::segment::Segment;
-use super::snapshots;
 use super::txn_index::TxnIndex;
+use super::{evidence, snapshots};
 use crate::LogError;
 use crate::format::BatchHeader;
 use crate::log::opening::Opening;
@@ -17,11 +17,21 @@ impl Opening<'_> {
     pub(super) fn begin_producers(&mut self, at: Offset) -> Result<(), LogError> {
         let interval = self.config.index_interval_bytes;
         let restored = snapshots::state_at(self.vfs, self.dir, &self.slots, at, interval)?;
+        self.note_partial(restored.is_partial)?;
         if restored.rebuilt {
             self.recovery.producers_rebuilt = true;
             self.keep_rebuilt(at, &restored.producers);
         }
         self.producers = Some(restored.producers);
+        Ok(())
+    }
+
+    /// Records a loss of producer state before a new snapshot hides it.
+    fn note_partial(&self, is_partial: bool) -> Result<(), LogError> {
+        if is_partial && self.set_aside.is_some() {
+            evidence::write_marker(self.vfs, self.dir, "its producer state is incomplete")?;
+            evidence::create(self.vfs, self.dir, evidence::PRODUCERS_LOST_FILE)?;
+        }
         Ok(())
     }
 
@@ -58,7 +68,7 @@ impl Opening<'_> {
     pub(super) fn end_segment(&self, segment: &Segment) {
         let mut index = segment.aborted.lock();
         let seen = self.producers.as_ref().is_some_and(Producers::has_seen_transactions);
-        if let Err(error) = if seen { index.seal(self.vfs) } else { Ok(()) } {
+        if let Err(error) = if seen { index.seal(self.vfs, &*segment.file) } else { Ok(()) } {
             tracing::warn!(
                 path = %segment.path.display(),
                 %error,
@@ -95,6 +105,7 @@ impl Opening<'_> {
         let interval = self.config.index_interval_bytes;
         let restored = snapshots::state_at(self.vfs, self.dir, &self.slots, end, interval)?;
         let mut snapshot = restored.snapshot;
+        self.note_partial(restored.is_partial)?;
         if restored.rebuilt {
             self.recovery.producers_rebuilt = true;
             self.keep_rebuilt(end, &restored.producers);
@@ -112,9 +123,13 @@ impl Opening<'_> {
             *index = TxnIndex::empty(&slot.segment.path);
             return Ok(());
         }
-        match index.load(self.vfs) {
-            Ok(()) => Ok(()),
-            Err(why) => rebuild(self.vfs, self.dir, &self.slots, interval, &mut index, &why),
+        let Err(why) = index.load(self.vfs, &*slot.segment.file) else { return Ok(()) };
+        match rebuild(self.vfs, self.dir, &self.slots, interval, &mut index, &why) {
+            Err(LogError::Corrupt { .. }) if self.set_aside.is_some() => {
+                *index = TxnIndex::empty(&slot.segment.path);
+                self.note_partial(true)
+            }
+            is_partial => self.note_partial(is_partial?),
         }
     }
 }

@@ -9,7 +9,7 @@ use crate::LogError;
 use crate::format::{FormatError, Premise, ValidBatch};
 use crate::producers::{ActiveProducer, Judge, ProducerRefusal, Producers, Step, Verdict};
 use bytes::Bytes;
-use ottla_proto::Offset;
+use ottla_proto::{LeaderEpoch, Offset};
 use std::io;
 
 /// Where a batch of an append was placed.
@@ -52,8 +52,13 @@ pub(super) struct Admission<'a> {
 }
 
 impl<'a> Admission<'a> {
-    pub(super) fn new(state: &'a State) -> Self {
-        Self { judge: Judge::new(&state.producers), steps: Vec::new() }
+    pub(super) fn new(state: &'a State, renamed_at: Option<LeaderEpoch>) -> Self {
+        let mut judge = Judge::new(&state.producers);
+        if let Some(renamed_at) = renamed_at {
+            let first = state.epochs.iter().find(|(epoch, _)| *epoch >= renamed_at);
+            judge.restarts_below = first.map_or(state.end, |(_, start)| start);
+        }
+        Self { judge, steps: Vec::new() }
     }
 
     /// Keeps a mirrored log identical to its source, and mirrored batches out of other logs. Returns
@@ -181,7 +186,8 @@ impl Log {
     /// Before the log is closed: writes the state, so that a clean start need not rebuild it.
     /// `active` is the active segment.
     pub(super) fn close_producers(&self, active: &Segment) {
-        if let Err(error) = active.aborted.lock().close(self.vfs()) {
+        let has_index = self.state.read().producers.has_seen_transactions();
+        if has_index && let Err(error) = active.aborted.lock().seal(self.vfs(), &*active.file) {
             tracing::warn!(
                 path = %active.path.display(),
                 %error,
@@ -236,15 +242,21 @@ impl Log {
         let interval = self.config().index_interval_bytes;
         let restored = snapshots::state_at(self.vfs(), &self.dir, &slots, end, interval)
             .map_err(|error| self.offline(error))?;
+        if restored.is_partial {
+            self.lose_producers();
+        }
         self.state.write().producers = restored.producers;
         if !seen {
             return Ok(());
         }
         let mut index = segment.aborted.lock();
-        let cut = index.load(self.vfs()).and_then(|()| index.truncate(self.vfs(), end));
-        if let Err(error) = cut {
-            rebuild(self.vfs(), &self.dir, &slots, interval, &mut index, &error)
-                .map_err(|error| self.offline(error))?;
+        let cut =
+            index.load(self.vfs(), &*segment.file).and_then(|()| index.truncate(self.vfs(), end));
+        if let Err(error) = cut
+            && rebuild(self.vfs(), &self.dir, &slots, interval, &mut index, &error)
+                .map_err(|error| self.offline(error))?
+        {
+            self.lose_producers();
         }
         Ok(())
     }

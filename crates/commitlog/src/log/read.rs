@@ -173,6 +173,7 @@ impl Log {
         if from >= limit {
             return Ok(Bytes::new());
         }
+        segment.check_current()?;
         let interval = self.config().index_interval_bytes;
         let found = segment.locate_exactly(self.vfs(), from, view.start, slot.size, interval)?;
         let Some((first, position)) = found else {

@@ -10,7 +10,8 @@ use ottla_proto::Offset;
 use parking_lot::Mutex;
 use std::io;
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
+use std::sync::{Arc, OnceLock};
 
 /// A segment. The log keeps its length, and thereby how much is visible.
 pub(super) struct Segment {
@@ -19,6 +20,12 @@ pub(super) struct Segment {
     pub(super) file: Arc<dyn VfsFile>,
     pub(super) index: Mutex<Index>,
     pub(super) aborted: Mutex<TxnIndex>,
+    /// The last stable offset according to the snapshot at `base`; 0 without one.
+    pub(super) stable_before: OnceLock<Offset>,
+    /// The offset that the segment was last found to reach.
+    pub(super) verified_end: AtomicU64,
+    /// Whether the file differs from the one that the last compaction left.
+    pub(super) is_outdated: AtomicBool,
 }
 
 /// The result of a walk that notes index entries.
@@ -106,7 +113,8 @@ impl Segment {
         let path = log_path(dir, base);
         let index = Mutex::new(Index::empty(&path));
         let aborted = Mutex::new(TxnIndex::empty(&path));
-        Self { base, path, file, index, aborted }
+        let (stable_before, verified_end, is_outdated) = Default::default();
+        Self { base, path, file, index, aborted, stable_before, verified_end, is_outdated }
     }
 
     /// Opens an existing segment without reading its index.
@@ -121,7 +129,18 @@ impl Segment {
         let file = file.map_err(|error| LogError::io("open", &path, error))?;
         let index = Mutex::new(Index::on_disk(&path));
         let aborted = Mutex::new(TxnIndex::on_disk(&path));
-        Ok(Self { base, path, file, index, aborted })
+        Ok(Self { index, aborted, ..Self::of_file(dir, base, file) })
+    }
+
+    pub(super) fn check_current(&self) -> Result<(), LogError> {
+        match self.is_outdated.load(Relaxed) {
+            true => Err(LogError::corrupt(
+                &self.path,
+                0,
+                "its size has changed since the last compaction",
+            )),
+            false => Ok(()),
+        }
     }
 
     pub(super) fn file_len(&self) -> Result<u64, LogError> {

@@ -21,20 +21,20 @@
 //!
 //! A failed write of a snapshot therefore neither refuses appends nor takes the log offline. A
 //! snapshot below the first segment is not used, because it lacks what was deleted since. If
-//! all snapshots are lost, a producer whose records were all deleted is new to the log, and
-//! may begin with any sequence (KIP-360).
+//! the state cannot be derived completely, a replica repairs it (`producer_repair`).
 
 use super::Slot;
 use super::segment::bases;
 use super::walk::HEADERS_CHUNK_BYTES;
 use crate::LogError;
 use crate::checkpoint;
-use crate::format::{BatchHeader, FormatError, decode_marker};
+use crate::format::{BatchHeader, FormatError, check_batch, decode_marker};
 use crate::producers::{AbortedTxn, Marker, Producers, Step};
 use crate::vfs::Vfs;
 use bytes::Bytes;
 use ottla_proto::Offset;
 use std::io;
+use std::ops::Range;
 use std::path::{Path, PathBuf};
 
 pub(super) const EXTENSION: &str = "snapshot";
@@ -47,6 +47,8 @@ pub(super) struct Restored {
     pub(super) snapshot: Option<Offset>,
     /// A snapshot was missing or damaged.
     pub(super) rebuilt: bool,
+    /// The state lacks batches that are damaged, or that were deleted before a lost snapshot.
+    pub(super) is_partial: bool,
 }
 
 pub(super) fn snapshot_path(dir: &Path, at: Offset) -> PathBuf {
@@ -120,8 +122,12 @@ pub(super) fn state_at(
     // Every segment but the first begins with a snapshot.
     let newest = slots.partition_point(|slot| slot.segment.base <= at).saturating_sub(1);
     restored.rebuilt |= newest > first;
-    for slot in slots.iter().skip(first).take_while(|slot| slot.segment.base < at) {
-        match replay(vfs, slot, from, at, interval, &mut restored.producers, &mut |_| {}) {
+    restored.is_partial = restored.snapshot.is_none() && oldest > 0;
+    for (index, slot) in
+        slots.iter().enumerate().skip(first).take_while(|(_, slot)| slot.segment.base < at)
+    {
+        let end = slots.get(index + 1).map_or(0, |next| next.segment.base.min(at));
+        match replay(vfs, slot, from..at, interval, &mut restored.producers, &mut |_| {}) {
             Err(LogError::Corrupt { path, position, reason }) => {
                 tracing::warn!(
                     path = %path.display(),
@@ -129,56 +135,61 @@ pub(super) fn state_at(
                     reason,
                     "some producer state could not be recovered"
                 );
-                restored.rebuilt = true;
+                (restored.rebuilt, restored.is_partial) = (true, true);
             }
-            done => done?,
+            reached => restored.is_partial |= reached? < end,
         }
     }
     Ok(restored)
 }
 
-/// Passes the batches of `slot` within `from..to` to `producers`, and the transactions that
-/// they abort to `aborted`.
+/// Passes the batches of `slot` within `offsets` to `producers`, and the transactions that they abort
+/// to `aborted`. Returns the offset after the last batch.
 pub(super) fn replay(
     vfs: &dyn Vfs,
     slot: &Slot,
-    from: Offset,
-    to: Offset,
+    offsets: Range<Offset>,
     interval: u32,
     producers: &mut Producers,
     aborted: &mut dyn FnMut(AbortedTxn),
-) -> Result<(), LogError> {
+) -> Result<Offset, LogError> {
     let segment = &slot.segment;
-    let start = if from <= segment.base {
+    let mut next = offsets.start.max(segment.base);
+    let start = if next == segment.base {
         0
     } else {
-        match segment.locate(vfs, from, slot.size, interval)? {
+        match segment.locate(vfs, next, slot.size, interval)? {
             Some((_, position)) => position,
-            None => return Ok(()),
+            None => return Ok(next),
         }
     };
     let mut walker = segment.walk(start, slot.size, HEADERS_CHUNK_BYTES);
-    while let Some((header, position)) = walker.next_header()? {
-        if header.base_offset >= to {
+    while next < offsets.end
+        && let Some((header, position)) = walker.next_header()?
+    {
+        if header.base_offset >= offsets.end {
             break;
         }
-        if header.producer().is_none() || header.base_offset < from {
+        next = header.next_offset();
+        if header.producer().is_none() || header.base_offset < offsets.start {
             continue;
         }
+        let corrupt = |error| LogError::corrupt(&segment.path, position, error);
         let mut batch = Vec::new();
-        if header.is_control() {
+        // A damaged header could start a transaction that never ends.
+        if header.is_control() || header.is_transactional() {
             segment
                 .file
                 .read_at(position, header.total_len(), &mut batch)
                 .map_err(|error| LogError::io("read", &segment.path, error))?;
+            check_batch(&batch).map_err(corrupt)?;
         }
-        let step = step_of(&header, || Bytes::from(batch))
-            .map_err(|error| LogError::corrupt(&segment.path, position, error))?;
+        let step = step_of(&header, || Bytes::from(batch)).map_err(corrupt)?;
         if let Some(entry) = step.and_then(|step| producers.apply(&step)) {
             aborted(entry);
         }
     }
-    Ok(())
+    Ok(next)
 }
 
 /// What a batch changes in the producers' state; `None` if nothing. `bytes` is called only for

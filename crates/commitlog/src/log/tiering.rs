@@ -34,25 +34,40 @@ impl Log {
     /// Whether the log knows any idempotent producer or transaction.
     #[must_use]
     pub fn has_producers(&self) -> bool {
-        !self.state.read().producers.is_untouched()
+        !self.state.read().producers.is_untouched() || self.has_lost_producers()
     }
 
-    /// The log start offset and the producers' state there, for [`Log::reset_with`]. May read the
-    /// batch headers of the first segment.
+    /// The producer state at `offset` or at the log start, whichever is higher, and that offset. For
+    /// [`Log::reset_with`] and [`Log::repair_producers`]. May read one segment.
     ///
     /// # Errors
-    /// `Io`.
-    pub fn producers_at_start(&self) -> Result<(Offset, Vec<u8>), LogError> {
+    /// `OutOfRange` above the log end; `Corrupt` until a lost state is repaired; `Io`.
+    pub fn producers_at(&self, offset: Offset) -> Result<(Offset, Vec<u8>), LogError> {
         loop {
-            let (first, start) = {
+            let (slots, start, generation) = {
                 let state = self.state.read();
-                (state.slots[0].clone(), state.start)
+                if offset > state.end {
+                    return Err(LogError::OutOfRange {
+                        requested: offset,
+                        start: state.start,
+                        end: state.end,
+                    });
+                }
+                (
+                    state.slots[..=state.slot_of(offset.max(state.start))].to_vec(),
+                    state.start,
+                    state.generation,
+                )
             };
-            let interval = self.config().index_interval_bytes;
-            let restored = snapshots::state_at(self.vfs(), &self.dir, &[first], start, interval);
+            let (at, interval) = (offset.max(start), self.config().index_interval_bytes);
+            let restored = snapshots::state_at(self.vfs(), &self.dir, &slots, at, interval);
             // Otherwise the segment's snapshot may have been deleted before it was read.
-            if self.bounds().start == start {
-                return Ok((start, restored?.producers.encode(start)));
+            if self.bounds().start == start && self.state.read().generation == generation {
+                let restored = restored?;
+                if restored.is_partial {
+                    self.lose_producers();
+                }
+                return self.check_producers().map(|()| (at, restored.producers.encode(at)));
             }
         }
     }

@@ -126,7 +126,7 @@ impl Log {
         self.reset_with(start, &[])
     }
 
-    /// The same, with the producers of another replica's [`Log::producers_at_start`]. They are
+    /// The same, with the producers of another replica's [`Log::producers_at`]. They are
     /// ignored if they do not fit `start`, as when that is within a batch.
     ///
     /// # Errors
@@ -158,7 +158,9 @@ impl Log {
             self.clear_producers(&first)?;
             self.state.write().epochs = Epochs::default();
         }
-        let moved = self.move_to(start, Producers::decode(producers, start).ok());
+        // A replica would take a missing snapshot for a lost one.
+        let empty = (self.is_replica && start > 0).then(Producers::default);
+        let moved = self.move_to(start, Producers::decode(producers, start).ok().or(empty));
         if matches!(moved, Err(LogError::DiskFull { .. })) {
             // Best effort: otherwise the next change or the next start does it.
             let epochs = self.state.read().epochs.clone();

@@ -5,7 +5,8 @@
 //! never seen a transaction has none of these files.
 //!
 //! A wrong entry would hide committed records from consumers, and let compaction delete them.
-//! Kafka's format has no checksum, so `.txncrc` stores the index's synced length and its CRC.
+//! Kafka's format has no checksum, so `.txncrc` stores the index's CRC and the size of the segment
+//! that it describes.
 
 use super::walk::HEADERS_CHUNK_BYTES;
 use crate::checkpoint;
@@ -45,15 +46,16 @@ impl TxnIndex {
         Self { written: None, ..Self::empty(log_path) }
     }
 
-    /// Reads the file's length. `NotFound` or `InvalidData`: the index must be rebuilt.
-    pub(super) fn load(&mut self, vfs: &dyn Vfs) -> io::Result<()> {
+    /// Checks the file against its `segment`. After an error, the index must be rebuilt.
+    pub(super) fn load(&mut self, vfs: &dyn Vfs, segment: &dyn VfsFile) -> io::Result<()> {
         if self.written.is_none() {
             if self.detached {
                 return Err(io::ErrorKind::NotFound.into());
             }
             let file = vfs.open_read_only(&self.path)?;
             let len = file.len()?;
-            if len % ENTRY_LEN != 0 || !self.matches_checksum(vfs, &*file)? {
+            let stored = checkpoint::read(vfs, &self.checksum_path()).ok().flatten();
+            if len % ENTRY_LEN != 0 || stored != Some(checksum(&*file, len, segment)?) {
                 return Err(io::ErrorKind::InvalidData.into());
             }
             self.written = Some(len / ENTRY_LEN);
@@ -95,19 +97,17 @@ impl TxnIndex {
     }
 
     /// Writes and syncs the waiting entries; an empty file if there are none.
-    pub(super) fn seal(&mut self, vfs: &dyn Vfs) -> io::Result<()> {
+    pub(super) fn seal(&mut self, vfs: &dyn Vfs, segment: &dyn VfsFile) -> io::Result<()> {
         self.flush(vfs)?;
-        if self.written == Some(0) {
-            vfs.create(&self.path)?;
-            return remove(vfs, &self.checksum_path());
+        let len = self.written.unwrap_or(0) * ENTRY_LEN;
+        let file =
+            if self.written == Some(0) { vfs.create(&self.path)? } else { vfs.open(&self.path)? };
+        if len > 0 {
+            file.sync_data()?;
         }
-        self.sync(vfs)
-    }
-
-    /// Makes existing entries durable; does nothing if there are none.
-    pub(super) fn close(&mut self, vfs: &dyn Vfs) -> io::Result<()> {
-        self.flush(vfs)?;
-        if self.written > Some(0) { self.sync(vfs) } else { Ok(()) }
+        // A lost checksum only costs a rebuild.
+        let checksum = checksum(&*file, len, segment)?;
+        checkpoint::write_in_place(vfs, &self.checksum_path(), &checksum).map(drop)
     }
 
     /// The file name is about to belong to another segment's index: loads the entries for
@@ -135,22 +135,6 @@ impl TxnIndex {
 
     fn checksum_path(&self) -> PathBuf {
         self.path.with_extension("txncrc")
-    }
-
-    fn sync(&self, vfs: &dyn Vfs) -> io::Result<()> {
-        let file = vfs.open(&self.path)?;
-        file.sync_data()?;
-        let checksum = checksum(&*file, self.written.unwrap_or(0) * ENTRY_LEN)?;
-        checkpoint::write_in_place(vfs, &self.checksum_path(), &checksum).map(drop)
-    }
-
-    /// An index without a readable checksum is trusted, and a stale checksum only costs a rebuild.
-    fn matches_checksum(&self, vfs: &dyn Vfs, file: &dyn VfsFile) -> io::Result<bool> {
-        let Ok(Some(stored)) = checkpoint::read(vfs, &self.checksum_path()) else {
-            return Ok(true);
-        };
-        let len = stored.first_chunk().map_or(0, |len| u64::from_be_bytes(*len));
-        Ok(len <= file.len()? && checksum(file, len)? == stored)
     }
 
     /// Adds the transactions with records in `from..upper` to `into`. Returns whether no later
@@ -239,15 +223,15 @@ fn read(file: &dyn VfsFile, first: u64, count: u64) -> io::Result<Vec<AbortedTxn
         .ok_or_else(|| io::ErrorKind::InvalidData.into())
 }
 
-/// `len`, and the CRC of the file's first `len` bytes.
-fn checksum(file: &dyn VfsFile, len: u64) -> io::Result<Vec<u8>> {
+/// The segment's size, and the CRC of the file's first `len` bytes.
+fn checksum(file: &dyn VfsFile, len: u64, segment: &dyn VfsFile) -> io::Result<Vec<u8>> {
     let mut crc = 0;
     for position in (0..len).step_by(HEADERS_CHUNK_BYTES) {
         let mut chunk = Vec::new();
         file.read_at(position, HEADERS_CHUNK_BYTES.min((len - position) as usize), &mut chunk)?;
         crc = crc32c::crc32c_append(crc, &chunk);
     }
-    Ok([&len.to_be_bytes()[..], &crc.to_be_bytes()].concat())
+    Ok([&segment.len()?.to_be_bytes()[..], &crc.to_be_bytes()].concat())
 }
 
 fn remove(vfs: &dyn Vfs, path: &Path) -> io::Result<()> {
@@ -265,6 +249,7 @@ mod tests {
     #[test]
     fn a_changed_or_shortened_index_does_not_load() {
         let (vfs, log) = (SimVfs::new(), Path::new("/0.log"));
+        let segment = vfs.create(log).expect("creates");
         let mut index = TxnIndex::empty(log);
         index.note(AbortedTxn {
             producer_id: 1,
@@ -272,14 +257,14 @@ mod tests {
             last_offset: 3,
             last_stable_offset: 4,
         });
-        index.seal(&vfs).expect("seals");
+        index.seal(&vfs, &*segment).expect("seals");
         for position in 0..ENTRY_LEN {
             for loads in [false, true] {
                 vfs.corrupt(&index.path, position, 1).expect("exists");
-                assert_eq!(TxnIndex::on_disk(log).load(&vfs).is_ok(), loads);
+                assert_eq!(TxnIndex::on_disk(log).load(&vfs, &*segment).is_ok(), loads);
             }
         }
         vfs.create(&index.path).expect("empties");
-        assert!(TxnIndex::on_disk(log).load(&vfs).is_err());
+        assert!(TxnIndex::on_disk(log).load(&vfs, &*segment).is_err());
     }
 }

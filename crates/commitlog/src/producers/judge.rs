@@ -70,17 +70,24 @@ pub(crate) enum Verdict {
 pub(crate) struct Judge<'a> {
     known: &'a Producers,
     changed: BTreeMap<i64, Producer>,
+    /// A producer whose batches are all below this offset may restart its sequence.
+    pub(crate) restarts_below: Offset,
 }
 
 impl<'a> Judge<'a> {
     pub(crate) fn new(known: &'a Producers) -> Self {
-        Self { known, changed: BTreeMap::new() }
+        Self { known, changed: BTreeMap::new(), restarts_below: 0 }
     }
 
     /// Checks `step`, which has the offset that it would get.
     pub(crate) fn judge(&mut self, step: &Step, premise: Premise) -> Verdict {
         let before = self.changed.get(&step.producer);
-        let before = before.or_else(|| self.known.known.get(&step.producer)).copied();
+        let mut before = before.or_else(|| self.known.known.get(&step.producer)).copied();
+        if let (Some(producer), Some((0, _))) = (&mut before, step.sequences)
+            && producer.last_offset() < Some(self.restarts_below)
+        {
+            producer.window = Default::default();
+        }
         let verdict = match before {
             Some(producer) => judge(&producer, step, premise),
             None => self.judge_unknown(step, premise),

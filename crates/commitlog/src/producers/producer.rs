@@ -78,7 +78,8 @@ impl Producer {
     }
 
     pub(super) fn apply(&mut self, step: &Step) {
-        if self.epoch != step.epoch {
+        let restarts = matches!(step.sequences, Some((0, _))) && self.next_sequence() != 0;
+        if self.epoch != step.epoch || restarts {
             self.epoch = step.epoch;
             self.window = Window::default();
         }

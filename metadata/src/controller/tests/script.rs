@@ -185,7 +185,7 @@ impl Stage {
         let options = step.named.iter().filter(|(name, _)| !known.contains(name));
         let config = TopicConfig::parse(options).expect("options");
         let memory_until = MetadataOffset(0);
-        let topic = TopicCreated { id, name, partitions: 1, config, memory_until };
+        let topic = TopicCreated { id, name, partitions: 1, config, memory_until, renamed: None };
         for record in [MetadataRecord::from(topic), partition.into()] {
             self.image.replay(&record).expect("a state that can be");
         }

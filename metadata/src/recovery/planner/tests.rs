@@ -85,3 +85,27 @@ fn contradictory_and_incomplete_requests_are_rejected() {
         it.others.pop();
     });
 }
+
+#[test]
+fn the_logs_of_a_deleted_topic_do_not_revive_it() {
+    let mut image = plan(&from_logs()).expect("plans").image;
+    let topic = Topic::clone(&image.topics[&TOPIC]);
+    (image.topics, image.topic_ids, image.partitions) = Default::default();
+    let (cleanup_policy, state) =
+        (topic.config.cleanup_policy, crate::records::DeletionState::Purged);
+    let (offset, deleted_at_ms, partitions, markers) = Default::default();
+    let deleted = crate::records::DeletedTopic {
+        topic,
+        cleanup_policy,
+        state,
+        offset,
+        deleted_at_ms,
+        partitions,
+        markers,
+    };
+    image.deleted.insert(TOPIC, deleted.into());
+    let mut request = Request { names: BTreeMap::new(), ..from_logs() };
+    request.own.remains.catalog = image;
+    let image = plan(&request).expect("plans").image;
+    assert!(image.topics.is_empty() && image.deleted.contains_key(&TOPIC));
+}

@@ -1,39 +1,28 @@
-//! Repairs damaged segments, one at a time, with batches from other replicas or the bucket.
+//! Repairs damaged segments and producer state, one at a time, from other replicas or the bucket.
 //!
 //! The replica keeps its role meanwhile. Reads of the damaged batches fail with a retriable error.
 
+use super::copies::{Copies, Source};
+use crate::local::Context;
 use crate::local::maintenance::pause;
 use crate::local::partition::{Message, Partition};
-use crate::local::{Context, wire};
 use bytes::Bytes;
 use ottla_commitlog::{Log, LogError, Repair};
-use ottla_host::{ChannelOptions, blocking};
+use ottla_host::blocking;
 use ottla_metadata::records::FeatureLevel;
-use ottla_proto::internal::v1::replication_service_client::ReplicationServiceClient;
-use ottla_proto::internal::v1::{ReadReplicaRequest, ReadReplicaResponse};
-use ottla_proto::{NodeId, Offset, PartitionId, service_client};
+use ottla_proto::internal::v1::ReadReplicaResponse;
+use ottla_proto::{NodeId, Offset, PartitionId};
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
-use std::collections::btree_map::Entry;
 use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::time::{Instant, timeout};
-use tonic::transport::Channel;
+use tokio::time::Instant;
 
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The backoff after a failed repair doubles up to this.
 const MAX_BACKOFF: Duration = Duration::from_secs(30);
-
-const FETCH_BYTES: u32 = 256 * 1024;
-
-/// Enough for the largest batch at 1 MB/s. Pings detect a dead peer earlier.
-const FETCH_TIMEOUT: Duration = Duration::from_secs(90);
-
-const CHANNEL: ChannelOptions = ChannelOptions::new(Duration::from_secs(2))
-    .keep_alive(Duration::from_secs(2), Duration::from_secs(5))
-    .bulk();
 
 #[derive(Debug, thiserror::Error)]
 enum RepairError {
@@ -41,6 +30,8 @@ enum RepairError {
     NoCopy(Offset),
     #[error("the log changed, or the node is stopping")]
     Interrupted,
+    #[error("another replica has not responded")]
+    NoResponse,
     #[error(transparent)]
     Log(#[from] LogError),
 }
@@ -60,7 +51,19 @@ pub(super) async fn run(context: &Context) {
         let earlier = std::mem::take(&mut retries);
         for partition in context.all_partitions() {
             let Some((status, log)) = partition.status().zip(partition.log()) else { continue };
-            if status.was_in_sync && log.is_suspect() {
+            let job = || Job {
+                context,
+                partition: &partition,
+                log,
+                copies: Copies::new(context, partition.id),
+            };
+            if log.has_lost_producers()
+                && log.damage().is_empty()
+                && let Err(error) = job().repair_producers().await
+            {
+                tracing::warn!(partition = %partition.id, %error, "failed to repair the producer state; will retry");
+            }
+            if status.was_in_sync && log.is_suspect() && !log.has_lost_producers() {
                 let log = Arc::clone(log);
                 // After an error the mark stays, and the next round retries.
                 if on_disk(move || log.clear_suspicion()).await.is_ok() {
@@ -70,14 +73,7 @@ pub(super) async fn run(context: &Context) {
             }
             for damage in log.damage() {
                 let key = (partition.id, damage.offset);
-                let job = Job {
-                    context,
-                    partition: &partition,
-                    log,
-                    channels: BTreeMap::new(),
-                    fetched: 0,
-                };
-                let retry = job.attempt(damage.offset, earlier.get(&key).copied()).await;
+                let retry = job().attempt(damage.offset, earlier.get(&key).copied()).await;
                 retries.extend(retry.map(|retry| (key, retry)));
             }
         }
@@ -90,19 +86,12 @@ async fn on_disk<T: Send + 'static>(
     Ok(blocking(work).await.map_err(|_| RepairError::Interrupted)??)
 }
 
-#[derive(Clone, Copy)]
-enum Source {
-    Replica(NodeId),
-    Bucket,
-}
-
-/// The repair of one segment.
+/// One repair.
 struct Job<'a> {
     context: &'a Context,
     partition: &'a Partition,
     log: &'a Arc<Log>,
-    channels: BTreeMap<NodeId, Channel>,
-    fetched: u64,
+    copies: Copies<'a>,
 }
 
 impl Job<'_> {
@@ -114,7 +103,7 @@ impl Job<'_> {
             Some(missing) if !self.is_available(missing).await => Err(RepairError::NoCopy(missing)),
             _ => self.repair(offset).await,
         };
-        let (partition, fetched) = (self.context.name(self.partition.id), self.fetched);
+        let (partition, fetched) = (self.context.name(self.partition.id), self.copies.fetched);
         self.context.integrity.lock().repair_fetched_bytes += fetched;
         let Err(error) = result else {
             tracing::warn!(
@@ -157,8 +146,9 @@ impl Job<'_> {
         if matches!(local, Ok(()) | Err(RepairError::Log(LogError::OutOfRange { .. }))) {
             return true;
         }
-        for source in self.sources() {
-            let response = self.fetch(source, offset..offset + 1).await;
+        for source in self.copies.sources() {
+            let response =
+                self.copies.batches(source, offset..offset + 1).await.unwrap_or_default();
             if !response.batches.is_empty() || response.log_start > offset {
                 return true;
             }
@@ -187,10 +177,15 @@ impl Job<'_> {
         wanted: Range<Offset>,
     ) -> Result<(), RepairError> {
         let mut deleted_below = 0;
-        for source in self.sources() {
+        let mut silent = self.witnesses();
+        for source in self.copies.sources() {
             let is_in_sync = self.is_in_sync_with(source, wanted.end);
-            let ReadReplicaResponse { batches, log_start } =
-                self.fetch(source, wanted.clone()).await;
+            let Some(ReadReplicaResponse { batches, log_start, .. }) =
+                self.copies.batches(source, wanted.clone()).await
+            else {
+                continue;
+            };
+            silent.retain(|node| Source::Replica(*node) != source);
             if is_in_sync {
                 deleted_below = deleted_below.max(log_start.min(wanted.end));
             }
@@ -204,14 +199,79 @@ impl Job<'_> {
                 return Ok(());
             }
         }
-        if deleted_below <= wanted.start {
+        let (is_deleted, is_outdated) = (deleted_below > wanted.start, repair.lock().is_outdated());
+        if !is_deleted && !is_outdated {
             return Err(RepairError::NoCopy(wanted.start));
         }
+        if !silent.is_empty() {
+            return Err(RepairError::NoResponse);
+        }
+        if !is_deleted {
+            repair.lock().accept_outdated();
+            return Ok(());
+        }
         // This replica missed the deletion or eviction, or lost its checkpoints.
-        let log = Arc::clone(self.log);
-        on_disk(move || log.delete_before(deleted_below)).await?;
-        self.partition.send(Message::StartRaised).await;
+        self.delete_before(deleted_below).await?;
         Err(RepairError::Interrupted)
+    }
+
+    async fn delete_before(&self, start: Offset) -> Result<(), RepairError> {
+        let log = Arc::clone(self.log);
+        on_disk(move || log.delete_before(start)).await?;
+        self.partition.send(Message::StartRaised).await;
+        Ok(())
+    }
+
+    async fn repair_producers(mut self) -> Result<(), RepairError> {
+        let (start, state) = self.fetch_producers().await?;
+        self.delete_before(start).await?;
+        let (log, stop) = (Arc::clone(self.log), self.context.stop.clone());
+        let repair = move || {
+            log.repair_producers(start, &state, &|| stop.is_cancelled()).inspect_err(|error| {
+                log.note_corruption(error);
+            })
+        };
+        on_disk(repair).await?.then_some(()).ok_or(RepairError::Interrupted)?;
+        tracing::warn!(
+            partition = self.context.name(self.partition.id),
+            "repaired the producer state"
+        );
+        self.context.integrity.lock().repairs += 1;
+        Ok(())
+    }
+
+    /// An offset from which the log can start, and the producer state there. The state is empty if no
+    /// other replica has it either.
+    async fn fetch_producers(&mut self) -> Result<(Offset, Bytes), RepairError> {
+        let start = self.log.bounds().start;
+        // If the other replica has evicted more records, this one can too.
+        let uploaded = self.partition.remote().map(|it| it.end).min(self.partition.committed());
+        let mut fallback = Ok((start, Bytes::new()));
+        for node in self.witnesses() {
+            match self.copies.producers(node, start).await {
+                Some((_, state)) if state.is_empty() => {}
+                Some((at, state)) if at == start || Some(at) <= uploaded => return Ok((at, state)),
+                Some(_) => fallback = Err(RepairError::Interrupted),
+                None => fallback = Err(RepairError::NoResponse),
+            }
+        }
+        fallback
+    }
+
+    /// The other replicas that must respond before this one concludes that no better copy exists.
+    fn witnesses(&self) -> Vec<NodeId> {
+        let image = self.context.image();
+        let Some(partition) = image.partitions.get(&self.partition.id) else { return Vec::new() };
+        let may_be_complete = |node: &NodeId| {
+            partition.isr.is_empty() || partition.isr.contains(node) || partition.elr.contains(node)
+        };
+        // Older releases serve no repairs.
+        let serves = |node: &NodeId| {
+            image.brokers.get(node).is_some_and(|it| it.levels.max >= FeatureLevel::SAFE_RECOVERY)
+        };
+        let others =
+            partition.replicas.iter().copied().filter(|node| *node != self.context.node_id);
+        others.filter(may_be_complete).filter(serves).collect()
     }
 
     /// Whether both logs must be equal below `end`, whatever this one's checkpoints say.
@@ -221,79 +281,5 @@ impl Job<'_> {
         isr.contains(&node)
             && isr.contains(&self.context.node_id)
             && self.partition.committed() >= Some(end)
-    }
-
-    /// In-sync replicas first, then the other live ones, then the bucket.
-    fn sources(&self) -> Vec<Source> {
-        let image = self.context.image();
-        let Some(partition) = image.partitions.get(&self.partition.id) else { return Vec::new() };
-        let mut nodes = partition.replicas.clone();
-        nodes.retain(|node| *node != self.context.node_id && image.is_active(*node));
-        nodes.sort_by_key(|node| !partition.isr.contains(node));
-        nodes.into_iter().map(Source::Replica).chain([Source::Bucket]).collect()
-    }
-
-    /// A source that fails has neither batches nor a deletion to report.
-    async fn fetch(&mut self, source: Source, wanted: Range<Offset>) -> ReadReplicaResponse {
-        let stop = &self.context.stop;
-        let read = timeout(FETCH_TIMEOUT, async {
-            match source {
-                Source::Replica(node) => self.read_replica(node, wanted).await,
-                Source::Bucket => Some(ReadReplicaResponse {
-                    batches: self.read_bucket(wanted).await?,
-                    log_start: 0,
-                }),
-            }
-        });
-        let response = stop
-            .run_until_cancelled(Box::pin(read))
-            .await
-            .and_then(|read| read.ok()?)
-            .unwrap_or_default();
-        self.fetched += response.batches.len() as u64;
-        response
-    }
-
-    async fn read_replica(
-        &mut self,
-        node: NodeId,
-        wanted: Range<Offset>,
-    ) -> Option<ReadReplicaResponse> {
-        let channel = match self.channels.entry(node) {
-            Entry::Occupied(known) => known.into_mut(),
-            Entry::Vacant(vacant) => {
-                let broker = Arc::clone(self.context.image().brokers.get(&node)?);
-                vacant.insert(
-                    CHANNEL.connect(&self.context.network, &broker.host, broker.port).await.ok()?,
-                )
-            }
-        };
-        let request = ReadReplicaRequest {
-            cluster_id: self.context.cluster_id.clone(),
-            partition: wire::key(self.partition.id),
-            offset: wanted.start,
-            // Usually one batch is damaged. Requests grow with the damage.
-            max_bytes: self.fetched.min(FETCH_BYTES.into()) as u32,
-        };
-        let response =
-            service_client!(ReplicationServiceClient, channel.clone()).read_replica(request).await;
-        response
-            .inspect_err(|error| tracing::debug!(%node, %error, "cannot read a replica"))
-            .ok()
-            .map(tonic::Response::into_inner)
-    }
-
-    async fn read_bucket(&self, wanted: Range<Offset>) -> Option<Bytes> {
-        let (id, storage) = (self.partition.id, self.context.remote.as_ref()?);
-        let remote = self.context.image().remote.log(id);
-        if remote.manifest.is_none() || !(remote.start..remote.end).contains(&wanted.start) {
-            return None;
-        }
-        let read = storage
-            .read(id, &remote, wanted.start..wanted.end.min(remote.end), FETCH_BYTES as usize)
-            .await;
-        read.inspect_err(|error| tracing::debug!(%error, "cannot read the bucket"))
-            .ok()
-            .map(|read| read.batches)
     }
 }

@@ -87,14 +87,25 @@ pub(super) async fn for_repair(
         .ok_or_else(not_open)?;
     let log_start = partition.state().borrow().status().ok_or_else(not_open)?.log_start;
     let log = Arc::clone(partition.log().ok_or_else(not_open)?);
-    let (offset, max_bytes) = (request.offset, request.max_bytes as usize);
-    let read = blocking(move || verified(&log, offset, Offset::MAX, max_bytes)).await;
-    let batches = match read.map_err(|lost| Status::internal(lost.to_string()))? {
-        Ok(batches) => batches,
-        Err(LogError::OutOfRange { .. }) => Bytes::new(),
-        Err(error) => return Err(Status::data_loss(error.to_string())),
+    let ReadReplicaRequest { offset, max_bytes, producers, .. } = *request;
+    let read = blocking(move || {
+        let mut response = ReadReplicaResponse::default();
+        if producers {
+            let (at, state) = log.producers_at(offset)?;
+            (response.producers_offset, response.producers) = (at, state.into());
+        } else {
+            response.batches = verified(&log, offset, Offset::MAX, max_bytes as usize)?;
+        }
+        Ok(response)
+    });
+    let response = match read.await.map_err(|lost| Status::internal(lost.to_string()))? {
+        Ok(response) => response,
+        Err(LogError::OutOfRange { .. } | LogError::Corrupt { .. }) => {
+            ReadReplicaResponse::default()
+        }
+        Err(error) => return Err(Status::unavailable(error.to_string())),
     };
-    Ok(ReadReplicaResponse { batches, log_start })
+    Ok(ReadReplicaResponse { log_start, ..response })
 }
 
 fn end_of(batches: &Bytes) -> Option<Offset> {

@@ -61,6 +61,7 @@ impl Log {
         write_atomically(self.vfs(), &path, clean_to.to_string().as_bytes())
             .map_err(|error| self.offline_unless_full(LogError::io("write", &path, error)))?;
         self.state.write().clean_to = clean_to;
+        self.record_sizes();
         Ok(true)
     }
 
@@ -68,6 +69,7 @@ impl Log {
     /// `shape`.
     pub(in crate::log) fn forget_clean_beyond(&self, end: Offset) -> Result<(), LogError> {
         if self.state.read().clean_to > end {
+            self.forget_sizes()?;
             remove(self.vfs(), &self.dir).map_err(|error| self.offline(error))?;
             self.state.write().clean_to = 0;
         }

@@ -33,6 +33,7 @@ mod map;
 mod range;
 mod repair;
 mod rewrite;
+mod sizes;
 mod spill;
 mod superseded;
 mod swap;
@@ -44,6 +45,7 @@ pub(in crate::log) use follow::rest_of_placeholder;
 pub use keymap::{Cleaner, DEFAULT_KEY_MAP_BYTES};
 pub use range::Dirtiness;
 pub use repair::Repair;
+pub(crate) use sizes::SIZES_FILE;
 pub(in crate::log) use swap::settle;
 pub(in crate::log) use thin::Thinned;
 

@@ -8,6 +8,7 @@ use crate::LogError;
 use crate::format::{BatchHeader, batch_headers, check_batch};
 use crate::log::epochs::Epochs;
 use crate::log::segment::Segment;
+use crate::log::snapshots::Restored;
 use crate::log::walk::{HEADERS_CHUNK_BYTES, SCAN_CHUNK_BYTES};
 use crate::log::{Log, MAX_SEGMENT_BYTES, Slot, snapshots};
 use bytes::Bytes;
@@ -15,6 +16,7 @@ use ottla_proto::{MAX_BATCH_BYTES, Offset};
 use std::ops::Range;
 use std::path::PathBuf;
 use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
 
 /// A segment that is being rewritten. A log can have one at a time. Dropping it cancels the repair.
 pub struct Repair {
@@ -108,6 +110,17 @@ impl Repair {
         Some(self.remaining.clone()).filter(|it| !it.is_empty() && self.new.size < self.split_bytes)
     }
 
+    /// Whether the segment's batches are valid, but may be from before a compaction.
+    #[must_use]
+    pub fn is_outdated(&self) -> bool {
+        self.old.segment.is_outdated.load(Relaxed)
+    }
+
+    /// Makes an outdated segment readable, because no better copy exists.
+    pub fn accept_outdated(&self) {
+        self.old.segment.is_outdated.store(false, Relaxed);
+    }
+
     /// Copies the next readable batches of the log itself. Returns their size: 0 at the damage.
     ///
     /// # Errors
@@ -173,9 +186,13 @@ impl Repair {
         let (vfs, base, interval) = (log.vfs(), segment.base, log.config().index_interval_bytes);
         segment.file.sync_data().map_err(|error| LogError::io("fdatasync", &self.path, error))?;
         let slots = log.state.read().slots.clone();
-        let mut producers = snapshots::state_at(vfs, &log.dir, &slots, base, interval)?.producers;
+        let Restored { mut producers, is_partial, .. } =
+            snapshots::state_at(vfs, &log.dir, &slots, base, interval)?;
+        if is_partial {
+            log.lose_producers();
+        }
         let mut note = |aborted| segment.aborted.lock().note(aborted);
-        snapshots::replay(vfs, &self.new, base, end, interval, &mut producers, &mut note)?;
+        snapshots::replay(vfs, &self.new, base..end, interval, &mut producers, &mut note)?;
 
         let _cleaning = log.cleaning.lock();
         if self.remaining().is_some() || !self.prepare_swap()? {

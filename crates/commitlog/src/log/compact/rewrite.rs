@@ -67,6 +67,7 @@ pub(super) fn rewrite(
         left: slots.iter().map(|slot| slot.size).sum(),
     };
     for slot in slots {
+        slot.segment.check_current()?;
         let mut walker = slot.segment.walk(0, slot.size, SCAN_CHUNK_BYTES);
         while let Some(batch) = walker.next_batch()? {
             pace.did(2 * batch.bytes.len())?;

@@ -52,6 +52,7 @@ impl Log {
                 return Ok(false);
             }
         }
+        self.forget_sizes()?;
         let swap = swap_path(&self.dir, base, end);
         (self.vfs().rename(&cleaned_path(&self.dir, base), &swap))
             .map_err(|error| self.offline_unless_full(LogError::io("rename", &swap, error)))?;

@@ -6,10 +6,14 @@ use crate::vfs::Vfs;
 
 const SET_ASIDE: &str = "/set-aside";
 
-fn replica(vfs: &SimVfs, mode: OpenMode) -> Arc<Log> {
+pub(super) fn replica(vfs: &SimVfs, mode: OpenMode) -> Arc<Log> {
+    replica_with(vfs, small(), mode)
+}
+
+pub(super) fn replica_with(vfs: &SimVfs, config: LogConfig, mode: OpenMode) -> Arc<Log> {
     let shared = Shared::new(Arc::new(vfs.clone()));
     Arc::new(
-        Log::open_as(&shared, dir(), small(), mode, Some(Path::new(SET_ASIDE))).expect("opens").0,
+        Log::open_as(&shared, dir(), config, mode, Some(Path::new(SET_ASIDE))).expect("opens").0,
     )
 }
 
@@ -25,7 +29,7 @@ fn written() -> (SimVfs, Vec<u64>) {
     (vfs, bases)
 }
 
-fn scrub(log: &Log) -> usize {
+pub(super) fn scrub(log: &Log) -> usize {
     let mut next = 0;
     while let Some(step) = log.scrub(next, 200) {
         next = step.next;
@@ -34,7 +38,7 @@ fn scrub(log: &Log) -> usize {
 }
 
 /// Returns the bytes that were taken from `source`, or `None` if it has no usable copy.
-fn repair(log: &Arc<Log>, source: &Log, is_authoritative: bool) -> Option<u64> {
+pub(super) fn repair(log: &Arc<Log>, source: &Log, is_authoritative: bool) -> Option<u64> {
     let mut copied = 0;
     while let Some(damage) = log.damage().first() {
         let mut repair = log.start_repair(damage.offset).ok()?;

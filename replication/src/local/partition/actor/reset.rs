@@ -23,7 +23,7 @@ impl Actor {
         }
         let partition = Arc::clone(&self.partition);
         self.context.tasks.spawn(async move {
-            let state = match blocking(move || log.producers_at_start()).await {
+            let state = match blocking(move || log.producers_at(0)).await {
                 Ok(Ok(state)) => Some(state),
                 Ok(Err(error)) => {
                     tracing::warn!(partition = %partition.id, %error, "cannot read the producers");

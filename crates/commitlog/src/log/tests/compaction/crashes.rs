@@ -223,3 +223,29 @@ fn the_checkpoint_is_only_a_hint() {
     vfs.corrupt(&path, 0, 1).expect("is there");
     assert_eq!(clean_to(&vfs), 0);
 }
+
+#[test]
+fn an_older_version_of_a_segment_revives_no_key() {
+    use crate::checkpoint::{read_plain, write_plain_atomically};
+    use crate::log::tests::repair::{repair, replica_with};
+    let path = crate::log::segment::log_path(dir(), 0);
+    let [source, log] = [false, true].map(|is_reverted| {
+        let vfs = SimVfs::new();
+        let log = replica_with(&vfs, compacted(), OpenMode::Recover);
+        put(&log, &[("deleted", Some("old"))]);
+        let older = read_plain(&vfs, &path).expect("reads").expect("exists");
+        for (pair, now_ms) in [(("deleted", None), NOW), (("kept", Some("new")), NOW + 2 * DAY)] {
+            put(&log, &[pair]);
+            finish(&log);
+            clean_at(&log, now_ms);
+        }
+        log.close().expect("closes");
+        if is_reverted {
+            write_plain_atomically(&vfs, &path, &older).expect("writes");
+        }
+        replica_with(&vfs, compacted(), OpenMode::Clean)
+    });
+    assert!(log.is_suspect() && log.read(0, u64::MAX, 1).is_err());
+    repair(&log, &source, false).expect("repairs");
+    assert_eq!(pairs(&found(&log)), [(2, "kept", Some("new"))]);
+}

@@ -297,3 +297,85 @@ fn a_marker_is_no_record_to_be_read() {
     fill(&log, 1, 1);
     assert_eq!(find(2), Some(3));
 }
+
+mod damage {
+    //! A damaged replica reports the right aborted transactions, or fails until it is repaired.
+
+    use super::*;
+    use crate::log::tests::repair::{repair, replica, scrub};
+
+    fn written(start: Offset) -> SimVfs {
+        let vfs = SimVfs::new();
+        let log = replica(&vfs, OpenMode::Recover);
+        three(&log);
+        log.delete_before(start).expect("deletes");
+        log.close().expect("closes");
+        vfs
+    }
+
+    #[test]
+    fn any_set_of_lost_files_hides_no_abort() {
+        let bases = names(&written(0), "log");
+        for start in [0, bases[1], bases[1] + 1] {
+            let source = replica(&written(start), OpenMode::Clean);
+            for seed in 0..100 {
+                let (vfs, mut rng) = (
+                    written(start),
+                    <rand::rngs::StdRng as rand::SeedableRng>::seed_from_u64(seed),
+                );
+                let last = format!("{:020}.log", bases[bases.len() - 1]);
+                for name in vfs.list(dir()).expect("lists") {
+                    if name.starts_with('0')
+                        && name != last
+                        && rand::RngExt::random_ratio(&mut rng, 1 + seed as u32 % 3, 4)
+                    {
+                        vfs.remove_file(&dir().join(name)).expect("exists");
+                    }
+                }
+                let mode = if seed % 2 == 0 { OpenMode::Clean } else { OpenMode::Recover };
+                let is_right = |log: &Log| {
+                    let readable =
+                        (start..30).filter(|at| log.aborted_transactions(*at, at + 1).is_ok());
+                    readable
+                        .inspect(|at| {
+                            assert_eq!(
+                                aborted(log, *at, at + 1),
+                                aborted(&source, *at, at + 1),
+                                "seed {seed}"
+                            )
+                        })
+                        .count() as u64
+                        == 30 - start
+                };
+                is_right(&replica(&vfs, mode));
+                let log = replica(&vfs, OpenMode::Recover);
+                is_right(&log);
+                scrub(&log);
+                repair(&log, &source, false).expect("repairs");
+                if !is_right(&log) {
+                    let (_, state) = source.producers_at(start).expect("intact");
+                    assert!(log.repair_producers(start, &state, &|| false).expect("repairs"));
+                }
+                assert!(is_right(&log) && log.last_stable_offset(30) == 30, "seed {seed}");
+            }
+        }
+    }
+
+    #[test]
+    fn an_older_index_is_rebuilt_even_with_its_checksum() {
+        let vfs = SimVfs::new();
+        let paths = ["txnindex", "txncrc"].map(|it| segment::log_path(dir(), 0).with_extension(it));
+        let versions = [TRANSACTIONAL.batch(0, 1), TRANSACTIONAL.marker(Abort, 0)].map(|batch| {
+            let log = replica(&vfs, OpenMode::Clean);
+            put(&log, batch);
+            log.close().expect("closes");
+            paths.each_ref().map(|path| {
+                crate::checkpoint::read_plain(&vfs, path).expect("reads").expect("exists")
+            })
+        });
+        for (path, bytes) in paths.iter().zip(&versions[0]) {
+            crate::checkpoint::write_plain_atomically(&vfs, path, bytes).expect("writes");
+        }
+        assert_eq!(aborted(&replica(&vfs, OpenMode::Clean), 0, 2), [(PRODUCER, 0, 1)]);
+    }
+}
