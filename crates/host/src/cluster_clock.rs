@@ -62,6 +62,19 @@ impl PeerTimes {
             .unwrap_or(own)
     }
 
+    /// Without a majority for any time, the latest one counts, so that nothing expires early.
+    fn timestamp(&self, own: i64) -> i64 {
+        let time = self.outvote(own, self.quorum);
+        let not_later =
+            self.sorted.iter().filter(|it| **it <= own.saturating_add_unsigned(TOLERANCE_MS));
+        if time != own || not_later.count() + 1 >= self.quorum {
+            return time;
+        }
+        self.reached_by(1)
+            .filter(|latest| latest.abs_diff(own) > TOLERANCE_MS)
+            .map_or(own, |latest| latest.max(own))
+    }
+
     fn confirmed(&self, own: i64) -> Option<i64> {
         match self.quorum - 1 {
             0 => Some(own),
@@ -91,11 +104,11 @@ impl ClusterClock {
         seen.by_node.iter().map(|(node, ms)| (*node, ms.saturating_add(seen.age_ms()))).collect()
     }
 
-    /// The time for timestamps: this machine's, unless a majority of nodes contradicts it.
+    /// The time for timestamps: this machine's, unless other nodes contradict it.
     #[must_use]
     pub fn now_ms(&self) -> i64 {
         let own = wall_clock_ms();
-        self.decide(own, |peers, own| Some(peers.outvote(own, peers.quorum))).unwrap_or(own)
+        self.decide(own, |peers, own| Some(peers.timestamp(own))).unwrap_or(own)
     }
 
     /// The time for deletions: a majority of clocks has reached it. `None` until enough are known.
@@ -140,10 +153,18 @@ mod tests {
                 let mut others = clocks.clone();
                 let own = others.remove(node);
                 let peers = PeerTimes::new(others.len(), others);
-                assert_eq!(peers.outvote(own, peers.quorum), NOW, "{clocks:?}");
+                assert_eq!(peers.timestamp(own), NOW, "{clocks:?}");
                 assert_eq!(peers.confirmed(own), Some(NOW), "{clocks:?}");
             }
         }
+    }
+
+    #[test]
+    fn a_clock_that_is_behind_dates_nothing_while_a_node_is_away() {
+        assert_eq!(PeerTimes::new(2, vec![NOW]).timestamp(NOW - WEEK), NOW);
+        assert_eq!(PeerTimes::new(2, vec![NOW - WEEK]).timestamp(NOW), NOW);
+        assert_eq!(PeerTimes::new(4, vec![NOW - WEEK, NOW]).timestamp(NOW - WEEK), NOW);
+        assert_eq!(PeerTimes::new(4, vec![NOW + 5]).timestamp(NOW), NOW);
     }
 
     #[test]

@@ -40,9 +40,16 @@ impl Clock {
     }
 }
 
-/// Jobs expire by this time, so it is never far ahead of what a majority of nodes confirms.
+/// Jobs expire by this time, so it is never far ahead of what a majority of nodes confirms or,
+/// until then, of any known clock.
 fn wall_ms(cluster: &ClusterClock) -> u64 {
-    let limit = cluster.confirmed_ms().map_or(i64::MAX, |ms| ms.saturating_add(MAX_LEAD_MS));
+    let earliest = || {
+        cluster.readings().into_iter().map(|(_, ms)| ms).chain([ottla_host::wall_clock_ms()]).min()
+    };
+    let limit = cluster
+        .confirmed_ms()
+        .or_else(earliest)
+        .map_or(i64::MAX, |ms| ms.saturating_add(MAX_LEAD_MS));
     cluster.now_ms().min(limit).unsigned_abs()
 }
 
@@ -55,7 +62,7 @@ mod tests {
         let (cluster, peer_ms) =
             (ClusterClock::default(), ottla_host::wall_clock_ms() - 86_400_000);
         let before = Clock::start(&cluster);
-        cluster.observe(&[2, 3].into(), [(2, peer_ms)]);
+        cluster.observe(&[2, 3, 4, 5].into(), [(2, peer_ms)]);
         assert!(before.was_set());
         assert!(Clock::start(&cluster).now().abs_diff(peer_ms.unsigned_abs()) < 60_000);
     }

@@ -44,6 +44,9 @@ use ottla_proto::PartitionId;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+/// More than the clocks of two coordinators differ, unless one of them is wrong.
+const MAX_CLOCK_LEAD_MS: u64 = 30_000;
+
 /// The name under which a producer finds its transactions again after a restart.
 pub type TransactionalId = Arc<str>;
 
@@ -176,9 +179,15 @@ impl Transactions {
     /// Ids expire only by the time that a majority of nodes confirms.
     #[must_use]
     pub fn expire(&self, now_ms: u64, confirmed_ms: Option<u64>, limit: usize) -> Vec<Record> {
-        let due = self.by_id.iter().filter(|(_, one)| {
-            let is_open = matches!(one.state, State::Ongoing { .. });
-            Some(one.deadline(&self.options)) <= if is_open { Some(now_ms) } else { confirmed_ms }
+        let due = self.by_id.iter().filter(|(_, one)| match one.state {
+            // A clock that was ahead must not keep a transaction open, which blocks its readers.
+            State::Ongoing { since_ms, .. }
+                if since_ms > now_ms.saturating_add(MAX_CLOCK_LEAD_MS) =>
+            {
+                true
+            }
+            State::Ongoing { .. } => one.deadline(&self.options) <= now_ms,
+            _ => Some(one.deadline(&self.options)) <= confirmed_ms,
         });
         let record = |(id, transaction): (&TransactionalId, &Transaction)| match &transaction.state
         {

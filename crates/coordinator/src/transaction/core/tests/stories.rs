@@ -226,3 +226,13 @@ fn an_id_that_nobody_uses_is_forgotten() {
     assert_eq!(story.add(old), Err(E::UnknownProducer));
     assert_eq!(story.init(Some(old)), Ok(Some(producer(101, 0))));
 }
+
+#[test]
+fn a_transaction_that_started_in_the_future_is_aborted() {
+    let mut story = Story { now_ms: 86_400_000, ..Story::begin() };
+    let producer = story.init(None).expect("starts").expect("nothing is open");
+    story.add(producer).expect("starts a transaction");
+    story.now_ms = 0;
+    story.pass(Duration::ZERO);
+    assert_eq!(story.end(producer, true, true), Err(E::TimedOut));
+}
