@@ -89,6 +89,11 @@ fn advice(error: &ClientError) -> Option<&'static str> {
         Some(R::UnknownTopic) if error.api().is_some_and(|api| api.metadata.contains_key(NOW)) => {
             "start again to read the new topic"
         }
+        Some(R::UnknownTopic)
+            if error.api().is_some_and(|api| api.metadata.contains_key("deleted")) =>
+        {
+            "`ottla topic list --deleted` shows the restorable topics"
+        }
         Some(R::UnknownTopic) => "`ottla topic list` shows the existing topics",
         Some(R::UnknownGroup) => {
             "`ottla group list` and `ottla queue list` show the existing groups and queues"

@@ -59,12 +59,9 @@ impl Restore {
             )));
         }
         let catalog = catalog::read(&tier.bucket, &catalogs.pop().ok_or_else(nothing)?).await?;
-        let is_foreign = |it: &&Arc<Topic>| {
-            !is_internal_topic(&it.name) && !catalog.image.topics.contains_key(&it.id)
-        };
-        if let Some(topic) = image.topics.values().find(is_foreign) {
+        if let Some(topic) = conflicting_topic(&image, &catalog.image) {
             return Err(ApiError::invalid(format!(
-                "a restore needs a cluster without topics, but this one has `{}`",
+                "a restore needs a cluster without topics, but this one has `{}`: restore into a new cluster",
                 topic.name
             )));
         }
@@ -270,4 +267,42 @@ async fn last_writer(tier: &Tier, own: Option<u64>) -> Result<Option<CatalogDir>
 
 fn factor(image: &Image, topic: &Topic) -> usize {
     image.partitions_of(topic.id).map(|(_, it)| it.target().len()).max().unwrap_or(1)
+}
+
+/// A topic that no interrupted restore has created. One that was recovered from its logs has the lost
+/// cluster's id, but not its uploaded records, which a restore would then orphan.
+fn conflicting_topic<'a>(here: &'a Image, lost: &Image) -> Option<&'a Arc<Topic>> {
+    let is_restored = |topic: &Topic| {
+        let is_same = |it: &Arc<Topic>| {
+            it.name == topic.name && it.config.set_options() == topic.config.set_options()
+        };
+        here.remote.claim.is_some() && lost.topics.get(&topic.id).is_some_and(is_same)
+    };
+    here.topics.values().find(|it| !is_internal_topic(&it.name) && !is_restored(it))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use ottla_metadata::records::{BucketClaim, TopicConfig};
+
+    #[test]
+    fn only_the_topics_of_an_interrupted_restore_may_exist() {
+        let image = |is_tiered, has_claim: bool| {
+            let (mut image, id) = (Image::default(), ottla_proto::TopicId(Default::default()));
+            let config = TopicConfig::parse([("remote.storage.enable", is_tiered)]).expect("valid");
+            let (name, memory_until, renamed) = Default::default();
+            image.topics.insert(
+                id,
+                Topic { id, name, partitions: 1, config, memory_until, renamed }.into(),
+            );
+            image.remote.claim = has_claim.then_some(BucketClaim { incarnation: 1, number: 1 });
+            image
+        };
+        let conflicts = |here| conflicting_topic(&here, &image("true", true)).is_some();
+        assert_eq!(
+            [image("true", true), image("true", false), image("false", true)].map(conflicts),
+            [false, true, true]
+        );
+    }
 }

@@ -36,7 +36,7 @@ fn asks_for_another(error: &ApiError) -> bool {
 /// The active controller, ready to take a call.
 enum Reached {
     Here,
-    There(Client),
+    There(Box<Client>),
 }
 
 /// Whether a call may be repeated when the outcome of an attempt is unknown.
@@ -123,18 +123,19 @@ async fn reach(
 ) -> Result<Reached, ApiError> {
     let Place::There(node_id, peer) = place else { return Ok(Reached::Here) };
     if let Some(client) = context.controller_connection.to(node_id, &peer) {
-        return Ok(Reached::There(client));
+        return Ok(Reached::There(Box::new(client)));
     }
     let grace = context.graces.for_node(node_id);
     let given_up = |why: &str| {
         let what = format!("node {node_id} did not accept a connection {why}");
         Err(ApiError::new(ErrorReason::ControllerNotAvailable, what))
     };
+    let (network, identity) = (&context.options.network, context.identity.cluster());
     tokio::select! {
         biased;
-        client = connect(&context.options.network, node_id, &peer, grace) => client.map(|client| {
+        client = connect(network, identity, node_id, &peer, grace) => client.map(|client| {
             context.controller_connection.keep(node_id, peer, &client);
-            Reached::There(client)
+            Reached::There(Box::new(client))
         }),
         () = tokio::time::sleep_until(deadline) => given_up("in time"),
         () = leader_changed(quorum, Some(node_id)) => given_up("before it was replaced"),
@@ -160,7 +161,14 @@ pub(crate) async fn register(
         Place::Here => service::register(context, request.clone()).await,
         Place::There(node_id, peer) => {
             let grace = context.graces.for_node(*node_id);
-            let mut client = connect(&context.options.network, *node_id, peer, grace).await?;
+            let mut client = connect(
+                &context.options.network,
+                context.identity.cluster(),
+                *node_id,
+                peer,
+                grace,
+            )
+            .await?;
             let response = client.register_broker(wire::registration_request(request)).await;
             let response = response.map_err(|status| ApiError::from_status(&status))?;
             Ok(BrokerEpoch(response.into_inner().broker_epoch))

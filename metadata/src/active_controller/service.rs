@@ -4,6 +4,7 @@
 
 use crate::active_controller::{administration, liveness, wire};
 use crate::context::Context;
+use crate::context::controller_connection::IDENTITY_HEADER;
 use crate::context::heartbeat_streams::OpenStream;
 use crate::controller::{Command, Heartbeat, Reply};
 use crate::quorum::config::millis;
@@ -38,6 +39,19 @@ impl ControllerRpc {
         ControllerServiceServer::new(Self { context })
             .max_decoding_message_size(STANDARD_MESSAGE_BYTES)
             .max_encoding_message_size(STANDARD_MESSAGE_BYTES)
+    }
+
+    /// Rejects a node of another cluster. That node retries, and finds its own controller.
+    fn accept<T>(&self, request: Request<T>) -> Result<T, ApiError> {
+        let theirs = request.metadata().get(IDENTITY_HEADER);
+        match theirs.zip(self.context.identity.cluster()) {
+            Some((theirs, own)) if *theirs != own.to_string() => {
+                let message =
+                    format!("this controller has the cluster identity {own}, not {theirs:?}");
+                Err(ApiError::new(ErrorReason::ControllerNotAvailable, message))
+            }
+            _ => Ok(request.into_inner()),
+        }
     }
 }
 
@@ -175,7 +189,7 @@ impl ControllerService for ControllerRpc {
         &self,
         request: Request<internal::RegisterBrokerRequest>,
     ) -> Result<Response<internal::RegisterBrokerResponse>, Status> {
-        let epoch = register(&self.context, wire::registration(request.into_inner())?).await?;
+        let epoch = register(&self.context, wire::registration(self.accept(request)?)?).await?;
         Ok(Response::new(internal::RegisterBrokerResponse { broker_epoch: epoch.0 }))
     }
 
@@ -187,7 +201,7 @@ impl ControllerService for ControllerRpc {
     ) -> Result<Response<Self::HeartbeatStream>, Status> {
         let (answers, stream) = mpsc::channel(QUEUED_ANSWERS);
         let context = Arc::clone(&self.context);
-        self.context.tasks.spawn(serve_heartbeats(context, request.into_inner(), answers));
+        self.context.tasks.spawn(serve_heartbeats(context, self.accept(request)?, answers));
         Ok(Response::new(ReceiverStream::new(stream)))
     }
 
@@ -195,7 +209,7 @@ impl ControllerService for ControllerRpc {
         &self,
         request: Request<internal::AlterPartitionRequest>,
     ) -> Result<Response<internal::AlterPartitionResponse>, Status> {
-        let command = Command::AlterPartition(wire::alteration(request.into_inner())?);
+        let command = Command::AlterPartition(wire::alteration(self.accept(request)?)?);
         match self.context.local_controller.submit_here(command).await?.reply {
             Reply::Altered(outcomes) => Ok(Response::new(wire::alteration_response(outcomes))),
             reply => Err(wire::unexpected(&reply).into()),
@@ -206,7 +220,7 @@ impl ControllerService for ControllerRpc {
         &self,
         request: Request<internal::ReportOfflineRequest>,
     ) -> Result<Response<internal::ReportOfflineResponse>, Status> {
-        let command = Command::ReportOffline(wire::report(request.into_inner())?);
+        let command = Command::ReportOffline(wire::report(self.accept(request)?)?);
         self.context.local_controller.submit_here(command).await?;
         Ok(Response::new(internal::ReportOfflineResponse {}))
     }
@@ -215,7 +229,7 @@ impl ControllerService for ControllerRpc {
         &self,
         request: Request<internal::ReportLogsRequest>,
     ) -> Result<Response<internal::ReportLogsResponse>, Status> {
-        let report = rmp_serde::from_slice(&request.into_inner().report)
+        let report = rmp_serde::from_slice(&self.accept(request)?.report)
             .map_err(|error| Status::invalid_argument(error.to_string()))?;
         self.context.local_controller.submit_here(Command::ReportLogs(report)).await?;
         Ok(Response::new(internal::ReportLogsResponse {}))
@@ -225,7 +239,8 @@ impl ControllerService for ControllerRpc {
         &self,
         request: Request<internal::AllocateProducerIdsRequest>,
     ) -> Result<Response<internal::AllocateProducerIdsResponse>, Status> {
-        let internal::AllocateProducerIdsRequest { node_id, broker_epoch } = request.into_inner();
+        let internal::AllocateProducerIdsRequest { node_id, broker_epoch } =
+            self.accept(request)?;
         let (node_id, broker_epoch) = (NodeId(node_id), BrokerEpoch(broker_epoch));
         let ids = allocate_producer_ids(&self.context, node_id, broker_epoch).await?;
         Ok(Response::new(internal::AllocateProducerIdsResponse {
@@ -236,8 +251,9 @@ impl ControllerService for ControllerRpc {
 
     async fn read_index(
         &self,
-        _request: Request<internal::ReadIndexRequest>,
+        request: Request<internal::ReadIndexRequest>,
     ) -> Result<Response<internal::ReadIndexResponse>, Status> {
+        self.accept(request)?;
         let metadata_offset = read_index(&self.context).await?.0;
         Ok(Response::new(internal::ReadIndexResponse { metadata_offset }))
     }
@@ -246,7 +262,7 @@ impl ControllerService for ControllerRpc {
         &self,
         request: Request<internal::AdministerRequest>,
     ) -> Result<Response<internal::AdministerResponse>, Status> {
-        let internal::AdministerRequest { call, precondition } = request.into_inner();
+        let internal::AdministerRequest { call, precondition } = self.accept(request)?;
         let call = call.ok_or_else(administration::unknown_call)?;
         let precondition = precondition.map(wire::precondition).transpose()?;
         let answer = Some(administration::decide_here(&self.context, call, precondition).await?);

@@ -269,7 +269,14 @@ impl Link {
         let open = async {
             // `response_timeout` detects a dead connection; the transport must not give up earlier.
             let grace = Duration::from_millis(MAX_GRACE_MS);
-            let mut client = connect(&context.options.network, *node_id, peer, grace).await?;
+            let mut client = connect(
+                &context.options.network,
+                context.identity.cluster(),
+                *node_id,
+                peer,
+                grace,
+            )
+            .await?;
             let (beats, queue) = mpsc::channel(QUEUED_BEATS);
             let answers = client.heartbeat(ReceiverStream::new(queue)).await;
             let answers = answers.map_err(|status| ApiError::from_status(&status))?.into_inner();

@@ -5,11 +5,15 @@ use crate::quorum::types::Peer;
 use ottla_host::Network;
 use ottla_proto::internal::v1::controller_service_client::ControllerServiceClient;
 use ottla_proto::v1::ErrorReason;
-use ottla_proto::{ApiError, NodeId, service_client};
+use ottla_proto::{ApiError, ClusterIdentity, NodeId, service_client};
 use parking_lot::Mutex;
 use std::sync::Arc;
 use std::time::Duration;
+use tonic::metadata::AsciiMetadataValue;
+use tonic::service::Interceptor;
+use tonic::service::interceptor::InterceptedService;
 use tonic::transport::Channel;
+use tonic::{Request, Status};
 
 /// Where the active controller is.
 #[derive(Clone, Debug)]
@@ -18,11 +22,27 @@ pub(crate) enum Place {
     There(NodeId, Peer),
 }
 
-pub(crate) type Client = ControllerServiceClient<Channel>;
+pub(crate) type Client = ControllerServiceClient<InterceptedService<Channel, IdentityHeader>>;
+
+/// Has the identity of the caller's cluster, because the address may now belong to another one.
+pub(crate) const IDENTITY_HEADER: &str = "ottla-cluster-identity";
+
+#[derive(Clone)]
+pub(crate) struct IdentityHeader(Option<AsciiMetadataValue>);
+
+impl Interceptor for IdentityHeader {
+    fn call(&mut self, mut request: Request<()>) -> Result<Request<()>, Status> {
+        if let Some(identity) = &self.0 {
+            request.metadata_mut().insert(IDENTITY_HEADER, identity.clone());
+        }
+        Ok(request)
+    }
+}
 
 /// Opens a new connection to a controller. If this fails, no request was sent.
 pub(crate) async fn connect(
     network: &Arc<dyn Network>,
+    identity: Option<ClusterIdentity>,
     node_id: NodeId,
     peer: &Peer,
     grace: Duration,
@@ -31,7 +51,8 @@ pub(crate) async fn connect(
         let message = format!("node {node_id} cannot be reached: {error}");
         ApiError::new(ErrorReason::ControllerNotAvailable, message)
     })?;
-    Ok(service_client!(ControllerServiceClient, channel))
+    let header = IdentityHeader(identity.and_then(|it| it.to_string().parse().ok()));
+    Ok(service_client!(ControllerServiceClient, InterceptedService::new(channel, header)))
 }
 
 /// The last connection to the controller, kept until a call fails: thousands of calls a second

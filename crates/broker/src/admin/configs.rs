@@ -147,7 +147,9 @@ impl Operation for AlterConfigs {
         let current = current_values(call.broker, &target).unwrap_or_default();
         let dropped = current
             .iter()
-            .filter(|(name, (_, is_set))| replace && *is_set && !edits.contains_key(*name));
+            .filter(|(name, (_, is_set))| replace && *is_set && !edits.contains_key(*name))
+            // Kafka's tools do not know this option, and would remove it by accident.
+            .filter(|(name, _)| *name != PROTECTION);
         let (mut set, mut unset) =
             (HashMap::new(), dropped.map(|(name, _)| name.clone()).collect::<Vec<_>>());
         for (name, edit) in edits {

@@ -82,8 +82,10 @@ impl Authorizer {
         }
     }
 
-    pub(crate) fn mark_joined(&self) {
-        self.has_joined.store(true, Relaxed);
+    /// A node has caught up with the metadata when it is first unfenced.
+    pub(crate) async fn await_metadata(&self) {
+        let is_unfenced = self.metadata.broker().wait_for(|status| !status.fenced).await.is_ok();
+        self.has_joined.store(is_unfenced, Relaxed);
     }
 
     /// Clients do not retry a denial, so a node that may lack users or ACLs must not issue one.

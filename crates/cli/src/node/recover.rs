@@ -122,14 +122,24 @@ pub(super) async fn run(args: &Args, from_logs: bool) -> anyhow::Result<ExitCode
     Ok(ExitCode::SUCCESS)
 }
 
+/// Shortens `orders-0` and `orders-2` to `orders-0,2`.
+fn by_topic(partitions: &[String]) -> String {
+    let parts = Vec::from_iter(partitions.iter().filter_map(|name| name.rsplit_once('-')));
+    let topics = parts
+        .chunk_by(|a, b| a.0 == b.0)
+        .map(|all| format!("{}-{}", all[0].0, Vec::from_iter(all.iter().map(|it| it.1)).join(",")));
+    Vec::from_iter(topics).join(" ")
+}
+
 fn print_report(report: &RecoveryReport) -> std::io::Result<()> {
     let lines = [
         ("source", report.source.clone()),
         ("nodes that keep their data", output::list(&report.kept_nodes)),
         ("nodes that can return only with blank disks", output::list(&report.lost_nodes)),
         ("topics", output::list(&report.topics)),
-        ("partitions that may lack records", output::list(&report.incomplete_partitions)),
-        ("partitions without a surviving replica", output::list(&report.lost_partitions)),
+        ("restorable deleted topics", output::list(&report.deleted_topics)),
+        ("partitions that may lack records", by_topic(&report.incomplete_partitions)),
+        ("partitions without a surviving replica", by_topic(&report.lost_partitions)),
     ];
     for (label, value) in lines {
         output::line(&format!("{label}: {}", if value.is_empty() { "none" } else { &value }))?;

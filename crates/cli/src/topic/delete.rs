@@ -52,7 +52,8 @@ pub(super) async fn run(client: &Client, args: &Delete) -> anyhow::Result<()> {
             admin.delete_topic(name).await?;
         }
         if format == Format::Text {
-            output::line(&format!("deleted topic {name}{from}"))?;
+            let how = if args.now { "permanently " } else { "" };
+            output::line(&format!("{how}deleted topic {name}{from}"))?;
         }
     }
     if format == Format::Json {

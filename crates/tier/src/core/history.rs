@@ -67,7 +67,10 @@ mod tests {
         let (name, config, memory_until) = Default::default();
         let mut image = Image { offset: MetadataOffset(offset), ..Image::default() };
         image.brokers.insert(node_id, broker.into());
-        image.topics.insert(id, Topic { id, name, partitions: 1, config, memory_until }.into());
+        image.topics.insert(
+            id,
+            Topic { id, name, partitions: 1, config, memory_until, renamed: None }.into(),
+        );
         let log = RemoteLog { version, end, ..RemoteLog::default() };
         image.remote.logs.insert(partition(), log.into());
         image
