@@ -3,7 +3,7 @@
 use super::cluster::{GRPC_PORT, SECOND_CLUSTER, name};
 use super::faults::Stage;
 use super::load::Handle;
-use super::load::created;
+use super::load::created_with;
 use super::network::Resolver;
 use super::plan::{Fault, Target, WINDOW_MS, Window};
 use super::shared::{HEALED_WITHIN, Shared, connect};
@@ -25,11 +25,8 @@ use tokio::time::{Instant, sleep};
 
 pub(super) const POLL_INTERVAL: Duration = Duration::from_millis(300);
 
-const CLEANER_OPTIONS: [(&str, &str); 3] = [
-    ("log_retention_check_ms", "300"),
-    ("log_cleaner_backoff_ms", "300"),
-    ("log_cleaner_key_map_bytes", "1048576"),
-];
+const CLEANER_OPTIONS: [(&str, &str); 2] =
+    [("log_cleaner_backoff_ms", "300"), ("log_cleaner_key_map_bytes", "1048576")];
 
 /// Runs an application, which returns the summary of the run. It starts the faults with
 /// `Shared::begun`.
@@ -86,12 +83,14 @@ pub(super) async fn client_of(nodes: RangeInclusive<u64>) -> Result<Client, Clie
 }
 
 /// Gives a cluster small internal topics and frequent compaction.
-pub(super) async fn prepare(nodes: RangeInclusive<u64>) -> anyhow::Result<Client> {
+pub(super) async fn prepare(nodes: RangeInclusive<u64>, replicas: u32) -> anyhow::Result<Client> {
     let client = client_of(nodes).await?;
     for topic in [GROUPS_TOPIC, TRANSACTIONS_TOPIC] {
-        created(&client, topic, 1).await?;
+        created_with(&client, topic, 1, replicas).await?;
     }
-    let set = CLEANER_OPTIONS.map(|(option, value)| (option.to_owned(), value.to_owned())).into();
+    let majority = (replicas / 2 + 1).to_string();
+    let options = CLEANER_OPTIONS.into_iter().chain([("min.insync.replicas", &*majority)]);
+    let set = options.map(|(option, value)| (option.to_owned(), value.to_owned())).collect();
     client.admin().alter_config(ConfigChange { set, ..ConfigChange::default() }).await?;
     Ok(client)
 }

@@ -7,12 +7,11 @@ use rand::{RngExt as _, SeedableRng as _};
 use std::sync::Arc;
 use std::time::Duration;
 
-pub(super) const NODE_OPTIONS: [(&str, &str); 5] = [
+pub(super) const NODE_OPTIONS: [(&str, &str); 4] = [
     ("remote_storage_url", "s3://simulated"),
     ("remote_object_bytes", "2048"),
     ("remote_upload_interval_ms", "600"),
     ("remote_delete_delay_ms", "2000"),
-    ("log_retention_check_ms", "300"),
 ];
 
 pub(super) struct Bucket {

@@ -91,6 +91,8 @@ pub(super) struct Cluster {
     pub(super) members: Arc<Mutex<Members>>,
     pub(super) mortal: Option<Mortal>,
     pub(super) voters: u64,
+    /// A node whose files were damaged.
+    pub(super) damaged: Option<u64>,
     lag_ms: u64,
     /// Empty in a run without TLS.
     pub(super) bucket: Option<Bucket>,
@@ -209,6 +211,8 @@ fn config(
         ("log_cleaner_bytes_per_second", "1000000000000000".to_owned()),
         // Small, so that its files take turns several times in a run.
         ("journal_bytes", "65536".to_owned()),
+        // Often enough to meet every wrong clock.
+        ("log_retention_check_ms", "300".to_owned()),
         // The shortest, so that a member's death is noticed within a run.
         ("group_session_timeout_ms", "4000".to_owned()),
     ];
@@ -262,6 +266,7 @@ impl Cluster {
             members: Arc::default(),
             mortal: None,
             voters: nodes,
+            damaged: None,
             lag_ms,
             options,
             bucket,

@@ -104,10 +104,11 @@ impl Cluster {
             | Fault::FullDisk { .. }
             | Fault::SlowDisks { .. }
             | Fault::Clock { .. } => self.begin_on_machine(fault, node),
-            Fault::Damage { damage, seed, .. } => {
-                self.damage(node, *damage, *seed)?;
-                vec![]
-            }
+            Fault::Damage { victims, damage, ahead_days, seed, .. } => self
+                .damage(node, *victims, *damage, *ahead_days, *seed)?
+                .into_iter()
+                .map(Undo::Clock)
+                .collect(),
             Fault::Join => self.join()?,
             Fault::Leave => self.leave(),
             Fault::Story(story) => self.tell(story, stage)?,

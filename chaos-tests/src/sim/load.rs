@@ -17,7 +17,7 @@ use crate::history::{Entry, Ordered, Recorder, Run};
 use crate::kafka_workload::{self, Environment, KafkaWorkload, Progress};
 use crate::members::{Habits, Members, Witness};
 use crate::sim::os::now;
-use crate::sim::plan::{Extras, Fault, Window};
+use crate::sim::plan::{Extras, Window};
 use crate::sim::shared::{HEALED_WITHIN, Mortal, PARTITIONS, Shared, TOPIC, connect};
 use crate::tiering;
 use crate::transfers::{self, Bank};
@@ -139,7 +139,7 @@ pub(super) fn load(
     let ordered_sends = Ordered::Only(ordered.collect());
     let run = Run { name, no_gaps: true, all_kept: true, ordered_sends, ..Run::default() };
     let shared = Arc::new(Shared::new(run));
-    let clock_jumps = plan.iter().any(|window| matches!(window.fault, Fault::Clock { .. }));
+    let clock_jumps = plan.iter().any(|window| window.fault.changes_a_clock());
     (
         Handle(Arc::clone(&shared)),
         Load { shared, nodes, group_partitions, extras, links, clock_jumps },
@@ -318,7 +318,16 @@ fn reader(shared: &Arc<Shared>, client: &Client, name: String, of: (&str, u32)) 
 
 /// Creates a topic as soon as there are enough nodes for it.
 pub(super) async fn created(client: &Client, name: &str, partitions: u32) -> anyhow::Result<()> {
-    let (name, replication_factor) = (name.to_owned(), 3);
+    created_with(client, name, partitions, 3).await
+}
+
+pub(super) async fn created_with(
+    client: &Client,
+    name: &str,
+    partitions: u32,
+    replication_factor: u32,
+) -> anyhow::Result<()> {
+    let name = name.to_owned();
     let topic = NewTopic { name, partitions, replication_factor, ..NewTopic::default() };
     let deadline = tokio::time::Instant::now() + HEALED_WITHIN;
     loop {

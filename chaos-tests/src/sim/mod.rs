@@ -311,7 +311,7 @@ fn simulate(seed: u64, options: Options, dir: TempDir) -> anyhow::Result<Run> {
         plan::add_interruptions(seed, &mut plan);
     }
     if options.scenario.is_none() {
-        plan::add_damage(seed, &mut plan);
+        plan::add_damage(seed, &mut plan, None, 1);
     }
     trace::told(&format!("{extras:?}, {links:?}"));
     let (handle, load) =
@@ -414,5 +414,5 @@ fn drive(
     while !cluster.step()? {
         anyhow::ensure!(cluster.elapsed() < deadline, "not healed after {GIVE_UP:?}");
     }
-    Ok(())
+    if handle.failed().is_some() { Ok(()) } else { cluster.await_redundancy() }
 }

@@ -15,8 +15,7 @@ use std::time::Duration;
 /// to a thousand.
 pub(super) const WINDOW_MS: (u64, u64) = (300, 4_000);
 
-/// How wrong a wall clock can be: an hour. By wall clocks producers expire after a day and
-/// records after a week, and neither must happen.
+/// The error of a [`Fault::Clock`]. It expires nothing, even if two such faults outvote a third node.
 const SKEW_MS: i64 = 3_600_000;
 
 /// How long a follower may lag before it leaves the ISR (`replica_lag_max_ms`): less than a
@@ -127,8 +126,9 @@ pub enum Fault {
         /// How far it is ahead, or behind (negative).
         ahead_ms: i64,
     },
-    /// All nodes go down, files of one are damaged, and they start in a random order.
-    Damage { who: Target, damage: Damage, seed: u64 },
+    /// All nodes go down, and start in a random order. The files of `victims` nodes are damaged, and
+    /// their clocks are `ahead_days` wrong until the window ends.
+    Damage { who: Target, victims: usize, damage: Damage, ahead_days: i64, seed: u64 },
     /// A node joins, for good.
     Join,
     /// The node that joined last is drained and removed, if there are enough others.
@@ -157,6 +157,14 @@ impl Fault {
             | Self::Damage { who, .. }
             | Self::Clock { who, .. } => Some(*who),
             _ => None,
+        }
+    }
+
+    pub(super) fn changes_a_clock(&self) -> bool {
+        match self {
+            Self::Clock { .. } => true,
+            Self::Damage { ahead_days, .. } => *ahead_days != 0,
+            _ => false,
         }
     }
 
@@ -298,13 +306,15 @@ pub(super) fn add_interruptions(seed: u64, plan: &mut Vec<Window>) {
 }
 
 /// Inserts a [`Fault::Damage`] into half of the plans. A second could hit another node before the
-/// first is repaired, which no guarantee covers.
-pub(super) fn add_damage(seed: u64, plan: &mut Vec<Window>) {
+/// first is repaired, which no guarantee covers. Without `node`, the target is a role.
+pub(super) fn add_damage(seed: u64, plan: &mut Vec<Window>, node: Option<u64>, victims: usize) {
     // Independent of the plan, as above.
     let mut rng = StdRng::seed_from_u64(!seed.rotate_left(36));
     if !plan.is_empty() && rng.random() {
         let damage = *Damage::ALL.choose(&mut rng).expect("there are some");
-        let fault = Fault::Damage { who: target(&mut rng, 3, 1), damage, seed: rng.random() };
+        let who = node.map_or(target(&mut rng, 3, 1), Target::Node);
+        let ahead_days = *[-30, 0, 0, 30].choose(&mut rng).expect("there are some");
+        let fault = Fault::Damage { who, victims, damage, ahead_days, seed: rng.random() };
         let lasts = Duration::from_millis(rng.random_range(WINDOW_MS.0..=WINDOW_MS.1));
         plan.insert(rng.random_range(0..=plan.len()), Window { fault, lasts });
     }

@@ -1,31 +1,52 @@
-//! Damages one node's files while the whole cluster is down.
+//! Damages files while a whole cluster is down, and checks that the cluster repairs them.
 
-use super::cluster::{Cluster, name};
-use super::trace;
-use crate::damage::{Damage, read_all};
+use super::application::{client_of, retry};
+use super::cluster::{Cluster, SECOND_CLUSTER, name};
+
+use super::{os, trace};
+use crate::damage::{Damage, Files, read_all};
+use anyhow::ensure;
 use rand::rngs::StdRng;
 use rand::seq::SliceRandom as _;
 use rand::{RngExt as _, SeedableRng as _};
+use std::io;
 use std::path::Path;
 use std::time::Duration;
 
+const DAY_MS: i64 = 86_400_000;
+
+/// Nodes that all stop wait for a controller that has already left.
+const STOPPED_WITHIN: Duration = Duration::from_secs(8);
+
 impl Cluster {
-    pub(super) fn damage(&mut self, victim: u64, damage: Damage, seed: u64) -> anyhow::Result<()> {
+    /// Damages the files of `count` nodes, starting with `first`, and returns those nodes.
+    pub(super) fn damage(
+        &mut self,
+        first: u64,
+        count: usize,
+        damage: Damage,
+        ahead_days: i64,
+        seed: u64,
+    ) -> anyhow::Result<Vec<u64>> {
         let mut rng = StdRng::seed_from_u64(seed);
-        let disk = self.nodes[&victim].disk.files.clone();
-        let dir = Path::new("/proc/self/cwd").join(name(victim));
-        let older = read_all(&disk, &dir)?;
+        let mut nodes = self.all();
+        nodes.retain(|node| node / SECOND_CLUSTER == first / SECOND_CLUSTER);
+        let victims = nodes.iter().cycle().skip_while(|node| **node != first).take(count);
+        let older: Vec<_> =
+            victims.map(|&node| Ok((node, self.files(node)?))).collect::<io::Result<_>>()?;
+        self.damaged = Some(first);
         self.run_for(Duration::from_millis(rng.random_range(500..2_000)))?;
-        let (mut nodes, loses_power) = (self.all(), rng.random());
-        for &node in &nodes {
-            if loses_power { self.lose_power(node, rng.random()) } else { self.kill(node) }
-        }
+        self.stop_all(&nodes, &mut rng)?;
+
         let one_in = rng.random_range(1..=4);
-        for path in read_all(&disk, &dir)?.keys() {
-            if rng.random_ratio(1, one_in) {
-                trace::told(&format!("{damage:?}: {}", path.display()));
-                damage.apply(&disk, path, &older, rng.random())?;
+        for (node, older) in &older {
+            for path in self.files(*node)?.keys() {
+                if rng.random_ratio(1, one_in) {
+                    trace::told(&format!("{damage:?}: {}", path.display()));
+                    damage.apply(&self.nodes[node].disk.files, path, older, rng.random())?;
+                }
             }
+            os::set_skew(self.nodes[node].added, ahead_days * DAY_MS);
         }
         // All return within `election_wait_ms`, since some of this damage is undetectable.
         nodes.shuffle(&mut rng);
@@ -33,6 +54,48 @@ impl Cluster {
             self.start(node);
             self.run_for(Duration::from_millis(rng.random_range(0..800)))?;
         }
+        // Long enough for the wrong clocks to have an effect.
+        if ahead_days != 0 {
+            self.run_for(Duration::from_secs(3))?;
+        }
+        Ok(older.iter().map(|(node, _)| *node).collect())
+    }
+
+    fn files(&self, node: u64) -> io::Result<Files> {
+        read_all(&self.nodes[&node].disk.files, &Path::new("/proc/self/cwd").join(name(node)))
+    }
+
+    /// Stops the nodes gracefully, kills them or cuts their power.
+    fn stop_all(&mut self, nodes: &[u64], rng: &mut StdRng) -> anyhow::Result<()> {
+        let way = rng.random_range(0..3);
+        if way == 0 {
+            nodes.iter().for_each(|node| self.stop_in_order(*node));
+            let deadline = self.elapsed() + STOPPED_WITHIN;
+            while self.elapsed() < deadline && nodes.iter().any(|node| self.nodes[node].running) {
+                self.step()?;
+            }
+        }
+        for &node in nodes {
+            if way == 1 { self.lose_power(node, rng.random()) } else { self.kill(node) }
+        }
+        Ok(())
+    }
+
+    /// After the clients have ended: waits until a damaged cluster has verified all of its replicas.
+    pub(super) fn await_redundancy(&mut self) -> anyhow::Result<()> {
+        let Some(node) = self.damaged else { return Ok(()) };
+        let base = node - node % SECOND_CLUSTER;
+        self.sim.client("auditor", async move {
+            let repaired = retry("returning to full redundancy", async || {
+                let health = client_of(base + 1..=base + 3).await?.admin().cluster_health().await?;
+                let is_verified =
+                    health.integrity.iter().all(|it| it.scrub_passes > 0 && it.problems.is_empty());
+                ensure!(is_verified && health.under_replicated_partitions.is_empty(), "{health:?}");
+                Ok(())
+            });
+            Ok(repaired.await.map_err(|error| format!("{error:#}"))?)
+        });
+        while !self.step()? {}
         Ok(())
     }
 }

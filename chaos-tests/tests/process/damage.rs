@@ -1,17 +1,21 @@
 //! Files are damaged while the whole cluster is down. Nothing is lost, and the nodes repair them.
 
 use crate::plain;
+use crate::queue_edges::{JOBS, next};
 use anyhow::{Context as _, ensure};
 use ottla_chaos::damage::{Damage, Files, read_all};
 use ottla_chaos::process::{Cluster, read_replica, wait_until};
+use ottla_client::{Producer, ProducerOptions, ProducerRecord};
 use ottla_commitlog::vfs::RealVfs;
-use ottla_proto::TopicId;
+use ottla_proto::{GROUPS_TOPIC, SHARES_TOPIC, TRANSACTIONS_TOPIC, TopicId};
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
 const TOPIC: &str = "ledger";
+/// Compacted, and written in transactions.
+const STATE: &str = "state";
 
-/// Three nodes with three partitions of several segments, a group and an ACL.
+/// Three nodes with several segments, a compacted topic, a group, a queue and an ACL.
 struct Fixture {
     cluster: Cluster,
     topic: TopicId,
@@ -21,14 +25,26 @@ struct Fixture {
 
 impl Fixture {
     async fn new() -> anyhow::Result<Self> {
-        let options = "shutdown_timeout_ms = 200\nscrub_bytes_per_second = 1000000000\n";
+        let options = "shutdown_timeout_ms = 200\nscrub_bytes_per_second = 1000000000\n\
+                       log_cleaner_backoff_ms = 500\nlog_cleaner_key_map_bytes = 1048576\n";
         let cluster = Cluster::start_patient_with(3, options).await?;
         cluster.create_topic(TOPIC, 3, &[("segment.bytes", "4096")]).await?;
+        let compacted = [
+            ("cleanup.policy", "compact"),
+            ("segment.bytes", "4096"),
+            ("min.cleanable.dirty.ratio", "0.1"),
+        ];
+        cluster.create_topic(STATE, 1, &compacted).await?;
+        for topic in [JOBS, GROUPS_TOPIC, SHARES_TOPIC, TRANSACTIONS_TOPIC] {
+            cluster.create_topic(topic, 1, &[]).await?;
+        }
         cluster.ottla(&["acl", "add", "alice", "read", "--topic", TOPIC])?;
         let topic =
             TopicId::from_wire(&cluster.describe(TOPIC).await?.topic_id).context("an id")?;
         let mut fixture = Self { cluster, topic, written: Vec::new() };
-        (0..4).try_for_each(|_| fixture.write())?;
+        for _ in 0..4 {
+            fixture.write().await?;
+        }
         Ok(fixture)
     }
 
@@ -40,8 +56,8 @@ impl Fixture {
         )?)?)?)
     }
 
-    /// Writes a record to each partition. The group must get exactly these.
-    fn write(&mut self) -> anyhow::Result<()> {
+    /// Writes a record to each partition. The group and the queue must get exactly these.
+    async fn write(&mut self) -> anyhow::Result<()> {
         let value = format!("{:01500}", self.written.len());
         for partition in ["0", "1", "2"] {
             self.run(&["produce", TOPIC, "--partition", partition], &format!("{value}\n"))?;
@@ -49,6 +65,22 @@ impl Fixture {
         let read =
             self.run(&["consume", TOPIC, "--group", "audit", "--from", "start", "--max", "3"], "")?;
         ensure!(read.lines().eq([&value; 3]), "the group lost its offsets");
+        let client = crate::queues::client(&self.cluster).await?;
+        let transactional_id = Some("writer".to_owned());
+        let producer =
+            Producer::new(&client, ProducerOptions { transactional_id, ..Default::default() });
+        let mut committed = producer.begin().await?;
+        producer.send_and_wait(STATE, ProducerRecord::keyed("key", value.clone())).await?;
+        producer.send_and_wait(JOBS, ProducerRecord::value(value.clone())).await?;
+        committed.commit().await?;
+        let mut aborted = producer.begin().await?;
+        producer.send_and_wait(STATE, ProducerRecord::keyed("key", "aborted")).await?;
+        aborted.abort().await?;
+        let mut jobs = client.work_queue(JOBS).open();
+        let job = next(&mut jobs).await?;
+        ensure!(job.value_str() == value, "the queue lost its position");
+        job.accept().await?;
+        jobs.close().await;
         self.written.push(value);
         Ok(())
     }
@@ -75,7 +107,13 @@ impl Fixture {
         let read = self.run(&["consume", TOPIC, "--from", "start", "--until", "end"], "")?;
         ensure!(read.lines().count() == 3 * self.written.len(), "{} records", read.lines().count());
         ensure!(self.cluster.ottla(&["acl", "list"])?.to_string().contains("alice"));
-        self.write()
+        let state =
+            self.run(&["consume", STATE, "--isolation", "read-committed", "--until", "end"], "")?;
+        ensure!(
+            !state.contains("aborted")
+                && state.lines().last() == self.written.last().map(String::as_str)
+        );
+        self.write().await
     }
 
     async fn check_every_replica(mut self) -> anyhow::Result<()> {
@@ -123,6 +161,7 @@ fn kind(dir: &Path, path: &Path, all: &Files) -> String {
     let name = match relative.starts_with("partitions") {
         true => Path::new("partitions").join(path.file_name().expect("a file")),
         false if relative.starts_with("metadata/image.sled") => "metadata/image.sled".into(),
+        false if relative.iter().any(|part| part == "set-aside") => return "set-aside".into(),
         false => relative.to_owned(),
     };
     let is_later = |it: &PathBuf| {
@@ -137,14 +176,19 @@ async fn matrix(is_clean: bool) -> anyhow::Result<()> {
     let dir = fixture.cluster.node(1).data_dir();
     fixture.stop(is_clean, 0)?;
     let mut older = read_all(&RealVfs, &dir)?;
-    let kinds: BTreeSet<String> = older.keys().map(|path| kind(&dir, path, &older)).collect();
     fixture.start().await?;
-    let cases = kinds.iter().rev().flat_map(|kind| Damage::ALL.map(|damage| (kind, damage)));
-    for ((wanted, damage), case) in cases.zip(1_u64..) {
-        println!("{case}: {damage:?} of {wanted}, clean stop: {is_clean}");
+    let mut done = Vec::new();
+    for case in 1.. {
         fixture.stop(is_clean, case)?;
         let files = read_all(&RealVfs, &dir)?;
-        for path in files.keys().filter(|path| kind(&dir, path, &files) == *wanted) {
+        // Repairs add kinds, such as the metadata snapshot.
+        let kinds: BTreeSet<String> = files.keys().map(|path| kind(&dir, path, &files)).collect();
+        let mut cases =
+            kinds.iter().rev().flat_map(|kind| Damage::ALL.map(|damage| (kind.clone(), damage)));
+        let Some((wanted, damage)) = cases.find(|it| !done.contains(it)) else { break };
+        println!("{case}: {damage:?} of {wanted}, clean stop: {is_clean}");
+        done.push((wanted.clone(), damage));
+        for path in files.keys().filter(|path| kind(&dir, path, &files) == wanted) {
             damage.apply(&RealVfs, path, &older, case * 7919)?;
         }
         if let Err(error) = fixture.start().await {
@@ -153,6 +197,7 @@ async fn matrix(is_clean: bool) -> anyhow::Result<()> {
         }
         older = files;
     }
+    fixture.start().await?;
     fixture.check_every_replica().await
 }
 

@@ -33,8 +33,8 @@ struct Migration<'a> {
 /// Returns the number of records that were compared.
 pub(super) async fn run(shared: &Shared, plan: &Plan) -> anyhow::Result<usize> {
     let (source, target) = tokio::try_join!(
-        prepare(plan.source()).boxed_local(),
-        prepare(plan.target()).boxed_local(),
+        prepare(plan.source(), 3).boxed_local(),
+        prepare(plan.target(), 3).boxed_local(),
     )?;
     workload::create_topics(&source).boxed_local().await?;
     let migration = Migration { shared, plan, source, target, workload: Workload::default() };

@@ -2,7 +2,7 @@
 
 use crate::sim::application::window;
 use crate::sim::cluster::SECOND_CLUSTER;
-use crate::sim::plan::{Fault, Window};
+use crate::sim::plan::{Fault, Window, add_damage};
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 use std::ops::RangeInclusive;
@@ -41,6 +41,8 @@ impl Plan {
             _ => Ending::Reversal,
         };
         let mut windows: Vec<_> = (0..windows).map(|_| window(&mut rng, nodes, 2)).collect();
+        let victim = rng.random_range(0..2) * SECOND_CLUSTER + rng.random_range(1..=nodes);
+        add_damage(seed, &mut windows, Some(victim), 1);
         if ending == Ending::ForcedPromotion {
             windows.push(Window { fault: between_clusters(nodes), lasts: 2 * DISASTER });
         }

@@ -23,6 +23,8 @@ enum Cleanup {
 #[derive(Clone, Copy, Debug)]
 struct Plan {
     nodes: u64,
+    /// With five, two nodes may be damaged.
+    replicas: u32,
     cleanup: Cleanup,
     is_ordered: bool,
     is_compressed: bool,
@@ -36,6 +38,7 @@ pub(super) fn simulate(seed: u64, options: Options, dir: TempDir) -> anyhow::Res
     let mut rng = StdRng::seed_from_u64(seed);
     let plan = Plan {
         nodes: options.nodes.unwrap_or(5),
+        replicas: if options.nodes.unwrap_or(5) == 5 && seed % 5 < 2 { 5 } else { 3 },
         cleanup: [Cleanup::Never, Cleanup::Compaction, Cleanup::Retention][(seed % 3) as usize],
         is_ordered: rng.random(),
         is_compressed: rng.random(),
@@ -43,8 +46,10 @@ pub(super) fn simulate(seed: u64, options: Options, dir: TempDir) -> anyhow::Res
         max_message_bytes: rng.random_range(600..4_000),
         is_tiered: options.tiered || seed % 4 == 2,
     };
-    let windows =
+    let mut windows =
         (0..options.windows).map(|_| application::window(&mut rng, plan.nodes, 1)).collect();
+    let victim = rng.random_range(1..=plan.nodes);
+    super::plan::add_damage(seed, &mut windows, Some(victim), plan.replicas as usize / 2);
     let bucket = plan.is_tiered.then(|| Bucket::new(seed));
     let cluster =
         Cluster::new(seed, plan.nodes, super::plan::lag_ms(seed), Links::PLAIN, bucket, dir)?;

@@ -3,7 +3,7 @@
 use super::ledger::{self, ALL, EVEN, JobId, Kind, Ledger, QUEUES};
 use super::{Cleanup, Plan};
 use crate::sim::application::{POLL_INTERVAL, prepare, retry};
-use crate::sim::load::created;
+use crate::sim::load::created_with;
 use crate::sim::shared::Shared;
 use crate::sim::trace;
 use crate::tiering;
@@ -52,7 +52,7 @@ struct Workload<'a> {
 }
 
 pub(super) async fn run(shared: &Shared, plan: Plan, rng: StdRng) -> anyhow::Result<String> {
-    let client = prepare(1..=plan.nodes).boxed_local().await?;
+    let client = prepare(1..=plan.nodes, plan.replicas).boxed_local().await?;
     let run = Workload { shared, plan, client, ledger: RefCell::default(), rng: rng.into() };
     run.create().boxed_local().await?;
     shared.begun.store(true, Relaxed);
@@ -113,9 +113,13 @@ impl Workload<'_> {
             tiering::enable(&self.client).await?;
         }
         for topic in [SHARES_TOPIC, JOBS, RECREATED] {
-            created(&self.client, topic, 1).await?;
+            created_with(&self.client, topic, 1, self.plan.replicas).await?;
         }
         for queue in QUEUES {
+            // A queue would create it with three replicas.
+            if self.plan.replicas > 3 {
+                created_with(&self.client, &dead_letters(queue), 1, self.plan.replicas).await?;
+            }
             let options = v1::ShareGroupOptions {
                 ordered: Some(self.plan.is_ordered),
                 lease_ms: Some(2_000),
@@ -232,7 +236,7 @@ impl Workload<'_> {
             _ => Ok(()),
         })
         .await?;
-        created(&self.client, RECREATED, 2).await?;
+        created_with(&self.client, RECREATED, 2, self.plan.replicas).await?;
         for number in numbers.take(6) {
             if self.send(&self.client.producer(), RECREATED, number).await {
                 self.ledger.borrow_mut().send(number);

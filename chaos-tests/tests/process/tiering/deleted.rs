@@ -8,7 +8,7 @@ use anyhow::ensure;
 use ottla_chaos::process::{Cluster, wait_until};
 use ottla_client::{Client, Producer, ProducerOptions, ProducerRecord};
 use ottla_kafka::ErrorCode;
-use ottla_kafka::messages::DeleteTopicsRequest;
+use ottla_kafka::messages::{AlterConfigsRequest, DeleteTopicsRequest};
 use serde_json::{Value, json};
 use std::path::PathBuf;
 
@@ -127,6 +127,12 @@ async fn a_protected_topic_is_not_deleted_and_a_purged_or_expired_one_is_gone() 
     for removal in [purge, ["cluster", "config", "--set", "deletion_grace_ms=1"]] {
         cluster.create_topic(TOPIC, 1, &[("deletion.protection", "true")]).await?;
         write(&client, TOPIC, 0..1).await?;
+        let mut reset =
+            AlterConfigsRequest { resources: vec![Default::default()], ..Default::default() };
+        (reset.resources[0].resource_type, reset.resources[0].resource_name) =
+            (2, TOPIC.to_owned());
+        let response = kafka_calls::connect(&cluster, 1).await?.ask(1, &reset).await?;
+        assert_eq!(response.responses[0].error_code, ErrorCode::None);
         assert_eq!(kafka_delete(&cluster, TOPIC).await?, ErrorCode::InvalidRequest);
         fails(&cluster, &purge[..3], "is protected");
         fails(&cluster, &purge, "is protected");
@@ -194,4 +200,21 @@ async fn a_queue_follows_a_renamed_topic_with_its_position_and_bindings() -> any
     cluster.wait_healthy().await?;
     cluster.ottla(&["topic", "restore", "second", "--as", "third"])?;
     work(&client, "third").await
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_running_producer_loses_nothing_under_a_new_name() -> anyhow::Result<()> {
+    let (_dir, cluster, client) = start(1).await?;
+    cluster.create_topic(TOPIC, 1, &[]).await?;
+    let producer = client.producer();
+    for number in ["0", "1"] {
+        producer.send_and_wait(TOPIC, ProducerRecord::value(number)).await?;
+    }
+    client.admin().delete_topic(TOPIC).await?;
+    cluster.ottla(&["topic", "restore", TOPIC, "--as", "new"])?;
+    for number in ["2", "3", "4"] {
+        producer.send_and_wait("new", ProducerRecord::value(number)).await?;
+    }
+    assert_eq!(read(&cluster, "new")?, [0, 1, 2, 3, 4]);
+    Ok(())
 }
