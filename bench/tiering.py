@@ -171,7 +171,7 @@ def upload(args: argparse.Namespace) -> None:
             plain = cost(nodes.write, "plain", args.megabytes)
             rounds.append((plain, cost(upload_later, "plain"), cost(write_and_upload, "tiered")))
             for topic in ("plain", "tiered"):
-                nodes.ottla("topic", "delete", topic)
+                nodes.ottla("topic", "delete", topic, "--now")
     plain, later, both = map(statistics.median, zip(*rounds, strict=True))
     print(f"""\
 Upload: writes take {plain:.1f} CPU seconds per GB on all nodes. Uploading afterwards adds \

@@ -228,3 +228,11 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} found a missing or damaged object in the bucket"
           runbook: docs/runbooks.md#ottlaremoteobjectcorrupt
+
+      - alert: OttlaIntegrityProblem
+        expr: ottla_integrity_problems > 0
+        for: 15m
+        labels: {severity: warn}
+        annotations:
+          summary: "{{ $labels.instance }} has unrepaired damage or a wrong clock"
+          runbook: docs/runbooks.md#ottlaintegrityproblem

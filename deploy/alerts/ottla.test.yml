@@ -399,3 +399,18 @@ tests:
             exp_annotations:
               summary: "slow found a missing or damaged object in the bucket"
               runbook: docs/runbooks.md#ottlaremoteobjectcorrupt
+
+  - name: damage is not repaired
+    interval: 1m
+    input_series:
+      - {series: 'ottla_integrity_problems{instance="repaired"}', values: '1 1 0x18'}
+      - {series: 'ottla_integrity_problems{instance="stuck"}', values: '1x20'}
+    alert_rule_test:
+      - {eval_time: 14m, alertname: OttlaIntegrityProblem, exp_alerts: []}
+      - eval_time: 16m
+        alertname: OttlaIntegrityProblem
+        exp_alerts:
+          - exp_labels: {severity: warn, instance: stuck}
+            exp_annotations:
+              summary: "stuck has unrepaired damage or a wrong clock"
+              runbook: docs/runbooks.md#ottlaintegrityproblem

@@ -1,0 +1,82 @@
+#!/usr/bin/env python3
+"""Measures what scrubbing costs live writes, and how much the repair of one bad batch copies.
+
+Uses three nodes of the binary that OTTLA names, or of target/release/ottla.
+"""
+
+import argparse
+import os
+import re
+import signal
+import statistics
+import sys
+import tempfile
+from pathlib import Path
+
+from servers import HERE, until
+from tiering import RECORD_BYTES, Cluster, cluster, read_rate
+
+DEFAULT_RATE, SEGMENT_BYTES = 4 << 20, 32 << 20
+ROUND_SECONDS = 4
+
+
+def integrity(nodes: Cluster, field: str) -> int:
+    return sum(node[field] for node in nodes.ottla("cluster", "health")["integrity"])
+
+
+def live_writes(nodes: Cluster, rounds: int) -> None:
+    def p99(rate: int) -> float:
+        nodes.ottla("cluster", "config", f"--set=scrub_bytes_per_second={rate}")
+        before = integrity(nodes, "scrubbed_bytes")
+        report = nodes.produce("live", ROUND_SECONDS, 500)
+        if integrity(nodes, "scrubbed_bytes") - before < 0.8 * 3 * rate * ROUND_SECONDS:
+            sys.exit("the scrubbers did not keep their rate")
+        return float(report["measured"]["latency_ms"]["p99"])
+
+    results = [(p99(DEFAULT_RATE), p99(0)) for _ in range(rounds)]
+    during, alone = map(statistics.median, zip(*results, strict=True))
+    print(f"""\
+Live writes: p99 {alone:.1f} ms alone, {during:.1f} ms while all nodes scrub: \
+{during / alone - 1:+.0%} (goal: at most +10%)""")
+
+
+def repair(nodes: Cluster, folder: Path) -> None:
+    leader = nodes.ottla("topic", "describe", "history")["partitions"][0]["leader"]
+    node = folder / f"dev/node-{leader}"
+    segment = max(node.glob(f"data/partitions/*/{0:020}.log"), key=lambda it: it.stat().st_size)
+    data = bytearray(segment.read_bytes())
+    data[len(data) // 2] ^= 1
+    segment.write_bytes(data)
+    nodes.ottla("cluster", "config", "--set=scrub_bytes_per_second=1GiB", "--set=scrub_interval_ms=1s")
+
+    def fetched() -> list[str]:
+        log = "".join(it.read_text() for it in node.glob("*.log"))
+        return re.findall(r"SEGMENT_REPAIRED.*fetched=(\d+)", log)
+
+    until("repair", fetched)
+    read_rate(nodes, "history")
+    print(f"Repair of one bit: {fetched()[0]} bytes fetched (goal: at most {len(data)})")
+
+
+def main() -> None:
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("--dir", help="where the cluster stores its data")
+    parser.add_argument("--rounds", type=int, choices=range(3, 41), default=15, metavar="3..40")
+    args = parser.parse_args()
+    args.ottla = os.environ.get("OTTLA", HERE.parent / "target/release/ottla")
+    signal.signal(signal.SIGTERM, lambda *_: sys.exit("terminated"))
+    with (
+        tempfile.TemporaryDirectory(prefix="ottla-scrub-", dir=args.dir) as folder,
+        # The first pass starts when the rate is set, so that it covers the history.
+        cluster(args, Path(folder), {"OTTLA_SCRUB_BYTES_PER_SECOND": "0"}) as nodes,
+    ):
+        nodes.create("history", [f"segment.bytes={SEGMENT_BYTES}"], partitions=1)
+        nodes.create("live", [])
+        records = 2 * args.rounds * ROUND_SECONDS * DEFAULT_RATE // RECORD_BYTES
+        nodes.produce("history", records / 30_000, 30_000, "--linger=100ms")
+        live_writes(nodes, args.rounds)
+        repair(nodes, Path(folder))
+
+
+if __name__ == "__main__":
+    main()
