@@ -25,6 +25,18 @@ pub struct QuorumStatus {
     pub active_here: bool,
 }
 
+impl QuorumStatus {
+    /// Whether the node has found no damage in its metadata, and waits for a quorum to form.
+    #[must_use]
+    pub fn is_intact_without_leader(&self) -> bool {
+        match self.abstention {
+            None => self.leader.is_none(),
+            Some(Abstention::AwaitingVoters { damaged, .. }) => !damaged,
+            Some(_) => false,
+        }
+    }
+}
+
 /// Why a node takes no part in elections. `damaged` means that it lost entries or its vote.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Abstention {

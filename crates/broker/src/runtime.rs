@@ -127,8 +127,6 @@ impl BrokerRuntime {
 
     /// Starts the background tasks, once the node has joined its cluster.
     pub fn spawn_tasks(&self, tasks: &mut JoinSet<()>, records_lag_history: bool) {
-        let authorizer = Arc::clone(&self.broker.authorizer);
-        tasks.spawn(async move { authorizer.await_metadata().await });
         if let Some(events) = self.audit_events.lock().take() {
             // Detached, so that it still writes while the node hands its partitions over.
             tokio::spawn(audit_writer::run(self.broker.partitions.clone(), events));

@@ -37,12 +37,14 @@ impl Authorizer {
         };
         match self.authenticate_header(session, header).await {
             Err(_) if !self.is_enforced() => Ok(session.principal(self)),
-            result => result,
+            result => result.and_then(|it| self.check_not_replaying(&it).map(|()| it)),
         }
     }
 
-    /// Rejects an anonymous client on a listener that requires authentication.
+    /// Rejects an anonymous client on a listener that requires authentication, and every client while
+    /// the node replays the metadata.
     pub fn admit(&self, session: &Session, principal: &Principal) -> Result<(), ApiError> {
+        self.check_not_replaying(principal)?;
         if !principal.is_anonymous() || session.allows(AuthMethod::Anonymous) {
             return Ok(());
         }

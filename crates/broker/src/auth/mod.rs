@@ -82,19 +82,34 @@ impl Authorizer {
         }
     }
 
-    /// A node has caught up with the metadata when it is first unfenced.
-    pub(crate) async fn await_metadata(&self) {
-        let is_unfenced = self.metadata.broker().wait_for(|status| !status.fenced).await.is_ok();
-        self.has_joined.store(is_unfenced, Relaxed);
+    /// An image with this process's registration is newer than the process.
+    fn has_joined(&self) -> bool {
+        if !self.has_joined.load(Relaxed) {
+            let epoch = self.metadata.broker().borrow().epoch;
+            self.has_joined
+                .fetch_or(epoch.is_some_and(|it| it.0 <= self.image().offset.0), Relaxed);
+        }
+        self.has_joined.load(Relaxed)
     }
 
     /// Clients do not retry a denial, so a node that may lack users or ACLs must not issue one.
     fn check_joined(&self) -> Result<(), ApiError> {
-        if self.has_joined.load(Relaxed) || !self.is_enforced() {
+        if !self.is_enforced() || self.has_joined() {
             return Ok(());
         }
         let message = "access cannot be verified: this node has not caught up with the metadata";
         Err(ApiError::new(ErrorReason::ControllerNotAvailable, message))
+    }
+
+    /// A node that replays the metadata log passes through users and ACLs that were deleted later.
+    fn check_not_replaying(&self, principal: &Principal) -> Result<(), ApiError> {
+        self.check_joined().or_else(|error| {
+            // An empty image grants nothing, and an intact node without a quorum must stay observable.
+            let is_safe = principal.is_node()
+                || self.image().offset.0 == 0
+                || self.metadata.quorum().is_intact_without_leader();
+            if is_safe { Ok(()) } else { Err(error) }
+        })
     }
 
     /// Keeps the identity provider's keys current.
