@@ -11,8 +11,10 @@ use crate::log::segment::Segment;
 use crate::log::snapshots::Restored;
 use crate::log::walk::{HEADERS_CHUNK_BYTES, SCAN_CHUNK_BYTES};
 use crate::log::{Log, MAX_SEGMENT_BYTES, Slot, snapshots};
+use crate::vfs::create_dir_durably;
 use bytes::Bytes;
 use ottla_proto::{MAX_BATCH_BYTES, Offset};
+use std::io::ErrorKind::NotFound;
 use std::ops::Range;
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -37,6 +39,7 @@ impl Log {
     /// # Errors
     /// `OutOfRange`, `DiskFull`, `Io`, `Offline`.
     pub fn start_repair(self: &Arc<Self>, offset: Offset) -> Result<Repair, LogError> {
+        self.recreate_directory()?;
         if self.state.read().active().segment.base <= offset {
             self.finish_segment()?;
         }
@@ -69,6 +72,24 @@ impl Log {
             split_bytes,
             contradicts_epochs: false,
         })
+    }
+
+    /// Open segments stay readable after their directory was removed, so they can be written back.
+    fn recreate_directory(&self) -> Result<(), LogError> {
+        // A log is closed, with this lock, before its directory is set aside.
+        let mut writer = self.writer.lock();
+        self.state.read().check_online()?;
+        if !self.vfs().list(&self.dir).is_err_and(|error| error.kind() == NotFound) {
+            return Ok(());
+        }
+        // If the parent is missing too, the disk may be unmounted.
+        let parent = self.vfs().list(self.dir.parent().unwrap_or(&self.dir));
+        let created = parent.and_then(|_| create_dir_durably(self.vfs(), &self.dir));
+        created.map_err(|error| LogError::io("mkdir", &self.dir, error))?;
+        let epochs = self.state.read().epochs.clone();
+        self.write_epochs(&mut writer, &epochs)?;
+        drop(writer);
+        self.mark_suspect("its directory was removed")
     }
 
     /// Derives the leader epochs from the batches again. Changes nothing if any header is damaged.

@@ -102,6 +102,17 @@ fn lost_segments_are_damage_and_not_a_deletion() {
 }
 
 #[test]
+fn the_removed_directory_of_an_open_log_is_written_back() {
+    let source = replica(&written().0, OpenMode::Clean);
+    let (vfs, bases) = written();
+    let log = replica(&vfs, OpenMode::Clean);
+    vfs.remove_dir_all(dir()).expect("exists");
+    assert_eq!(scrub(&log), bases.len());
+    repair(&log, &source, false).expect("repairs");
+    assert_intact(&vfs, &source);
+}
+
+#[test]
 fn a_power_loss_during_a_repair_loses_nothing() {
     let source = replica(&written().0, OpenMode::Clean);
     for changes in 0.. {
