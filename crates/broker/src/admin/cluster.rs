@@ -1,7 +1,7 @@
 //! Describes the nodes, their disks and the health of the cluster.
 
-use super::addresses;
 use super::metadata::describe;
+use super::{addresses, redundancy};
 use crate::operation::{Call, Operation};
 use crate::{Broker, RequestContext};
 use futures::future::join_all;
@@ -44,6 +44,8 @@ impl Operation for v1::GetClusterInfoRequest {
             warnings: (broker.settings.warnings)(&image)
                 .into_iter()
                 .chain(broker.tier.iter().flat_map(|tier| tier.problems()))
+                // From one node only, because health lists the warnings of all.
+                .chain(quorum.active_here.then(|| redundancy::warning(&image)).flatten())
                 .collect(),
             produced_bytes: broker.metrics.produced_bytes.load(Relaxed),
             fetched_bytes: broker.metrics.fetched_bytes.load(Relaxed),

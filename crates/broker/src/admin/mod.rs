@@ -7,6 +7,7 @@ mod configs;
 pub(crate) mod deleted;
 mod metadata;
 mod reassignments;
+mod redundancy;
 mod resources;
 mod settings;
 mod topics;
