@@ -5,12 +5,14 @@ mod log_summary;
 pub use ottla_metadata::recovery::{Inventory, Plan, RecoveryReport, Request, plan};
 
 use crate::config::NodeConfig;
-use crate::storage;
+use crate::{storage, tiering};
 use anyhow::Context as _;
-use ottla_commitlog::data_dir::DataDir;
+use ottla_commitlog::data_dir::{DataDir, set_aside};
 use ottla_commitlog::inspect::{Owner, Severity, verify_data_dir};
 use ottla_commitlog::{DEFAULT_JOURNAL_BYTES, Journal};
 use ottla_host::{Network as _, Tcp};
+use ottla_metadata::image::Image;
+use ottla_metadata::recovery::LogSummary;
 use ottla_metadata::{MetadataDir, SledDatabases, recovery};
 use ottla_proto::NodeId;
 use std::collections::BTreeMap;
@@ -84,6 +86,18 @@ impl StoppedNode {
                 anyhow::ensure!(is_new, "partition {id} exists in more than one data directory");
             }
         }
+        let mut entries = Vec::new();
+        for dir in &self.dirs {
+            entries.extend(set_aside::entries(self.metadata.shared.vfs(), dir.path())?);
+        }
+        entries.retain(|it| it.kind == set_aside::LOG && !logs.contains_key(&it.partition));
+        // The newest one returns to service.
+        entries.sort_unstable();
+        for entry in entries {
+            let path = entry.path();
+            let summary = log_summary::read(&path).with_context(|| path.display().to_string())?;
+            logs.insert(entry.partition, LogSummary { is_set_aside: true, ..summary });
+        }
         let (config, databases) = (&self.config, Arc::new(SledDatabases));
         Ok(Inventory {
             cluster_id: config.cluster_id.clone(),
@@ -93,6 +107,15 @@ impl StoppedNode {
             remains: recovery::read_remains(&self.metadata, databases, &config.data_dirs())?,
             logs,
         })
+    }
+
+    /// # Errors
+    /// The node has a bucket that cannot be read.
+    pub async fn bucket_catalog(&self, request: &Request) -> anyhow::Result<Option<Image>> {
+        match request.bucket_claim().zip(tiering::open(&self.config, None)?) {
+            Some((claim, bucket)) => Ok(ottla_tier::newest_catalog(&bucket, claim).await?),
+            None => Ok(None),
+        }
     }
 
     /// # Errors

@@ -102,6 +102,20 @@ pub(crate) async fn list_own(tier: &Tier, claim: BucketClaim) -> Result<Vec<Stri
     Ok(dir.catalogs)
 }
 
+/// The metadata in the newest readable catalog of a claim, unless it is of another history.
+///
+/// # Errors
+/// The bucket is unavailable.
+pub async fn newest_catalog(bucket: &Bucket, claim: BucketClaim) -> Result<Option<Image>> {
+    let dir = prefix::catalog_dir(bucket, claim.incarnation).await?;
+    for name in dir.catalogs.iter().rev().filter(|_| !dir.has_diverged) {
+        if let Some(catalog) = read_if_intact(bucket, name).await? {
+            return Ok(Some(catalog.image));
+        }
+    }
+    Ok(None)
+}
+
 /// Records a divergence in the bucket, because later uploads and restarts erase the signs of it.
 pub(crate) async fn check_history(
     bucket: &Bucket,

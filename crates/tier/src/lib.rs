@@ -27,6 +27,7 @@ mod upload;
 mod verify;
 
 pub use bucket::{Bucket, BucketOptions, Traffic};
+pub use catalog::newest_catalog;
 pub use reader::Reader;
 pub use restore::Restore;
 pub use store::{Faults, MemoryStore, Store, StoreOptions, open_store};

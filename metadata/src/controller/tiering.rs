@@ -60,11 +60,7 @@ pub(super) fn follow_unclean_elections(draft: &mut Draft, since: &Mark) {
             }
             _ => return None,
         };
-        let log =
-            image.remote.logs.get(&id).filter(|it| it.manifest.is_some() && !it.is_restoring)?;
-        let log = RemoteLog { version: log.version + 1, is_restoring: true, ..(**log).clone() };
-        (image.topics.get(&id.topic)?.tiering() == Tiering::Copy)
-            .then_some(RemoteChanged::Log { id, log })
+        Some(RemoteChanged::Log { id, log: image.remote_log_after_loss(id)? })
     });
     draft.extend(changes.collect::<Vec<_>>());
 }

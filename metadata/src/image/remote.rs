@@ -78,6 +78,17 @@ impl Image {
         (self.topics.get(&id.topic)?.tiering() == Tiering::Offload).then_some(log)
     }
 
+    /// The change that makes the leader of a compacted partition download the records that it lacks.
+    pub(crate) fn remote_log_after_loss(&self, id: PartitionId) -> Option<RemoteLog> {
+        let log =
+            self.remote.logs.get(&id).filter(|it| it.manifest.is_some() && !it.is_restoring)?;
+        (self.topics.get(&id.topic)?.tiering() == Tiering::Copy).then(|| RemoteLog {
+            version: log.version + 1,
+            is_restoring: true,
+            ..(**log).clone()
+        })
+    }
+
     pub(super) fn replay_remote(&mut self, record: &RemoteChanged) -> Result<(), String> {
         match record {
             RemoteChanged::Claim(claim) => self.remote.claim = Some(*claim),

@@ -35,6 +35,8 @@ pub struct LogSummary {
     pub max_producer_id: i64,
     /// The internal topic that its records appear to belong to.
     pub resembles: Option<String>,
+    /// It returns to service only if the recovered metadata has its partition.
+    pub is_set_aside: bool,
 }
 
 /// The metadata that a node still has.

@@ -3,6 +3,7 @@
 //! The surviving metadata may be stale, so every counter that clients, logs or other nodes may have
 //! seen is raised by a margin, and no log is left without a topic.
 
+mod bucket;
 #[cfg(test)]
 mod tests;
 
@@ -37,6 +38,8 @@ pub struct Request {
     /// If set, no Raft log is needed, but every node must have an inventory or be `lost`. Otherwise
     /// voters without an inventory are lost, and learners are kept.
     pub from_logs: bool,
+    /// The newest catalog in the cluster's bucket.
+    pub bucket: Option<Image>,
 }
 
 /// Why a recovery is not possible as requested.
@@ -88,6 +91,7 @@ pub fn plan(request: &Request) -> Result<Plan, RecoveryError> {
     let mut planner = Planner { request, nodes, image, report };
     let voters = planner.choose_metadata()?;
     planner.settle_nodes(&voters)?;
+    planner.adopt_bucket_catalog();
     planner.adopt_logs()?;
     planner.settle_partitions();
     let Planner { nodes, mut image, mut report, .. } = planner;
@@ -210,7 +214,8 @@ impl Planner<'_> {
     /// Creates or grows topics until every log has a partition.
     fn adopt_logs(&mut self) -> Result<(), RecoveryError> {
         let mut found = BTreeMap::<TopicId, (u32, BTreeSet<&str>)>::new();
-        for (id, log) in self.nodes.values().flat_map(|node| &node.logs) {
+        let logs = self.nodes.values().flat_map(|node| &node.logs);
+        for (id, log) in logs.filter(|(_, log)| !log.is_set_aside) {
             let is_valid = id.index < MAX_PARTITIONS_PER_TOPIC;
             require(is_valid, || format!("the log {id} has an invalid partition index"))?;
             let (count, resembles) = found.entry(id.topic).or_default();
@@ -313,6 +318,9 @@ impl Planner<'_> {
                 true => self.report.lost_partitions.push(name),
                 false => self.report.incomplete_partitions.push(name),
             }
+        }
+        if is_unclean && let Some(log) = self.image.remote_log_after_loss(id) {
+            self.image.remote.logs.insert(id, Arc::new(log));
         }
         let epochs = logs.values().filter_map(|log| log.last_epoch);
         let epoch = epochs.fold(partition.leader_epoch, Ord::max);

@@ -156,6 +156,39 @@ async fn a_return_to_a_disk_snapshot_stops_deletion_until_it_is_resolved() -> an
     Ok(())
 }
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "minutes: .ci/long faults"]
+async fn a_stale_survivor_recovers_the_uploads_that_it_missed() -> anyhow::Result<()> {
+    for policy in ["delete", "compact"] {
+        let (dir, mut cluster, old) = start(3).await?;
+        let configs = [TIERED[0], ("cleanup.policy", policy), ("min.insync.replicas", "1")];
+        cluster.create_topic(TOPIC, 1, &configs).await?;
+        upload_keys(&old, 0..5).await?;
+        cluster.node(1).stop()?;
+        let known = files(dir.path(), ".manifest");
+        cluster.node(2).stop()?;
+        cluster.node(2).start()?;
+        upload_keys(&old, 5..20).await?;
+        until_deleted(&known).await?;
+        until_cataloged(dir.path()).await?;
+        (2..=3).try_for_each(|id| cluster.node(id).kill())?;
+        let catalogs = files(&dir.path().join("bucket/catalogs"), "");
+
+        let mut recover = std::process::Command::new(ottla_chaos::process::binary()?);
+        recover.args(["node", "recover-quorum", "--config"]).arg(cluster.node(1).config_file());
+        crate::plain::succeeded(recover.output()?)?;
+        cluster.node(1).start()?;
+        wait_until("all uploaded records are readable", async || {
+            ensure!(read(&cluster, TOPIC)?.into_iter().eq(0..20));
+            Ok(())
+        })
+        .await?;
+        until_deleted(&catalogs[..1]).await?;
+        upload_keys(&client(&cluster).await?, 20..22).await?;
+    }
+    Ok(())
+}
+
 async fn upload_keys(client: &Client, numbers: Range<u64>) -> anyhow::Result<()> {
     for number in numbers.clone() {
         let record = ProducerRecord::keyed(number.to_string(), value(number));

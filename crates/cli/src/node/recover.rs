@@ -52,6 +52,9 @@ pub(super) struct Args {
     #[arg(long, value_name = "TOPIC_ID=NAME", value_parser = topic_name)]
     name: Vec<(TopicId, String)>,
 
+    /// Do not read the bucket's catalog. Tiered topics may then be unreadable.
+    #[arg(long)]
+    without_bucket: bool,
     /// Print the report without recovering.
     #[arg(long)]
     dry_run: bool,
@@ -103,7 +106,13 @@ pub(super) async fn run(args: &Args, from_logs: bool) -> anyhow::Result<ExitCode
     }
     let (own, lost) = (node.inventory()?, args.lost.iter().copied().map(NodeId).collect());
     let voter = own.node_id;
-    let plan = recovery::plan(&Request { own, others, lost, names, from_logs })?;
+    let mut request = Request { own, others, lost, names, from_logs, bucket: None };
+    if !args.without_bucket {
+        let catalog = node.bucket_catalog(&request).await;
+        request.bucket =
+            catalog.context("cannot read the bucket; if it is lost, add --without-bucket")?;
+    }
+    let plan = recovery::plan(&request)?;
     if !args.dry_run {
         node.install(&plan)?;
     }

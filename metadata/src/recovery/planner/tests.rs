@@ -9,7 +9,8 @@ const TOPIC: TopicId = TopicId(Uuid::from_u128(9));
 fn node(id: u64, logs: &[(u32, u32, u64)]) -> Inventory {
     let log = |&(index, epoch, end)| {
         let last_epoch = Some(LeaderEpoch(epoch));
-        let summary = LogSummary { last_epoch, end, max_producer_id: 1 << 40, resembles: None };
+        let summary =
+            LogSummary { last_epoch, end, max_producer_id: 1 << 40, ..Default::default() };
         (PartitionId { topic: TOPIC, index }, summary)
     };
     Inventory {
@@ -29,6 +30,7 @@ fn from_logs() -> Request {
         lost: BTreeSet::new(),
         names: BTreeMap::from([(TOPIC, "orders".to_owned())]),
         from_logs: true,
+        bucket: None,
     }
 }
 
@@ -108,4 +110,35 @@ fn the_logs_of_a_deleted_topic_do_not_revive_it() {
     request.own.remains.catalog = image;
     let image = plan(&request).expect("plans").image;
     assert!(image.topics.is_empty() && image.deleted.contains_key(&TOPIC));
+}
+
+#[test]
+fn a_log_that_was_set_aside_counts_only_for_a_known_topic() {
+    let mut request = Request { names: BTreeMap::new(), ..from_logs() };
+    for node in request.others.iter_mut().chain([&mut request.own]) {
+        node.logs.values_mut().for_each(|log| log.is_set_aside = true);
+    }
+    assert!(plan(&request).expect("plans").image.topics.is_empty());
+    request.own.remains.catalog = plan(&from_logs()).expect("plans").image;
+    assert_eq!(
+        eligible(&plan(&request).expect("plans").image),
+        [vec![2], vec![3], vec![], vec![2]]
+    );
+}
+
+#[test]
+fn only_a_newer_catalog_of_the_bucket_is_used_and_it_deletes_no_topic() {
+    let mut request = Request { names: BTreeMap::new(), ..from_logs() };
+    let stale = plan(&from_logs()).expect("plans").image;
+    request.own.remains.catalog = stale.clone();
+    let id = TopicId(Uuid::from_u128(10));
+    let mut catalog = Image { offset: stale.offset, ..Image::default() };
+    catalog.topics.insert(id, Arc::new(Topic { id, ..Topic::clone(&stale.topics[&TOPIC]) }));
+    catalog.topic_ids.insert("orders".to_owned(), id);
+    for expected in [vec![TOPIC], vec![id, TOPIC]] {
+        request.bucket = Some(catalog.clone());
+        let image = plan(&request).expect("plans").image;
+        assert_eq!(Vec::from_iter(image.topic_ids.values().copied()), expected);
+        catalog.offset.0 += 1;
+    }
 }
