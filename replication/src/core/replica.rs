@@ -45,11 +45,13 @@ impl Replica {
         view: View,
         now: Millis,
     ) -> (Self, Vec<Effect>) {
+        // No checksum covers the epoch of a batch, and one that the metadata lacks is corrupt.
+        let opened_with = log.last_epoch.min(Some(view.leader_epoch));
         let mut replica = Self {
             local: Local::new(config, log, watermark, view),
             role: Role::NoLeader,
             parked: Parked::default(),
-            opened_with: log.last_epoch,
+            opened_with,
         };
         let mut out = Vec::new();
         replica.take_role(now, &mut out);
