@@ -281,8 +281,6 @@ impl Cluster {
 
     /// Adds a node with a blank disk, which joins by itself.
     pub(super) fn add(&mut self, node: u64) -> anyhow::Result<()> {
-        // Each host is added at another time, by which `os` tells them apart.
-        self.step()?;
         let config = config(node, self.voters, self.lag_ms, &self.options)?;
         ottla_node::format(&config)?;
         let disk = Disk { files: SimVfs::new(), databases: MemoryDatabases::default() };
@@ -321,7 +319,8 @@ impl Cluster {
                 Ok(())
             }
         });
-        Ok(())
+        // `os` tells hosts apart by the time at which they were added.
+        self.step().map(drop)
     }
 
     /// Runs a client with the nodes. The simulation ends when it does.

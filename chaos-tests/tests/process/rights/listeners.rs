@@ -184,3 +184,34 @@ async fn clients_stay_on_the_listener_that_they_came_through() -> anyhow::Result
     assert!(denied(cluster.nodes()[1].log()?));
     Ok(())
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_node_with_damaged_metadata_does_not_trust_its_users() -> anyhow::Result<()> {
+    let mut cluster = Cluster::start_patient(3).await?;
+    let change = UserChange { password: Some(PASSWORD.to_owned()), ..UserChange::default() };
+    crate::queues::client(&cluster).await?.admin().alter_user("prometheus", change).await?;
+    let kafka = outside(&cluster.node(1).kafka_address());
+    reconfigure(cluster.node(1), &kafka)?;
+    let login = basic("prometheus", PASSWORD);
+    let is_served = |node: &Node| {
+        anyhow::ensure!(scrape(node, &login)? == 200);
+        Ok(())
+    };
+    wait_until("the user is known", async || is_served(&cluster.nodes()[0])).await?;
+    (1..=3).try_for_each(|id| cluster.node(id).kill())?;
+    cluster.node(1).start()?;
+    wait_until("an intact node serves metrics alone", async || is_served(&cluster.nodes()[0]))
+        .await?;
+
+    cluster.node(1).kill()?;
+    std::fs::write(cluster.node(1).data_dir().join("metadata/vote"), "damaged")?;
+    cluster.node(1).start()?;
+    wait_until("the node has found the damage", async || {
+        anyhow::ensure!(cluster.nodes()[0].log()?.contains("its metadata was damaged"));
+        Ok(())
+    })
+    .await?;
+    assert_eq!(scrape(&cluster.nodes()[0], &login)?, 503);
+    (2..=3).try_for_each(|id| cluster.node(id).start())?;
+    wait_until("the node has caught up", async || is_served(&cluster.nodes()[0])).await
+}
