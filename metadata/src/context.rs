@@ -100,6 +100,8 @@ pub(crate) struct Context {
     warnings: LogLimiter,
     /// Held while this node changes the quorum's membership.
     pub(crate) changing: tokio::sync::Mutex<()>,
+    /// Held by a scrub, and while the identity is pinned: both write the same temporary file.
+    pub(crate) scrubbing: tokio::sync::Mutex<()>,
     /// How this node joined the quorum. Unset before that, and for a node that was already a
     /// member when it started.
     pub(crate) way: OnceLock<Way>,
@@ -154,6 +156,7 @@ impl Context {
             catch_up_target: Mutex::default(),
             warnings: LogLimiter::default(),
             changing: tokio::sync::Mutex::default(),
+            scrubbing: tokio::sync::Mutex::default(),
             raft: OnceLock::new(),
             raft_thread,
             images: machine.images(),

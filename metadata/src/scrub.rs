@@ -56,6 +56,7 @@ async fn scrub(
     log: &Arc<LogFiles>,
     report: &mut ScrubReport,
 ) -> io::Result<()> {
+    let _exclusive = context.scrubbing.lock().await;
     blocking(log, |log| log.dir.make_durable()).await?;
     match blocking(&context.snapshots, |snapshots| snapshots.read()).await {
         Ok(snapshot) => report.bytes_read += snapshot.map_or(0, |(_, it)| it.0.len() as u64),

@@ -11,6 +11,7 @@ use std::sync::Arc;
 
 /// Pins an identity. Fails if another one is pinned already.
 pub(crate) async fn pin(context: &Context, identity: ClusterIdentity) -> Result<(), Evicted> {
+    let _exclusive = context.scrubbing.lock().await;
     let pinned = *context.identity.pinned.get_or_init(|| identity);
     if pinned != identity {
         return Err(Evicted::Foreign(format!(

@@ -178,3 +178,25 @@ async fn the_scrubber_repairs_the_files_of_a_running_node() {
         node.stop().await;
     }
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_scrub_does_not_collide_with_the_pinning_of_the_identity() {
+    let mut cluster = Cluster::new().await;
+    cluster.voters.retain(|id, _| *id == ONE);
+    cluster.start_all().await;
+    cluster.node(ONE).image_where("the identity", |image| image.identity.is_some()).await;
+    let metadata = cluster.node(ONE).metadata.clone();
+    let identity = metadata.image().identity.expect("drawn");
+    let pin = || crate::membership::cluster_check::pin(&metadata.context, identity);
+    assert!(pin().await.is_ok());
+    for _ in 0..20 {
+        std::fs::remove_file(cluster.options(ONE).dir.data_dir.join("cluster-identity"))
+            .expect("exists");
+        let (pinned, report) = tokio::join!(biased; pin(), metadata.scrub());
+        assert!(
+            pinned.is_ok() && report.repaired.is_empty() && report.unrepaired.is_empty(),
+            "{report:?}"
+        );
+    }
+    cluster.kill_all().await;
+}

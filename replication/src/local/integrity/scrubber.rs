@@ -20,6 +20,7 @@ use tokio::time::Instant;
 
 const POSITION_FILE: &str = "scrub-position";
 
+const RETRY_BACKOFF: Duration = Duration::from_secs(10);
 const STORE_INTERVAL: Duration = Duration::from_mins(1);
 
 /// Small enough that a sync which queues behind one read is hardly delayed.
@@ -29,6 +30,26 @@ const STEP_BYTES: usize = 128 * 1024;
 const MIN_STEP_BYTES: u64 = 16 * 1024;
 
 pub(super) async fn run(context: &Context) {
+    tokio::join!(run_passes(context), retry_metadata(context));
+}
+
+/// Otherwise one failed read or repair would leave the cluster unhealthy until the next pass.
+async fn retry_metadata(context: &Context) {
+    while pause(context, Instant::now(), |_| RETRY_BACKOFF).await {
+        if !context.integrity.lock().problems.is_empty() {
+            scrub_metadata(context).await;
+        }
+    }
+}
+
+async fn scrub_metadata(context: &Context) {
+    let report = context.cluster.scrub().await;
+    let mut integrity = context.integrity.lock();
+    integrity.repairs += report.repaired.len() as u64;
+    integrity.problems = report.unrepaired;
+}
+
+async fn run_passes(context: &Context) {
     // The sender lives as long as the context.
     drop(context.opening.progress().wait_for(OpeningProgress::is_done).await);
     loop {
@@ -57,12 +78,10 @@ async fn scrub_all(context: &Context) {
     let mut partitions = context.all_partitions();
     partitions.sort_by_key(|partition| partition.id);
     let total = partitions.iter().filter_map(|it| it.log()).map(|log| log.size_bytes()).sum();
-    let metadata = context.cluster.scrub().await;
+    scrub_metadata(context).await;
     {
         let mut integrity = context.integrity.lock();
         (integrity.scrubbed_bytes, integrity.scrub_total_bytes) = (0, total);
-        integrity.repairs += metadata.repaired.len() as u64;
-        integrity.problems = metadata.unrepaired;
     }
     let path = context.data_dirs.first().path().join(POSITION_FILE);
     let mut pass = Pass { context, total, path, stored_at: Instant::now() };

@@ -45,9 +45,9 @@ impl LogFiles {
         };
         // A concurrent write can look like a defect, so a second pass confirms it under the lock.
         let purged = *self.writing.lock();
-        match verify(purged)? {
-            (_, Some(_)) => verify(*self.writing.lock()),
-            intact => Ok(intact),
+        match verify(purged) {
+            intact @ Ok((_, None)) => intact,
+            _ => verify(*self.writing.lock()),
         }
     }
 
