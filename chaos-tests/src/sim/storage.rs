@@ -31,9 +31,15 @@ impl Cluster {
         let mut rng = StdRng::seed_from_u64(seed);
         let mut nodes = self.all();
         nodes.retain(|node| node / SECOND_CLUSTER == first / SECOND_CLUSTER);
-        let victims = nodes.iter().cycle().skip_while(|node| **node != first).take(count);
+        let mut from_first = nodes.iter().copied().cycle().skip_while(|node| *node != first);
+        let victims = Vec::from_iter(from_first.by_ref().take(count));
         let older: Vec<_> =
-            victims.map(|&node| Ok((node, self.files(node)?))).collect::<io::Result<_>>()?;
+            victims.iter().map(|&node| Ok((node, self.files(node)?))).collect::<io::Result<_>>()?;
+        // While another node is down, commits depend on the victims' copies.
+        let lagging = from_first.next().filter(|_| rng.random());
+        if let Some(node) = lagging {
+            self.kill(node);
+        }
         self.damaged = Some(first);
         self.run_for(Duration::from_millis(rng.random_range(500..2_000)))?;
         self.stop_all(&nodes, &mut rng)?;
@@ -50,6 +56,13 @@ impl Cluster {
         }
         // All return within `election_wait_ms`, since some of this damage is undetectable.
         nodes.shuffle(&mut rng);
+        if let Some(lagging) = lagging {
+            // The worst order: the nodes that lack commits can form a majority.
+            for node in nodes.extract_if(.., |node| *node == lagging || victims.contains(node)) {
+                self.start(node);
+            }
+            self.run_for(Duration::from_millis(1_500))?;
+        }
         for node in nodes {
             self.start(node);
             self.run_for(Duration::from_millis(rng.random_range(0..800)))?;
@@ -58,7 +71,7 @@ impl Cluster {
         if ahead_days != 0 {
             self.run_for(Duration::from_secs(3))?;
         }
-        Ok(older.iter().map(|(node, _)| *node).collect())
+        Ok(victims)
     }
 
     fn files(&self, node: u64) -> io::Result<Files> {

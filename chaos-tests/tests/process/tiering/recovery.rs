@@ -4,7 +4,7 @@ use super::restore::until_cataloged;
 use super::{TIERED, TOPIC, files, options, read, start, tiering, until_offloaded, value, write};
 use crate::queues::client;
 use anyhow::{Context as _, ensure};
-use ottla_chaos::process::{Cluster, wait_until};
+use ottla_chaos::process::{Cluster, Node, binary, wait_until};
 use ottla_client::{Client, NewTopic, Producer, ProducerOptions, ProducerRecord};
 use std::fs;
 use std::ops::Range;
@@ -174,19 +174,27 @@ async fn a_stale_survivor_recovers_the_uploads_that_it_missed() -> anyhow::Resul
         (2..=3).try_for_each(|id| cluster.node(id).kill())?;
         let catalogs = files(&dir.path().join("bucket/catalogs"), "");
 
-        let mut recover = std::process::Command::new(ottla_chaos::process::binary()?);
-        recover.args(["node", "recover-quorum", "--config"]).arg(cluster.node(1).config_file());
-        crate::plain::succeeded(recover.output()?)?;
+        offline(cluster.node(1), &["recover-quorum"])?;
         cluster.node(1).start()?;
         wait_until("all uploaded records are readable", async || {
             ensure!(read(&cluster, TOPIC)?.into_iter().eq(0..20));
             Ok(())
         })
         .await?;
+        // Garbage collection needs a second clock.
+        fs::remove_dir_all(cluster.node(2).data_dir())?;
+        offline(cluster.node(2), &["format", "--join"])?;
+        cluster.node(2).start()?;
         until_deleted(&catalogs[..1]).await?;
         upload_keys(&client(&cluster).await?, 20..22).await?;
     }
     Ok(())
+}
+
+fn offline(node: &Node, args: &[&str]) -> anyhow::Result<()> {
+    let mut command = std::process::Command::new(binary()?);
+    command.arg("node").args(args).arg("--config").arg(node.config_file());
+    crate::plain::succeeded(command.output()?).map(drop)
 }
 
 async fn upload_keys(client: &Client, numbers: Range<u64>) -> anyhow::Result<()> {
