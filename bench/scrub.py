@@ -43,9 +43,7 @@ Live writes: p99 {alone:.1f} ms alone, {during:.1f} ms while all nodes scrub: \
 def repair(nodes: Cluster, folder: Path) -> None:
     leader = nodes.ottla("topic", "describe", "history")["partitions"][0]["leader"]
     node = folder / f"dev/node-{leader}"
-    segment = max(
-        node.glob(f"data/partitions/*/{0:020}.log"), key=lambda it: it.stat().st_size
-    )
+    segment = max(node.glob(f"data/partitions/*/{0:020}.log"), key=lambda it: it.stat().st_size)
     data = bytearray(segment.read_bytes())
     data[len(data) // 2] ^= 1
     segment.write_bytes(data)
@@ -62,17 +60,13 @@ def repair(nodes: Cluster, folder: Path) -> None:
 
     until("repair", fetched)
     read_rate(nodes, "history")
-    print(
-        f"Repair of one bit: {fetched()[0]} bytes fetched (goal: at most {len(data)})"
-    )
+    print(f"Repair of one bit: {fetched()[0]} bytes fetched (goal: at most {len(data)})")
 
 
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--dir", help="where the cluster stores its data")
-    parser.add_argument(
-        "--rounds", type=int, choices=range(3, 41), default=15, metavar="3..40"
-    )
+    parser.add_argument("--rounds", type=int, choices=range(3, 41), default=15, metavar="3..40")
     args = parser.parse_args()
     args.ottla = os.environ.get("OTTLA", HERE.parent / "target/release/ottla")
     signal.signal(signal.SIGTERM, lambda *_: sys.exit("terminated"))
