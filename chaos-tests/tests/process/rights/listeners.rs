@@ -211,7 +211,20 @@ async fn a_node_with_damaged_metadata_does_not_trust_its_users() -> anyhow::Resu
         Ok(())
     })
     .await?;
+    wait_until("the port is bound", async || Connection::open(&kafka).await.map(drop)).await?;
+    let mut connection = Connection::open(&kafka).await?;
+    // Kafka clients do not retry a rejected login, so it waits instead.
+    let kafka_login = tokio::spawn(async move { connection.log_in("prometheus", PASSWORD).await });
     assert_eq!(scrape(&cluster.nodes()[0], &login)?, 503);
+    let address = format!("http://{}", outside(&cluster.nodes()[0].address()));
+    let channel = Endpoint::from_shared(address)?.connect().await?;
+    let mut request = tonic::Request::new(v1::FetchRequest::default());
+    request.metadata_mut().insert("authorization", login.parse()?);
+    let status = LogServiceClient::new(channel).fetch(request).await.expect_err("is rejected");
+    assert_eq!(status.code(), tonic::Code::Unavailable, "{status}");
+    assert!(!kafka_login.is_finished());
     (2..=3).try_for_each(|id| cluster.node(id).start())?;
-    wait_until("the node has caught up", async || is_served(&cluster.nodes()[0])).await
+    wait_until("the node has caught up", async || is_served(&cluster.nodes()[0])).await?;
+    assert_eq!(kafka_login.await??, ErrorCode::None);
+    Ok(())
 }
