@@ -3,7 +3,7 @@
 use super::cluster::{GRPC_PORT, SECOND_CLUSTER, name};
 use super::faults::Stage;
 use super::load::Handle;
-use super::load::created_with;
+use super::load::created;
 use super::network::Resolver;
 use super::plan::{Fault, Target, WINDOW_MS, Window};
 use super::shared::{HEALED_WITHIN, Shared, connect};
@@ -86,7 +86,7 @@ pub(super) async fn client_of(nodes: RangeInclusive<u64>) -> Result<Client, Clie
 pub(super) async fn prepare(nodes: RangeInclusive<u64>, replicas: u32) -> anyhow::Result<Client> {
     let client = client_of(nodes).await?;
     for topic in [GROUPS_TOPIC, TRANSACTIONS_TOPIC] {
-        created_with(&client, topic, 1, replicas).await?;
+        created(&client, topic, 1).await?;
     }
     let majority = (replicas / 2 + 1).to_string();
     let options = CLEANER_OPTIONS.into_iter().chain([("min.insync.replicas", &*majority)]);

@@ -1,7 +1,7 @@
 //! Files are damaged while the whole cluster is down. Nothing is lost, and the nodes repair them.
 
 use crate::plain;
-use crate::queue_edges::{JOBS, next};
+use crate::queue_edges::{JOBS, next, send, until_dead_letters};
 use anyhow::{Context as _, ensure};
 use ottla_chaos::damage::{Damage, Files, read_all};
 use ottla_chaos::process::{Cluster, read_replica, wait_until};
@@ -85,10 +85,10 @@ impl Fixture {
         Ok(())
     }
 
-    fn stop(&mut self, is_clean: bool, first: u64) -> anyhow::Result<()> {
+    async fn stop(&mut self, is_clean: bool, first: u64) -> anyhow::Result<()> {
         for id in (first..first + 3).map(|id| id % 3 + 1) {
             let node = self.cluster.node(id);
-            if is_clean { node.stop().map(drop)? } else { node.kill()? }
+            if is_clean { node.end().await.map(drop)? } else { node.kill()? }
         }
         Ok(())
     }
@@ -118,7 +118,7 @@ impl Fixture {
 
     async fn check_every_replica(mut self) -> anyhow::Result<()> {
         let topic = self.cluster.describe(TOPIC).await?;
-        self.stop(false, 0)?;
+        self.stop(false, 0).await?;
         for (node, partition) in
             self.cluster.nodes().iter().flat_map(|it| [it; 3].into_iter().zip(0..))
         {
@@ -144,15 +144,69 @@ impl Fixture {
 #[tokio::test]
 async fn removed_replicas_and_segments_return_after_a_restart_of_all_nodes() -> anyhow::Result<()> {
     let mut fixture = Fixture::new().await?;
-    fixture.stop(true, 0)?;
+    fixture.stop(true, 0).await?;
     fixture.one_replica_each().iter().try_for_each(std::fs::remove_dir_all)?;
     fixture.start().await?;
-    fixture.stop(false, 0)?;
+    fixture.stop(false, 0).await?;
     for (dir, damage) in fixture.one_replica_each().iter().zip(Damage::ALL) {
         damage.apply(&RealVfs, &dir.join("00000000000000000000.log"), &Files::new(), 200 << 3)?;
     }
     fixture.start().await?;
     fixture.check_every_replica().await
+}
+
+#[tokio::test]
+async fn offsets_and_dead_letters_get_five_replicas_with_their_topic() -> anyhow::Result<()> {
+    let cluster = Cluster::start_patient(5).await?;
+    for topic in [GROUPS_TOPIC, SHARES_TOPIC] {
+        cluster.ottla(&["topic", "create", topic, "--partitions=1"])?;
+    }
+    cluster.ottla(&[
+        "topic",
+        "create",
+        JOBS,
+        "--replication-factor=5",
+        "--config=min.insync.replicas=3",
+    ])?;
+    let client = crate::queues::client(&cluster).await?;
+    let mut jobs = client.work_queue(JOBS).open();
+    let is_redundant = async |name: &str| {
+        let topic = cluster.describe(name).await?;
+        ensure!(topic.partitions[0].isr.len() == 5, "{topic:?}");
+        ensure!(topic.configs.get("min.insync.replicas").is_some_and(|it| it == "3"), "{topic:?}");
+        Ok(())
+    };
+    for topic in [GROUPS_TOPIC, SHARES_TOPIC] {
+        wait_until(topic, async || is_redundant(topic).await).await?;
+    }
+    send(&client, ProducerRecord::value("job")).await?;
+    next(&mut jobs).await?.reject("bad").await?;
+    until_dead_letters(&client, 1).await?;
+    is_redundant(&format!("{JOBS}-dead")).await
+}
+
+#[tokio::test]
+async fn a_failed_metadata_scrub_is_retried_before_the_next_pass() -> anyhow::Result<()> {
+    let cluster = Cluster::start_patient(1).await?;
+    let until_healthy = async |expected: bool| {
+        let admin = crate::queues::client(&cluster).await?.admin();
+        wait_until("health changes", async || {
+            let health = admin.cluster_health().await?;
+            let node = health.integrity.first().context("no node has reported")?;
+            ensure!(node.scrub_passes > 0 && node.problems.is_empty() == expected, "{health:?}");
+            Ok(())
+        })
+        .await
+    };
+    until_healthy(true).await?;
+    let file = cluster.nodes()[0].data_dir().join("cluster-identity");
+    wait_until("the identity is pinned", async || Ok(std::fs::remove_file(&file)?)).await?;
+    std::fs::create_dir(&file)?;
+    cluster.operate(&["config", "--set=scrub_interval_ms=1s"])?;
+    until_healthy(false).await?;
+    cluster.operate(&["config", "--unset=scrub_interval_ms"])?;
+    std::fs::remove_dir(&file)?;
+    until_healthy(true).await
 }
 
 /// Files whose paths differ only in numbers and ids are of one kind, except a log's last segment.
@@ -174,12 +228,12 @@ fn kind(dir: &Path, path: &Path, all: &Files) -> String {
 async fn matrix(is_clean: bool) -> anyhow::Result<()> {
     let mut fixture = Fixture::new().await?;
     let dir = fixture.cluster.node(1).data_dir();
-    fixture.stop(is_clean, 0)?;
+    fixture.stop(is_clean, 0).await?;
     let mut older = read_all(&RealVfs, &dir)?;
     fixture.start().await?;
     let mut done = Vec::new();
     for case in 1.. {
-        fixture.stop(is_clean, case)?;
+        fixture.stop(is_clean, case).await?;
         let files = read_all(&RealVfs, &dir)?;
         // Repairs add kinds, such as the metadata snapshot.
         let kinds: BTreeSet<String> = files.keys().map(|path| kind(&dir, path, &files)).collect();

@@ -186,7 +186,7 @@ fn check_room(image: &Image, node_id: NodeId) -> Result<(), ApiError> {
     let topic = image.topics.get(&id.topic).map_or_else(String::new, |topic| topic.name.clone());
     let message = format!(
         "node {node_id} cannot be drained: the partitions of topic `{topic}` have {} replicas, \
-         but only {} eligible nodes would remain; add a node first",
+         but only {} eligible nodes would remain; add a node first, or lower the replication factor",
         partition.target().len(),
         others.len()
     );

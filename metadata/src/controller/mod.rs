@@ -43,6 +43,7 @@ mod placement;
 mod precondition;
 mod producer_ids;
 mod reassign;
+mod redundancy;
 mod remote;
 mod remote_command;
 mod requests;
@@ -80,6 +81,7 @@ pub use mirror_command::{AlterMirror, MirrorAction, MirrorCommand, SourceTopic};
 pub use offline::MAX_OFFLINE_REPLICAS;
 pub use precondition::Precondition;
 pub use producer_ids::PRODUCER_ID_BLOCK;
+pub use redundancy::inherit_redundancy;
 pub use remote_command::{RemoteCommand, RestoredTopic};
 pub use requests::{MAX_REMEMBERED_REQUESTS, REMEMBERED_REQUESTS_MS};
 pub use topics::{
@@ -203,16 +205,16 @@ impl Controller {
         BatchDecision { expected_offset: image.offset, records, replies, image: after }
     }
 
-    /// Returns the commands that are due: one for each broker whose session expired, and one
-    /// to continue drains. A command is returned again at each tick until the committed image
-    /// shows its result.
+    /// Returns the commands that are due: for expired sessions, drains and the redundancy of
+    /// internal topics. A command is returned again at each tick until the committed image shows
+    /// its result.
     pub fn tick(&mut self, image: &Image, now_ms: u64) -> Vec<Command> {
         self.logs.prune(image);
         let silent = self.sessions.silent(image, now_ms).into_iter();
         let expired =
             silent.map(|(node_id, broker_epoch)| Command::SessionExpired { node_id, broker_epoch });
         let drains = drain::is_needed(image).then_some(Command::ContinueDrains);
-        expired.chain(drains).collect()
+        expired.chain(drains).chain(redundancy::next_steps(image)).collect()
     }
 
     fn run(&mut self, draft: &mut Draft, command: Command, now_ms: u64) -> Result<Reply, ApiError> {

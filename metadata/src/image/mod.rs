@@ -218,4 +218,11 @@ impl Image {
         let topic = self.topics.get(&id.topic)?;
         Some(topic.config.effective_min_isr(partition.replication_factor()))
     }
+
+    /// How many damaged nodes a topic survives, judged by its first partition.
+    #[must_use]
+    pub fn fault_tolerance(&self, topic: &Topic) -> usize {
+        let replicas = self.partition(topic.id, 0).map_or(1, |it| it.target().len());
+        replicas.div_ceil(2).min(topic.config.effective_min_isr(replicas)).saturating_sub(1)
+    }
 }

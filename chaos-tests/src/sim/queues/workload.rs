@@ -3,7 +3,7 @@
 use super::ledger::{self, ALL, EVEN, JobId, Kind, Ledger, QUEUES};
 use super::{Cleanup, Plan};
 use crate::sim::application::{POLL_INTERVAL, prepare, retry};
-use crate::sim::load::created_with;
+use crate::sim::load::{created, created_with};
 use crate::sim::shared::Shared;
 use crate::sim::trace;
 use crate::tiering;
@@ -17,8 +17,8 @@ use ottla_client::{
     Client, Compression, Job, Producer, ProducerOptions, ProducerRecord, Record, StartPosition,
     TopicChange, TransactionError,
 };
-use ottla_proto::SHARES_TOPIC;
 use ottla_proto::headers::DELIVER_AT;
+use ottla_proto::{GROUPS_TOPIC, SHARES_TOPIC, TRANSACTIONS_TOPIC};
 use rand::RngExt as _;
 use rand::rngs::StdRng;
 use std::cell::RefCell;
@@ -112,14 +112,19 @@ impl Workload<'_> {
         if self.plan.is_tiered {
             tiering::enable(&self.client).await?;
         }
-        for topic in [SHARES_TOPIC, JOBS, RECREATED] {
+        created(&self.client, SHARES_TOPIC, 1).await?;
+        for topic in [JOBS, RECREATED] {
             created_with(&self.client, topic, 1, self.plan.replicas).await?;
         }
+        for topic in [GROUPS_TOPIC, SHARES_TOPIC, TRANSACTIONS_TOPIC] {
+            retry("adding replicas to an internal topic", async || {
+                let topic = admin.describe_topic(topic).await?.topic;
+                ensure!(topic.partitions[0].isr.len() == self.plan.replicas as usize, "{topic:?}");
+                Ok(())
+            })
+            .await?;
+        }
         for queue in QUEUES {
-            // A queue would create it with three replicas.
-            if self.plan.replicas > 3 {
-                created_with(&self.client, &dead_letters(queue), 1, self.plan.replicas).await?;
-            }
             let options = v1::ShareGroupOptions {
                 ordered: Some(self.plan.is_ordered),
                 lease_ms: Some(2_000),

@@ -1,14 +1,10 @@
 //! Warns if coordinator state survives fewer damaged nodes than the topics that depend on it.
 
-use ottla_metadata::image::{Image, Topic};
+use ottla_metadata::image::Image;
 use ottla_proto::is_internal_topic;
 
 pub(super) fn warning(image: &Image) -> Option<String> {
-    let tolerance = |topic: &Topic| {
-        let replicas = image.partition(topic.id, 0).map_or(1, |it| it.target().len());
-        replicas.div_ceil(2).min(topic.config.effective_min_isr(replicas)).saturating_sub(1)
-    };
-    describe(image.topics.values().map(|topic| (topic.name.as_str(), tolerance(topic))))
+    describe(image.topics.values().map(|topic| (topic.name.as_str(), image.fault_tolerance(topic))))
 }
 
 /// Takes each topic's name, and the number of damaged nodes that it survives.

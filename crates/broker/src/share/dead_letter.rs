@@ -8,7 +8,7 @@ use ottla_access::Operation;
 use ottla_coordinator::share::{
     DeadLetterOutcome as Outcome, DeadLetterWrite, DeadLetters, Letter,
 };
-use ottla_metadata::controller::check_topic_name;
+use ottla_metadata::controller::{check_topic_name, inherit_redundancy};
 use ottla_metadata::records::FeatureLevel;
 use ottla_proto::headers::{failure, is_failure_history};
 use ottla_proto::v1::{self, ErrorReason as R};
@@ -88,9 +88,14 @@ impl JobRecords {
         // A dead letter is larger than its job.
         let allows_large = metadata.image().feature_level >= FeatureLevel::LARGE_BATCHES;
         let limit = if allows_large { MAX_BATCH_BYTES } else { STANDARD_BATCH_BYTES };
-        let template = || v1::CreateTopicRequest {
-            configs: [("max.message.bytes".to_owned(), limit.to_string())].into(),
-            ..Default::default()
+        let template = || {
+            let configs = [("max.message.bytes".to_owned(), limit.to_string())].into();
+            let mut request = v1::CreateTopicRequest { configs, ..Default::default() };
+            let image = metadata.image();
+            if let Some(source) = image.topics.get(&write.partition.topic) {
+                inherit_redundancy(&image, source, &mut request);
+            }
+            request
         };
         let deadline = Instant::now() + WRITE_TIMEOUT;
         let image = internal_topics::ensure_with(metadata, &to, template, deadline).await?;

@@ -58,6 +58,7 @@ stories!(
     drain_refused,
     drain_racks,
     drain_steps,
+    redundancy,
     drain_needs_its_level,
     settings,
     later_options_need_their_level,
