@@ -484,11 +484,12 @@ impl Admin {
         what: &str,
         asked: Asked,
         request: Q,
-        call: impl Fn(Connection, tonic::Request<Q>) -> F,
+        call: impl Fn(Connection, tonic::Request<Q>) -> F + Sync,
     ) -> Result<A, ClientError>
     where
-        Q: Clone,
-        F: Future<Output = Result<Response<A>, Status>>,
+        Q: Clone + Sync,
+        A: Send + 'static,
+        F: Future<Output = Result<Response<A>, Status>> + Send,
     {
         let deadline = self.client.deadline();
         self.client

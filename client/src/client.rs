@@ -11,7 +11,10 @@ use crate::login::Identity;
 use crate::metadata::{MetadataCache, TopicShape};
 use crate::unknown_topic::UnknownTopicRetry;
 use crate::{ClientError, ClientOptions, HostPort, Login};
+use futures::FutureExt as _;
+use futures::future::BoxFuture;
 use ottla_host::{Network, Tcp};
+use std::any::Any;
 
 use ottla_proto::v1;
 use ottla_tls::{Plain, Tls, TlsFiles};
@@ -19,6 +22,9 @@ use parking_lot::Mutex;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 use tonic::{Code, Request, Status};
+
+type AnyResponse = Box<dyn Any + Send>;
+type AnyAttempt<'a> = BoxFuture<'a, Result<Result<AnyResponse, ClientError>, Status>>;
 
 /// Longest wait for the answer to a request that any node can serve. After that the next one
 /// is asked.
@@ -230,37 +236,45 @@ impl Client {
 
     /// Requests the cluster's nodes and, if given, one topic from any node. Returns without a
     /// request if another task made one while this one waited.
-    pub(crate) async fn refresh_metadata(
-        &self,
-        topic: Option<&str>,
+    pub(crate) fn refresh_metadata<'a>(
+        &'a self,
+        topic: Option<&'a str>,
         deadline: Deadline,
-    ) -> Result<(), ClientError> {
-        let seen = self.metadata().current_version();
-        let _only_one = self.shared.refreshing.lock().await;
-        let learnt_meanwhile = self.metadata().current_version() != seen;
-        if learnt_meanwhile && topic.is_none_or(|topic| self.metadata().topic(topic).is_some()) {
-            return Ok(());
-        }
-        // Without a name the answer would contain all topics.
-        let topics = vec![topic.unwrap_or_default().to_owned()];
-        let asked = topics.clone();
-        self.ask_any(
-            "finding a reachable node",
-            deadline,
-            Asked::ToTell,
-            move |connection, timeout| {
-                let (client, asked) = (self.clone(), asked.clone());
-                async move {
-                    let request = v1::GetMetadataRequest { topics: asked.clone() };
-                    let call = with_timeout(request, timeout);
-                    let answer = connection.metadata().get_metadata(call).await?.into_inner();
-                    let header = answer.header.unwrap_or_default();
-                    let metadata = answer.metadata.unwrap_or_default();
-                    Ok(client.metadata().learn(connection.endpoint(), &header, metadata, &asked))
-                }
-            },
-        )
-        .await
+    ) -> BoxFuture<'a, Result<(), ClientError>> {
+        Box::pin(async move {
+            let seen = self.metadata().current_version();
+            let _only_one = self.shared.refreshing.lock().await;
+            let learnt_meanwhile = self.metadata().current_version() != seen;
+            if learnt_meanwhile && topic.is_none_or(|topic| self.metadata().topic(topic).is_some())
+            {
+                return Ok(());
+            }
+            // Without a name the answer would contain all topics.
+            let topics = vec![topic.unwrap_or_default().to_owned()];
+            let asked = topics.clone();
+            self.ask_any(
+                "finding a reachable node",
+                deadline,
+                Asked::ToTell,
+                move |connection, timeout| {
+                    let (client, asked) = (self.clone(), asked.clone());
+                    async move {
+                        let request = v1::GetMetadataRequest { topics: asked.clone() };
+                        let call = with_timeout(request, timeout);
+                        let answer = connection.metadata().get_metadata(call).await?.into_inner();
+                        let header = answer.header.unwrap_or_default();
+                        let metadata = answer.metadata.unwrap_or_default();
+                        Ok(client.metadata().learn(
+                            connection.endpoint(),
+                            &header,
+                            metadata,
+                            &asked,
+                        ))
+                    }
+                },
+            )
+            .await
+        })
     }
 
     /// Makes a call that any node can answer, at one node after another until the deadline.
@@ -273,44 +287,64 @@ impl Client {
         call: C,
     ) -> Result<T, ClientError>
     where
-        C: Fn(Connection, Duration) -> F,
-        F: Future<Output = Result<Result<T, ClientError>, Status>>,
+        T: Send + 'static,
+        C: Fn(Connection, Duration) -> F + Sync,
+        F: Future<Output = Result<Result<T, ClientError>, Status>> + Send,
     {
-        let mut backoff = Backoff::default();
-        let mut last = None;
-        let mut in_doubt = false;
-        loop {
-            for endpoint in self.endpoints() {
-                let patience = match asked {
-                    Asked::SlowChange => deadline.remaining(),
-                    _ => deadline.remaining().min(QUESTION_TIMEOUT),
-                };
-                if patience.is_zero() {
-                    break;
-                }
-                let attempt = self.attempt(&endpoint, patience, |c| call(c, patience)).await;
-                let error = match attempt.flatten() {
-                    Ok(answer) => {
-                        *self.shared.preferred.lock() = Some(endpoint);
-                        return Ok(answer);
+        let call = |connection, timeout| {
+            let attempt = call(connection, timeout);
+            async move { Ok(attempt.await?.map(|response| Box::new(response) as AnyResponse)) }
+                .boxed()
+        };
+        let response = self.ask_any_boxed(what, deadline, asked, &call).await?;
+        Ok(*response.downcast().expect("`call` returns this type"))
+    }
+
+    /// Not generic, so that applications compile the retry loop once instead of for every call.
+    fn ask_any_boxed<'a, 'f: 'a>(
+        &'a self,
+        what: &'a str,
+        deadline: Deadline,
+        asked: Asked,
+        call: &'a (dyn Fn(Connection, Duration) -> AnyAttempt<'f> + Sync),
+    ) -> BoxFuture<'a, Result<AnyResponse, ClientError>> {
+        Box::pin(async move {
+            let mut backoff = Backoff::default();
+            let mut last = None;
+            let mut in_doubt = false;
+            loop {
+                for endpoint in self.endpoints() {
+                    let patience = match asked {
+                        Asked::SlowChange => deadline.remaining(),
+                        _ => deadline.remaining().min(QUESTION_TIMEOUT),
+                    };
+                    if patience.is_zero() {
+                        break;
                     }
-                    Err(error) => error,
-                };
-                if error.is_unknown() || !error.is_retriable() {
-                    return Err(error);
+                    let attempt = self.attempt(&endpoint, patience, |c| call(c, patience)).await;
+                    let error = match attempt.flatten() {
+                        Ok(answer) => {
+                            *self.shared.preferred.lock() = Some(endpoint);
+                            return Ok(answer);
+                        }
+                        Err(error) => error,
+                    };
+                    if error.is_unknown() || !error.is_retriable() {
+                        return Err(error);
+                    }
+                    in_doubt |= asked != Asked::ToTell && error.is_indefinite();
+                    tracing::debug!(%endpoint, %error, what, "trying the next node");
+                    // A node's own error is more specific than the silence of another.
+                    if last.is_none() || error.api().is_some() {
+                        last = Some(error);
+                    }
                 }
-                in_doubt |= asked != Asked::ToTell && error.is_indefinite();
-                tracing::debug!(%endpoint, %error, what, "trying the next node");
-                // A node's own error is more specific than the silence of another.
-                if last.is_none() || error.api().is_some() {
-                    last = Some(error);
+                if deadline.is_over() {
+                    return Err(timed_out(what, deadline, in_doubt, last));
                 }
+                deadline.sleep(backoff.next()).await;
             }
-            if deadline.is_over() {
-                return Err(timed_out(what, deadline, in_doubt, last));
-            }
-            deadline.sleep(backoff.next()).await;
-        }
+        })
     }
 
     /// One attempt at one endpoint.

@@ -46,6 +46,8 @@ const ALTER_TIMEOUT: Duration = Duration::from_secs(2);
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// A node's metadata: cheap to clone, one per node.
+///
+/// Futures are boxed so that other crates do not compile the controller and Raft again.
 #[derive(Clone)]
 pub struct Metadata {
     pub(crate) context: Arc<Context>,
@@ -58,24 +60,26 @@ impl Metadata {
     /// # Errors
     ///
     /// A directory that cannot be used, or options that make no sense.
-    pub async fn open(options: MetadataOptions) -> Result<Self, MetadataError> {
-        if options.voters.is_empty() {
-            return Err(MetadataError::NobodyToJoin { node_id: options.node_id });
-        }
-        raft_config(&options.cluster_id, options.timings, options.limits)?;
-        let (levels, node_id) = (options.levels, options.node_id);
-        let (dir, databases) = (options.dir.clone(), Arc::clone(&options.databases));
-        let opened = ottla_host::blocking(move || salvage::open(&dir, databases, levels));
-        let storage = opened.await.map_err(io::Error::other)?.map_err(|error| match error {
-            LogStoreError::Io(error) => match Incompatible::within(&error) {
-                Some(why) => MetadataError::Incompatible { node_id, detail: why.to_string() },
-                None => error.into(),
-            },
-            error => error.into(),
-        })?;
-        let raft_thread = DedicatedRuntime::new("raft")?;
-        let context = Context::new(options, storage, raft_thread);
-        Ok(Self { context: Arc::new(context) })
+    pub fn open(options: MetadataOptions) -> BoxFuture<'static, Result<Self, MetadataError>> {
+        Box::pin(async move {
+            if options.voters.is_empty() {
+                return Err(MetadataError::NobodyToJoin { node_id: options.node_id });
+            }
+            raft_config(&options.cluster_id, options.timings, options.limits)?;
+            let (levels, node_id) = (options.levels, options.node_id);
+            let (dir, databases) = (options.dir.clone(), Arc::clone(&options.databases));
+            let opened = ottla_host::blocking(move || salvage::open(&dir, databases, levels));
+            let storage = opened.await.map_err(io::Error::other)?.map_err(|error| match error {
+                LogStoreError::Io(error) => match Incompatible::within(&error) {
+                    Some(why) => MetadataError::Incompatible { node_id, detail: why.to_string() },
+                    None => error.into(),
+                },
+                error => error.into(),
+            })?;
+            let raft_thread = DedicatedRuntime::new("raft")?;
+            let context = Context::new(options, storage, raft_thread);
+            Ok(Self { context: Arc::new(context) })
+        })
     }
 
     /// Joins the quorum. A blank node first introduces itself until it is admitted (see the
@@ -216,16 +220,26 @@ impl Metadata {
         precondition: Option<Precondition>,
         deadline: Instant,
     ) -> Result<C::Response, ApiError> {
-        if self.context.graces.to_request() > 0 {
-            // This node just stalled, and the caller may have given up meanwhile. A read-only round
-            // trip lets its queued cancellation arrive before anything changes.
-            client::read_index(&self.context, deadline).await?;
-        }
-        let call = call.into_call();
-        let answer = client::administer(&self.context, call, precondition, deadline).await?;
+        let answer = self.send(call.into_call(), precondition, deadline).await?;
         let mut response = C::response_of(answer).ok_or_else(administration::unknown_answer)?;
         self.context.localize(C::header(&mut response), deadline).await?;
         Ok(response)
+    }
+
+    fn send(
+        &self,
+        call: administration::Call,
+        precondition: Option<Precondition>,
+        deadline: Instant,
+    ) -> BoxFuture<'_, Result<administration::Answer, ApiError>> {
+        Box::pin(async move {
+            if self.context.graces.to_request() > 0 {
+                // This node just stalled, and the caller may have given up meanwhile. A read-only
+                // round trip lets its queued cancellation arrive before anything changes.
+                client::read_index(&self.context, deadline).await?;
+            }
+            client::administer(&self.context, call, precondition, deadline).await
+        })
     }
 
     /// Completes, with the reason, when this node cannot remain part of the cluster as it is.
@@ -247,11 +261,14 @@ impl Metadata {
     ///
     /// CONTROLLER_NOT_AVAILABLE if no majority of the quorum answers until `deadline`.
     /// [`image`](Self::image) may be stale then.
-    pub async fn current_image(&self, deadline: Instant) -> Result<Arc<Image>, ApiError> {
-        let offset = client::read_index(&self.context, deadline).await?;
-        self.context.applied(offset, deadline).await.ok_or_else(|| {
-            let what = format!("this node has not applied the metadata to offset {offset} in time");
-            ApiError::new(ErrorReason::ControllerNotAvailable, what)
+    pub fn current_image(&self, deadline: Instant) -> BoxFuture<'_, Result<Arc<Image>, ApiError>> {
+        Box::pin(async move {
+            let offset = client::read_index(&self.context, deadline).await?;
+            self.context.applied(offset, deadline).await.ok_or_else(|| {
+                let what =
+                    format!("this node has not applied the metadata to offset {offset} in time");
+                ApiError::new(ErrorReason::ControllerNotAvailable, what)
+            })
         })
     }
 
@@ -262,15 +279,17 @@ impl Metadata {
     ///
     /// What refuses the call as a whole. After an indefinite error the changes may have been
     /// made; the image will show it.
-    pub async fn alter_partition(
+    pub fn alter_partition(
         &self,
         partitions: Vec<IsrProposal>,
-    ) -> Result<Vec<PartitionOutcome>, ApiError> {
-        let broker_epoch = self.broker_epoch()?;
-        let node_id = self.context.options.node_id;
-        let request = AlterPartition { node_id, broker_epoch, partitions };
-        let deadline = Instant::now() + ALTER_TIMEOUT;
-        client::alter_partition(&self.context, request, deadline).await
+    ) -> BoxFuture<'_, Result<Vec<PartitionOutcome>, ApiError>> {
+        Box::pin(async move {
+            let broker_epoch = self.broker_epoch()?;
+            let node_id = self.context.options.node_id;
+            let request = AlterPartition { node_id, broker_epoch, partitions };
+            let deadline = Instant::now() + ALTER_TIMEOUT;
+            client::alter_partition(&self.context, request, deadline).await
+        })
     }
 
     /// Tells the controller that the disk under these replicas of this node failed, under its
@@ -280,12 +299,17 @@ impl Metadata {
     ///
     /// What refuses the report. After an indefinite error it may have been accepted; repeating
     /// it is harmless.
-    pub async fn report_offline(&self, partitions: Vec<PartitionId>) -> Result<(), ApiError> {
-        let broker_epoch = self.broker_epoch()?;
-        let node_id = self.context.options.node_id;
-        let request = ReportOffline { node_id, broker_epoch, partitions };
-        let deadline = Instant::now() + ALTER_TIMEOUT;
-        client::report_offline(&self.context, request, deadline).await
+    pub fn report_offline(
+        &self,
+        partitions: Vec<PartitionId>,
+    ) -> BoxFuture<'_, Result<(), ApiError>> {
+        Box::pin(async move {
+            let broker_epoch = self.broker_epoch()?;
+            let node_id = self.context.options.node_id;
+            let request = ReportOffline { node_id, broker_epoch, partitions };
+            let deadline = Instant::now() + ALTER_TIMEOUT;
+            client::report_offline(&self.context, request, deadline).await
+        })
     }
 
     /// Describes this node's logs of leaderless partitions to the controller, at most
@@ -294,10 +318,15 @@ impl Metadata {
     /// # Errors
     ///
     /// The controller rejects the report or does not respond. Repeating it is harmless.
-    pub async fn report_logs(&self, logs: Vec<(PartitionId, LogSummary)>) -> Result<(), ApiError> {
-        let (node_id, broker_epoch) = (self.context.options.node_id, self.broker_epoch()?);
-        let request = ReportLogs { node_id, broker_epoch, logs };
-        client::report_logs(&self.context, &request, Instant::now() + ALTER_TIMEOUT).await
+    pub fn report_logs(
+        &self,
+        logs: Vec<(PartitionId, LogSummary)>,
+    ) -> BoxFuture<'_, Result<(), ApiError>> {
+        Box::pin(async move {
+            let (node_id, broker_epoch) = (self.context.options.node_id, self.broker_epoch()?);
+            let request = ReportLogs { node_id, broker_epoch, logs };
+            client::report_logs(&self.context, &request, Instant::now() + ALTER_TIMEOUT).await
+        })
     }
 
     /// The time of day, checked against the other nodes' clocks.
@@ -311,9 +340,14 @@ impl Metadata {
     /// # Errors
     ///
     /// What refuses the call, or that no controller answered until `deadline`.
-    pub async fn allocate_producer_ids(&self, deadline: Instant) -> Result<Range<i64>, ApiError> {
-        let broker_epoch = self.broker_epoch()?;
-        client::allocate_producer_ids(&self.context, broker_epoch, deadline).await
+    pub fn allocate_producer_ids(
+        &self,
+        deadline: Instant,
+    ) -> BoxFuture<'_, Result<Range<i64>, ApiError>> {
+        Box::pin(async move {
+            let broker_epoch = self.broker_epoch()?;
+            client::allocate_producer_ids(&self.context, broker_epoch, deadline).await
+        })
     }
 
     fn broker_epoch(&self) -> Result<BrokerEpoch, ApiError> {
@@ -329,46 +363,50 @@ impl Metadata {
     ///
     /// REQUEST_TIMED_OUT if permission did not come in time. The node may stop all the same;
     /// the cluster then treats it as failed.
-    pub async fn controlled_shutdown(&self, within: Duration) -> Result<(), ApiError> {
-        let deadline = Instant::now() + within;
-        self.context.leaving.send_replace(true);
-        let mut broker = self.context.broker.subscribe();
-        let left = if broker.borrow().epoch.is_some() {
-            let leave = broker.wait_for(|status| status.may_stop);
-            matches!(tokio::time::timeout_at(deadline, leave).await, Ok(Ok(_)))
-        } else {
-            true
-        };
-        self.context.hand_over(deadline).await;
-        if left {
-            return Ok(());
-        }
-        let what = "the controller did not approve the shutdown in time";
-        Err(ApiError::new(ErrorReason::RequestTimedOut, what))
+    pub fn controlled_shutdown(&self, within: Duration) -> BoxFuture<'_, Result<(), ApiError>> {
+        Box::pin(async move {
+            let deadline = Instant::now() + within;
+            self.context.leaving.send_replace(true);
+            let mut broker = self.context.broker.subscribe();
+            let left = if broker.borrow().epoch.is_some() {
+                let leave = broker.wait_for(|status| status.may_stop);
+                matches!(tokio::time::timeout_at(deadline, leave).await, Ok(Ok(_)))
+            } else {
+                true
+            };
+            self.context.hand_over(deadline).await;
+            if left {
+                return Ok(());
+            }
+            let what = "the controller did not approve the shutdown in time";
+            Err(ApiError::new(ErrorReason::RequestTimedOut, what))
+        })
     }
 
     /// Stops everything and closes all files.
-    pub async fn shutdown(&self) {
-        self.context.stop.cancel();
-        self.context.log_writer.up();
-        // A node that never joined has its files here.
-        drop(self.context.unjoined.lock().take());
-        self.context.calls.close();
-        if tokio::time::timeout(CLOSE_TIMEOUT, self.context.calls.wait()).await.is_err() {
-            tracing::warn!("a request from another voter did not finish in time; aborting it");
-        }
-        if let Some(raft) = self.context.raft.get()
-            && let Err(error) = raft.shutdown().await
-        {
-            tracing::warn!(%error, "the metadata quorum's Raft task stopped with an error");
-        }
-        self.context.tasks.close();
-        self.context.tasks.wait().await;
-        let closed = std::mem::take(&mut *self.context.closed.lock());
-        for file in closed {
-            if tokio::time::timeout(CLOSE_TIMEOUT, file.wait()).await.is_err() {
-                tracing::warn!("metadata files are still open");
+    pub fn shutdown(&self) -> BoxFuture<'_, ()> {
+        Box::pin(async move {
+            self.context.stop.cancel();
+            self.context.log_writer.up();
+            // A node that never joined has its files here.
+            drop(self.context.unjoined.lock().take());
+            self.context.calls.close();
+            if tokio::time::timeout(CLOSE_TIMEOUT, self.context.calls.wait()).await.is_err() {
+                tracing::warn!("a request from another voter did not finish in time; aborting it");
             }
-        }
+            if let Some(raft) = self.context.raft.get()
+                && let Err(error) = raft.shutdown().await
+            {
+                tracing::warn!(%error, "the metadata quorum's Raft task stopped with an error");
+            }
+            self.context.tasks.close();
+            self.context.tasks.wait().await;
+            let closed = std::mem::take(&mut *self.context.closed.lock());
+            for file in closed {
+                if tokio::time::timeout(CLOSE_TIMEOUT, file.wait()).await.is_err() {
+                    tracing::warn!("metadata files are still open");
+                }
+            }
+        })
     }
 }

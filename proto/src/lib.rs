@@ -19,6 +19,8 @@ pub mod queue_export;
 pub mod redrive;
 #[cfg(feature = "grpc")]
 pub mod restart;
+#[cfg(feature = "grpc")]
+mod unary;
 
 #[cfg(feature = "grpc")]
 pub use error::{ApiError, ERROR_DOMAIN, Leader, reason_name};

@@ -8,6 +8,7 @@
 //! ```
 
 use protox::prost::Message as _;
+use regex::{Captures, Regex};
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
@@ -17,6 +18,15 @@ type Error = Box<dyn std::error::Error>;
 const SOURCES: &str = "proto";
 
 const GENERATED: &str = "src/generated";
+
+const CLIENT_BODY: &str = "let path = NAME;
+            crate::unary::call(&mut self.inner, path, request.into_request())";
+
+const SERVER_BODY: &str = "let config = crate::unary::ServerConfig {
+                        compression: (self.accept_compression_encodings, self.send_compression_encodings),
+                        max_bytes: (self.max_decoding_message_size, self.max_encoding_message_size),
+                    };
+                    crate::unary::serve(config, req, &self.inner, |it, req| it.NAME(req))";
 
 /// All .proto files, as they import each other.
 fn files(dir: &Path, into: &mut Vec<PathBuf>) -> Result<(), Error> {
@@ -58,7 +68,29 @@ fn generate(out: &Path) -> Result<(), Error> {
         ])
         .out_dir(out)
         .compile_fds(descriptors)?;
+    for name in ["ottla.v1.rs", "ottla.internal.v1.rs"] {
+        let code = std::fs::read_to_string(out.join(name))?;
+        std::fs::write(out.join(name), share_unary_calls(&code)?)?;
+    }
     Ok(())
+}
+
+/// Replaces the bodies of unary methods by calls to `src/unary.rs`.
+fn share_unary_calls(code: &str) -> Result<String, Error> {
+    let client = Regex::new(
+        r#"(?s)self\.inner\s+\.ready\(\).*?from_static\(\s*("[^"]+").*?self\.inner\.(\w+)\(req, path, codec\)"#,
+    )?;
+    let server = Regex::new(
+        r"(?s)#\[allow\(non_camel_case_types\)\].*?<T as \w+>::(\w+)\(.*?grpc\.(\w+)\(method, req\).*?Box::pin\(fut\)",
+    )?;
+    let if_unary = |found: &Captures<'_>, body: &str| match &found[2] {
+        "unary" => body.replace("NAME", &found[1]),
+        _ => found[0].to_owned(),
+    };
+    let code = client.replace_all(code, |found: &Captures<'_>| if_unary(found, CLIENT_BODY));
+    let code = server.replace_all(&code, |found: &Captures<'_>| if_unary(found, SERVER_BODY));
+    assert!(!code.contains(".unary("), "tonic generates different code now");
+    Ok(code.into_owned())
 }
 
 fn contents(dir: &Path) -> Result<BTreeMap<PathBuf, Vec<u8>>, Error> {

@@ -62,7 +62,7 @@ impl Cluster for Metadata {
     }
 
     fn current_image(&self, deadline: Instant) -> BoxFuture<'_, Result<Arc<Image>, ApiError>> {
-        Metadata::current_image(self, deadline).boxed()
+        Metadata::current_image(self, deadline)
     }
 
     fn update_deleted_topic(
@@ -90,18 +90,18 @@ impl Cluster for Metadata {
         &self,
         changes: Vec<IsrProposal>,
     ) -> BoxFuture<'_, Result<Vec<PartitionOutcome>, ApiError>> {
-        Metadata::alter_partition(self, changes).boxed()
+        Metadata::alter_partition(self, changes)
     }
 
     fn report_offline(&self, partitions: Vec<PartitionId>) -> BoxFuture<'_, Result<(), ApiError>> {
-        Metadata::report_offline(self, partitions).boxed()
+        Metadata::report_offline(self, partitions)
     }
 
     fn report_logs(
         &self,
         logs: Vec<(PartitionId, LogSummary)>,
     ) -> BoxFuture<'_, Result<(), ApiError>> {
-        Metadata::report_logs(self, logs).boxed()
+        Metadata::report_logs(self, logs)
     }
 
     fn clock(&self) -> &ClusterClock {

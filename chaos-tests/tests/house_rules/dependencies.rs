@@ -2,7 +2,8 @@
 
 use crate::assert_none;
 use crate::rules::{DEPENDENCIES, DEV_DEPENDENCIES, FORBIDDEN_DEPENDENCIES, Table};
-use crate::workspace::{Crate, Dependency, crates, read, root};
+use crate::workspace::{Crate, Dependency, cargo, crates, read, root};
+use std::collections::BTreeSet;
 
 fn row(table: Table, krate: &Crate) -> Option<&'static [&'static str]> {
     table.iter().find(|(folder, _)| *folder == krate.folder).map(|(_, names)| *names)
@@ -74,4 +75,17 @@ fn every_crate_shares_lints_and_licence() {
         }
     }
     assert!(root().join("LICENSE").is_file());
+}
+
+#[test]
+fn cargo_run_and_cargo_test_enable_the_same_features() {
+    let packages = |selection: &str| -> BTreeSet<String> {
+        let tree = cargo(&["tree", selection, "--prefix=none", "--format={p} [{f}]"]);
+        tree.lines().map(|line| line.replace(" (*)", "")).collect()
+    };
+    let (run, test) = (packages("--edges=no-dev"), packages("--workspace"));
+    assert!(run.len() > 100, "{run:?}");
+    assert_none(run.difference(&test).map(|it| {
+        format!("tests enable more features of {it}: add them to crates/cli/Cargo.toml")
+    }));
 }

@@ -58,15 +58,19 @@ pub(crate) fn read(path: impl AsRef<Path>) -> String {
     std::fs::read_to_string(&path).unwrap_or_else(|error| panic!("{}: {error}", path.display()))
 }
 
+/// Returns the output of a Cargo command.
+pub(crate) fn cargo(args: &[&str]) -> String {
+    let mut command = Command::new(env!("CARGO"));
+    let output =
+        command.args(args).arg("--locked").current_dir(root()).output().expect("cargo starts");
+    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+    String::from_utf8(output.stdout).expect("UTF-8")
+}
+
 pub(crate) fn crates() -> &'static [Crate] {
     static CRATES: LazyLock<Vec<Crate>> = LazyLock::new(|| {
-        let output = Command::new(env!("CARGO"))
-            .args(["metadata", "--format-version=1", "--no-deps", "--offline"])
-            .current_dir(root())
-            .output()
-            .expect("cargo starts");
-        assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
-        let mut metadata: Metadata = serde_json::from_slice(&output.stdout).expect("metadata");
+        let json = cargo(&["metadata", "--format-version=1", "--no-deps"]);
+        let mut metadata: Metadata = serde_json::from_str(&json).expect("metadata");
         for krate in &mut metadata.packages {
             let folder = krate.manifest_path.parent().and_then(|it| it.strip_prefix(root()).ok());
             krate.folder = folder.expect("a folder in the workspace").display().to_string();

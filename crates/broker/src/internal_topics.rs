@@ -1,6 +1,5 @@
 //! Creates internal topics on first use.
 
-use futures::FutureExt as _;
 use ottla_metadata::Metadata;
 use ottla_metadata::image::Image;
 use ottla_proto::v1::ErrorReason as R;
@@ -30,14 +29,12 @@ pub(crate) async fn ensure_with(
         return Ok(image);
     }
     let request = v1::CreateTopicRequest { name: name.to_owned(), ..template() };
-    // Boxed: this path is rare, and would push callers' futures past the compiler's recursion
-    // limit.
-    match metadata.administer(request, deadline).boxed().await {
+    match metadata.administer(request, deadline).await {
         Ok(_) => {}
         Err(error) if error.reason == R::TopicAlreadyExists => {}
         Err(error) => return Err(error),
     }
-    let image = metadata.current_image(deadline).boxed().await?;
+    let image = metadata.current_image(deadline).await?;
     if image.topic_by_name(name).is_none() {
         let message = format!("`{name}` was created but is not in the metadata");
         return Err(ApiError::new(R::CoordinatorNotAvailable, message));

@@ -3,6 +3,7 @@
 use crate::group::{CommittedBy, Committer, check_group};
 use crate::operation::{Call, Operation};
 use crate::{Broker, internal_topics};
+use async_trait::async_trait;
 use futures::FutureExt as _;
 use futures::future::BoxFuture;
 use ottla_coordinator::group::GroupCoordinator;
@@ -23,6 +24,7 @@ const COMMIT_TIMEOUT: Duration = Duration::from_secs(5);
 
 type Result<T> = std::result::Result<T, ApiError>;
 
+#[async_trait]
 impl Operation for v1::CreateMirrorRequest {
     type Response = v1::CreateMirrorResponse;
 
@@ -32,6 +34,7 @@ impl Operation for v1::CreateMirrorRequest {
     }
 }
 
+#[async_trait]
 impl Operation for v1::AlterMirrorRequest {
     type Response = v1::AlterMirrorResponse;
 
@@ -41,6 +44,7 @@ impl Operation for v1::AlterMirrorRequest {
     }
 }
 
+#[async_trait]
 impl Operation for v1::DescribeMirrorsRequest {
     type Response = v1::DescribeMirrorsResponse;
 
@@ -50,6 +54,7 @@ impl Operation for v1::DescribeMirrorsRequest {
     }
 }
 
+#[async_trait]
 impl Operation for v1::PromoteMirrorRequest {
     type Response = v1::PromoteMirrorResponse;
 
@@ -61,6 +66,7 @@ impl Operation for v1::PromoteMirrorRequest {
     }
 }
 
+#[async_trait]
 impl Operation for v1::DeleteMirrorRequest {
     type Response = v1::DeleteMirrorResponse;
 
@@ -70,6 +76,7 @@ impl Operation for v1::DeleteMirrorRequest {
     }
 }
 
+#[async_trait]
 impl Operation for internal::MirrorRequest {
     type Response = internal::MirrorResponse;
 

@@ -2,6 +2,7 @@
 
 use crate::auth::Permission;
 use crate::{Broker, RequestContext};
+use async_trait::async_trait;
 use ottla_proto::ApiError;
 use std::sync::Arc;
 use std::time::Duration;
@@ -19,11 +20,14 @@ pub trait Policy {
 }
 
 /// A request to the broker that fails with an `E`.
+///
+/// Its future is boxed, because every adapter would otherwise compile the operation again.
+#[async_trait]
 pub trait Operation<E = ApiError>: Policy + Send {
     type Response;
 
     /// Executes the authorized request.
-    fn execute(self, call: Call<'_>) -> impl Future<Output = Result<Self::Response, E>> + Send;
+    async fn execute(self, call: Call<'_>) -> Result<Self::Response, E>;
 }
 
 /// An authorized request. Only [`Broker::call`] creates one, so an adapter cannot execute an

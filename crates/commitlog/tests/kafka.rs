@@ -152,7 +152,16 @@ fn what_kafka_protocol_writes_is_read() {
                 (0..).zip(&records).map(|record| to_theirs(record, producer)).collect();
             let options = theirs::RecordEncodeOptions { version: 2, compression: theirs };
             let mut batch = BytesMut::new();
-            theirs::RecordBatchEncoder::encode(&mut batch, &set, &options).expect("encodes");
+            let zstd = (compression == Compression::Zstd).then_some(
+                |plain: &mut BytesMut, out: &mut BytesMut, _| {
+                    out.extend(zstd::encode_all(&plain[..], 3)?);
+                    Ok(())
+                },
+            );
+            theirs::RecordBatchEncoder::encode_with_custom_compression(
+                &mut batch, &set, &options, zstd,
+            )
+            .expect("encodes");
             let batch = batch.freeze();
             let header = check_batch(&batch).expect("good");
             assert_eq!(header.compression(), Ok(compression));
@@ -172,7 +181,9 @@ fn kafka_protocol_reads_what_is_written_here() {
         for producer in [None, Some(PRODUCER)] {
             let options = BatchOptions { compression, producer, transactional: producer.is_some() };
             let mut batch = encode_batch(&records, &options).expect("encodes").freeze();
-            let set = theirs::RecordBatchDecoder::decode(&mut batch)
+            let zstd = (compression == Compression::Zstd)
+                .then_some(|bytes: &mut Bytes, _| Ok(zstd::decode_all(&bytes[..])?.into()));
+            let set = theirs::RecordBatchDecoder::decode_with_custom_compression(&mut batch, zstd)
                 .unwrap_or_else(|error| panic!("{name}: {error:#}"));
             assert_eq!(set.compression, theirs, "{name}");
             let expected: Vec<theirs::Record> =

@@ -1,9 +1,6 @@
 //! The gRPC port: translates calls into the broker's operations, and carries the broker's calls to
 //! other nodes.
 
-// The futures of the broker's operations are nested deeply.
-#![recursion_limit = "256"]
-
 mod admin;
 mod bucket;
 mod deadline;

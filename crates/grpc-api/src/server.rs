@@ -5,6 +5,7 @@ use crate::limits::{Limited, Screened};
 use crate::service::Api;
 use crate::timed::Timed;
 use futures::TryStreamExt as _;
+use futures::future::BoxFuture;
 use ottla_broker::Broker;
 use ottla_broker::connection::LimitedListener;
 use ottla_grpc::ServerLayer;
@@ -78,31 +79,33 @@ pub fn routes(
 ///
 /// # Errors
 /// The transport failed.
-pub async fn serve(
+pub fn serve(
     broker: Arc<Broker>,
     listener: LimitedListener,
     routes: Routes,
     stop: CancellationToken,
-) -> Result<(), tonic::transport::Error> {
-    let incoming = listener.map_ok(|stream| {
-        let connection = Arc::clone(stream.connection());
-        CoalescingWriter::new(stream, connection)
-    });
-    let (metrics, authorizer) = (Arc::clone(broker.metrics()), Arc::clone(broker.authorizer()));
-    Server::builder()
-        .max_frame_size(HTTP2_FRAME_BYTES)
-        .initial_stream_window_size(HTTP2_STREAM_WINDOW_BYTES)
-        .initial_connection_window_size(HTTP2_CONNECTION_WINDOW_BYTES)
-        .http2_keepalive_interval(Some(KEEPALIVE_INTERVAL))
-        .http2_keepalive_timeout(Some(KEEPALIVE_TIMEOUT))
-        .http2_max_header_list_size(MAX_HEADER_BYTES)
-        .http2_max_pending_accept_reset_streams(Some(MAX_CANCELLED_CALLS))
-        .layer(layer_fn(move |inner| Timed { inner, metrics: Arc::clone(&metrics) }))
-        .layer(layer_fn(move |inner| Screened { inner, broker: Arc::clone(&broker) }))
-        .layer(layer_fn(Limited))
-        .layer(layer_fn(move |inner| Identified { inner, authorizer: Arc::clone(&authorizer) }))
-        .layer(ServerLayer)
-        .add_routes(routes)
-        .serve_with_incoming_shutdown(incoming, stop.cancelled_owned())
-        .await
+) -> BoxFuture<'static, Result<(), tonic::transport::Error>> {
+    Box::pin(async move {
+        let incoming = listener.map_ok(|stream| {
+            let connection = Arc::clone(stream.connection());
+            CoalescingWriter::new(stream, connection)
+        });
+        let (metrics, authorizer) = (Arc::clone(broker.metrics()), Arc::clone(broker.authorizer()));
+        Server::builder()
+            .max_frame_size(HTTP2_FRAME_BYTES)
+            .initial_stream_window_size(HTTP2_STREAM_WINDOW_BYTES)
+            .initial_connection_window_size(HTTP2_CONNECTION_WINDOW_BYTES)
+            .http2_keepalive_interval(Some(KEEPALIVE_INTERVAL))
+            .http2_keepalive_timeout(Some(KEEPALIVE_TIMEOUT))
+            .http2_max_header_list_size(MAX_HEADER_BYTES)
+            .http2_max_pending_accept_reset_streams(Some(MAX_CANCELLED_CALLS))
+            .layer(layer_fn(move |inner| Timed { inner, metrics: Arc::clone(&metrics) }))
+            .layer(layer_fn(move |inner| Screened { inner, broker: Arc::clone(&broker) }))
+            .layer(layer_fn(Limited))
+            .layer(layer_fn(move |inner| Identified { inner, authorizer: Arc::clone(&authorizer) }))
+            .layer(ServerLayer)
+            .add_routes(routes)
+            .serve_with_incoming_shutdown(incoming, stop.cancelled_owned())
+            .await
+    })
 }

@@ -13,6 +13,7 @@ use super::sasl::{Sasl, mechanisms};
 use super::shares::SharedSessions;
 use super::socket::Socket;
 use bytes::Bytes;
+use futures::future::BoxFuture;
 use futures::future::ready;
 use futures::{FutureExt as _, StreamExt as _};
 use ottla_broker::Broker;
@@ -63,34 +64,40 @@ enum CloseReason {
 }
 
 /// Serves until `stop`.
-pub async fn serve(broker: Arc<Broker>, mut incoming: LimitedListener, stop: CancellationToken) {
-    loop {
-        let accepted = tokio::select! {
-            accepted = incoming.next() => accepted,
-            () = stop.cancelled() => return,
-        };
-        let Some(Ok(stream)) = accepted else { return };
-        let (connection, stop) = (Arc::clone(stream.connection()), stop.clone());
-        let mut client = Client {
-            principal: connection.session().principal(broker.authorizer()),
-            broker: Arc::clone(&broker),
-            connection,
-            shares: SharedSessions::default(),
-            produce: ProduceState::default(),
-            fetch: FetchState::default(),
-            sasl: Sasl::default(),
-            login_failed: false,
-        };
-        tokio::spawn(async move {
-            tokio::select! {
-                ended = client.run(stream) => if let Err(error) = ended {
-                    tracing::debug!(%error, "a Kafka client's connection ends");
-                },
-                () = stop.cancelled() => {}
-            }
-            client.handler(0, "").end_share_sessions().await;
-        });
-    }
+pub fn serve(
+    broker: Arc<Broker>,
+    mut incoming: LimitedListener,
+    stop: CancellationToken,
+) -> BoxFuture<'static, ()> {
+    Box::pin(async move {
+        loop {
+            let accepted = tokio::select! {
+                accepted = incoming.next() => accepted,
+                () = stop.cancelled() => return,
+            };
+            let Some(Ok(stream)) = accepted else { return };
+            let (connection, stop) = (Arc::clone(stream.connection()), stop.clone());
+            let mut client = Client {
+                principal: connection.session().principal(broker.authorizer()),
+                broker: Arc::clone(&broker),
+                connection,
+                shares: SharedSessions::default(),
+                produce: ProduceState::default(),
+                fetch: FetchState::default(),
+                sasl: Sasl::default(),
+                login_failed: false,
+            };
+            tokio::spawn(async move {
+                tokio::select! {
+                    ended = client.run(stream) => if let Err(error) = ended {
+                        tracing::debug!(%error, "a Kafka client's connection ends");
+                    },
+                    () = stop.cancelled() => {}
+                }
+                client.handler(0, "").end_share_sessions().await;
+            });
+        }
+    })
 }
 
 /// The state of one connection.

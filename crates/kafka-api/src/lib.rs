@@ -4,9 +4,6 @@
 //! codes and Kafka's names for options. The requests of a connection take effect and are answered
 //! in order. Only Produce requests overlap: one is queued while earlier ones wait for replication.
 
-// The futures of the broker's operations are nested deeply.
-#![recursion_limit = "256"]
-
 mod abandoned;
 mod acls;
 mod cluster;

@@ -142,7 +142,7 @@ impl Tier {
 
     /// An image with everything that was committed before the call.
     pub(crate) async fn current_image(&self) -> Result<Arc<Image>> {
-        Box::pin(self.metadata.current_image(Instant::now() + CLUSTER_TIMEOUT)).await
+        self.metadata.current_image(Instant::now() + CLUSTER_TIMEOUT).await
     }
 
     /// Returns once this node's image has the change.

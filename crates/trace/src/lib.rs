@@ -118,11 +118,24 @@ impl Span {
 mod tests {
     use super::*;
     use opentelemetry::trace::{SpanId, TracerProvider as _};
-    use opentelemetry_sdk::trace::{InMemorySpanExporter, SdkTracerProvider};
+    use opentelemetry_sdk::error::OTelSdkResult;
+    use opentelemetry_sdk::trace::{SdkTracerProvider, SpanData, SpanExporter};
+    use std::sync::mpsc;
 
-    fn memory() -> (Tracer, InMemorySpanExporter) {
-        let spans = InMemorySpanExporter::default();
-        let provider = SdkTracerProvider::builder().with_simple_exporter(spans.clone()).build();
+    /// The SDK's own in-memory exporter would enable its metrics and logs in the whole workspace.
+    #[derive(Debug)]
+    struct Exporter(mpsc::Sender<SpanData>);
+
+    impl SpanExporter for Exporter {
+        async fn export(&self, batch: Vec<SpanData>) -> OTelSdkResult {
+            batch.into_iter().for_each(|span| drop(self.0.send(span)));
+            Ok(())
+        }
+    }
+
+    fn memory() -> (Tracer, mpsc::Receiver<SpanData>) {
+        let (sender, spans) = mpsc::channel();
+        let provider = SdkTracerProvider::builder().with_simple_exporter(Exporter(sender)).build();
         (Tracer(Some(provider.tracer("ottla"))), spans)
     }
 
@@ -133,7 +146,7 @@ mod tests {
         let mut below = tracer.below(&root.traceparent(), "produce", Side::Server);
         below.set("messaging.system", "ottla");
         drop((below, root));
-        let spans = spans.get_finished_spans().expect("spans");
+        let spans = Vec::from_iter(spans.try_iter());
         let by_name = |name| spans.iter().find(|span| span.name == name).expect(name);
         let (root, below) = (by_name("send"), by_name("produce"));
         assert_eq!(below.parent_span_id, root.span_context.span_id());
@@ -149,7 +162,7 @@ mod tests {
         assert!(!of("nonsense").is_recorded());
         assert!(!of("00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-00").is_recorded());
         assert!(of("00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-01").is_recorded());
-        assert_eq!(spans.get_finished_spans().expect("spans").len(), 1);
+        assert_eq!(spans.try_iter().count(), 1);
 
         let off = Tracer::default();
         assert_eq!(off.root("send", Side::Producer).traceparent(), "");

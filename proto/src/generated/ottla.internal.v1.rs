@@ -195,24 +195,8 @@ pub mod mirror_node_service_client {
             &mut self,
             request: impl tonic::IntoRequest<super::MirrorRequest>,
         ) -> std::result::Result<tonic::Response<super::MirrorResponse>, tonic::Status> {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/ottla.internal.v1.MirrorNodeService/Mirror",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(
-                    GrpcMethod::new("ottla.internal.v1.MirrorNodeService", "Mirror"),
-                );
-            self.inner.unary(req, path, codec).await
+            let path = "/ottla.internal.v1.MirrorNodeService/Mirror";
+            crate::unary::call(&mut self.inner, path, request.into_request()).await
         }
     }
 }
@@ -312,49 +296,11 @@ pub mod mirror_node_service_server {
         fn call(&mut self, req: http::Request<B>) -> Self::Future {
             match req.uri().path() {
                 "/ottla.internal.v1.MirrorNodeService/Mirror" => {
-                    #[allow(non_camel_case_types)]
-                    struct MirrorSvc<T: MirrorNodeService>(pub Arc<T>);
-                    impl<
-                        T: MirrorNodeService,
-                    > tonic::server::UnaryService<super::MirrorRequest>
-                    for MirrorSvc<T> {
-                        type Response = super::MirrorResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::MirrorRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as MirrorNodeService>::mirror(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = MirrorSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
+                    let config = crate::unary::ServerConfig {
+                        compression: (self.accept_compression_encodings, self.send_compression_encodings),
+                        max_bytes: (self.max_decoding_message_size, self.max_encoding_message_size),
                     };
-                    Box::pin(fut)
+                    crate::unary::serve(config, req, &self.inner, |it, req| it.mirror(req))
                 }
                 _ => {
                     Box::pin(async move {
@@ -905,27 +851,8 @@ pub mod controller_service_client {
             tonic::Response<super::RegisterBrokerResponse>,
             tonic::Status,
         > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/ottla.internal.v1.ControllerService/RegisterBroker",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(
-                    GrpcMethod::new(
-                        "ottla.internal.v1.ControllerService",
-                        "RegisterBroker",
-                    ),
-                );
-            self.inner.unary(req, path, codec).await
+            let path = "/ottla.internal.v1.ControllerService/RegisterBroker";
+            crate::unary::call(&mut self.inner, path, request.into_request()).await
         }
         /// Open as long as the broker lives. Its end makes the controller look
         /// whether the process is gone.
@@ -962,27 +889,8 @@ pub mod controller_service_client {
             tonic::Response<super::AlterPartitionResponse>,
             tonic::Status,
         > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/ottla.internal.v1.ControllerService/AlterPartition",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(
-                    GrpcMethod::new(
-                        "ottla.internal.v1.ControllerService",
-                        "AlterPartition",
-                    ),
-                );
-            self.inner.unary(req, path, codec).await
+            let path = "/ottla.internal.v1.ControllerService/AlterPartition";
+            crate::unary::call(&mut self.inner, path, request.into_request()).await
         }
         /// The disk under some of the caller's replicas failed.
         pub async fn report_offline(
@@ -992,27 +900,8 @@ pub mod controller_service_client {
             tonic::Response<super::ReportOfflineResponse>,
             tonic::Status,
         > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/ottla.internal.v1.ControllerService/ReportOffline",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(
-                    GrpcMethod::new(
-                        "ottla.internal.v1.ControllerService",
-                        "ReportOffline",
-                    ),
-                );
-            self.inner.unary(req, path, codec).await
+            let path = "/ottla.internal.v1.ControllerService/ReportOffline";
+            crate::unary::call(&mut self.inner, path, request.into_request()).await
         }
         /// The caller's logs of partitions that have no leader.
         pub async fn report_logs(
@@ -1022,24 +911,8 @@ pub mod controller_service_client {
             tonic::Response<super::ReportLogsResponse>,
             tonic::Status,
         > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/ottla.internal.v1.ControllerService/ReportLogs",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(
-                    GrpcMethod::new("ottla.internal.v1.ControllerService", "ReportLogs"),
-                );
-            self.inner.unary(req, path, codec).await
+            let path = "/ottla.internal.v1.ControllerService/ReportLogs";
+            crate::unary::call(&mut self.inner, path, request.into_request()).await
         }
         /// Ids for the producers that ask the caller for one.
         pub async fn allocate_producer_ids(
@@ -1049,27 +922,8 @@ pub mod controller_service_client {
             tonic::Response<super::AllocateProducerIdsResponse>,
             tonic::Status,
         > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/ottla.internal.v1.ControllerService/AllocateProducerIds",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(
-                    GrpcMethod::new(
-                        "ottla.internal.v1.ControllerService",
-                        "AllocateProducerIds",
-                    ),
-                );
-            self.inner.unary(req, path, codec).await
+            let path = "/ottla.internal.v1.ControllerService/AllocateProducerIds";
+            crate::unary::call(&mut self.inner, path, request.into_request()).await
         }
         /// A call of an operator, passed on by the node that took it.
         pub async fn administer(
@@ -1079,24 +933,8 @@ pub mod controller_service_client {
             tonic::Response<super::AdministerResponse>,
             tonic::Status,
         > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/ottla.internal.v1.ControllerService/Administer",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(
-                    GrpcMethod::new("ottla.internal.v1.ControllerService", "Administer"),
-                );
-            self.inner.unary(req, path, codec).await
+            let path = "/ottla.internal.v1.ControllerService/Administer";
+            crate::unary::call(&mut self.inner, path, request.into_request()).await
         }
         /// How far a node must have applied the metadata to answer a question asked
         /// now. A majority of the quorum has confirmed the controller meanwhile.
@@ -1107,24 +945,8 @@ pub mod controller_service_client {
             tonic::Response<super::ReadIndexResponse>,
             tonic::Status,
         > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/ottla.internal.v1.ControllerService/ReadIndex",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(
-                    GrpcMethod::new("ottla.internal.v1.ControllerService", "ReadIndex"),
-                );
-            self.inner.unary(req, path, codec).await
+            let path = "/ottla.internal.v1.ControllerService/ReadIndex";
+            crate::unary::call(&mut self.inner, path, request.into_request()).await
         }
     }
 }
@@ -1288,50 +1110,11 @@ pub mod controller_service_server {
         fn call(&mut self, req: http::Request<B>) -> Self::Future {
             match req.uri().path() {
                 "/ottla.internal.v1.ControllerService/RegisterBroker" => {
-                    #[allow(non_camel_case_types)]
-                    struct RegisterBrokerSvc<T: ControllerService>(pub Arc<T>);
-                    impl<
-                        T: ControllerService,
-                    > tonic::server::UnaryService<super::RegisterBrokerRequest>
-                    for RegisterBrokerSvc<T> {
-                        type Response = super::RegisterBrokerResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::RegisterBrokerRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as ControllerService>::register_broker(&inner, request)
-                                    .await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = RegisterBrokerSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
+                    let config = crate::unary::ServerConfig {
+                        compression: (self.accept_compression_encodings, self.send_compression_encodings),
+                        max_bytes: (self.max_decoding_message_size, self.max_encoding_message_size),
                     };
-                    Box::pin(fut)
+                    crate::unary::serve(config, req, &self.inner, |it, req| it.register_broker(req))
                 }
                 "/ottla.internal.v1.ControllerService/Heartbeat" => {
                     #[allow(non_camel_case_types)]
@@ -1382,280 +1165,46 @@ pub mod controller_service_server {
                     Box::pin(fut)
                 }
                 "/ottla.internal.v1.ControllerService/AlterPartition" => {
-                    #[allow(non_camel_case_types)]
-                    struct AlterPartitionSvc<T: ControllerService>(pub Arc<T>);
-                    impl<
-                        T: ControllerService,
-                    > tonic::server::UnaryService<super::AlterPartitionRequest>
-                    for AlterPartitionSvc<T> {
-                        type Response = super::AlterPartitionResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::AlterPartitionRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as ControllerService>::alter_partition(&inner, request)
-                                    .await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = AlterPartitionSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
+                    let config = crate::unary::ServerConfig {
+                        compression: (self.accept_compression_encodings, self.send_compression_encodings),
+                        max_bytes: (self.max_decoding_message_size, self.max_encoding_message_size),
                     };
-                    Box::pin(fut)
+                    crate::unary::serve(config, req, &self.inner, |it, req| it.alter_partition(req))
                 }
                 "/ottla.internal.v1.ControllerService/ReportOffline" => {
-                    #[allow(non_camel_case_types)]
-                    struct ReportOfflineSvc<T: ControllerService>(pub Arc<T>);
-                    impl<
-                        T: ControllerService,
-                    > tonic::server::UnaryService<super::ReportOfflineRequest>
-                    for ReportOfflineSvc<T> {
-                        type Response = super::ReportOfflineResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::ReportOfflineRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as ControllerService>::report_offline(&inner, request)
-                                    .await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = ReportOfflineSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
+                    let config = crate::unary::ServerConfig {
+                        compression: (self.accept_compression_encodings, self.send_compression_encodings),
+                        max_bytes: (self.max_decoding_message_size, self.max_encoding_message_size),
                     };
-                    Box::pin(fut)
+                    crate::unary::serve(config, req, &self.inner, |it, req| it.report_offline(req))
                 }
                 "/ottla.internal.v1.ControllerService/ReportLogs" => {
-                    #[allow(non_camel_case_types)]
-                    struct ReportLogsSvc<T: ControllerService>(pub Arc<T>);
-                    impl<
-                        T: ControllerService,
-                    > tonic::server::UnaryService<super::ReportLogsRequest>
-                    for ReportLogsSvc<T> {
-                        type Response = super::ReportLogsResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::ReportLogsRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as ControllerService>::report_logs(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = ReportLogsSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
+                    let config = crate::unary::ServerConfig {
+                        compression: (self.accept_compression_encodings, self.send_compression_encodings),
+                        max_bytes: (self.max_decoding_message_size, self.max_encoding_message_size),
                     };
-                    Box::pin(fut)
+                    crate::unary::serve(config, req, &self.inner, |it, req| it.report_logs(req))
                 }
                 "/ottla.internal.v1.ControllerService/AllocateProducerIds" => {
-                    #[allow(non_camel_case_types)]
-                    struct AllocateProducerIdsSvc<T: ControllerService>(pub Arc<T>);
-                    impl<
-                        T: ControllerService,
-                    > tonic::server::UnaryService<super::AllocateProducerIdsRequest>
-                    for AllocateProducerIdsSvc<T> {
-                        type Response = super::AllocateProducerIdsResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::AllocateProducerIdsRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as ControllerService>::allocate_producer_ids(
-                                        &inner,
-                                        request,
-                                    )
-                                    .await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = AllocateProducerIdsSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
+                    let config = crate::unary::ServerConfig {
+                        compression: (self.accept_compression_encodings, self.send_compression_encodings),
+                        max_bytes: (self.max_decoding_message_size, self.max_encoding_message_size),
                     };
-                    Box::pin(fut)
+                    crate::unary::serve(config, req, &self.inner, |it, req| it.allocate_producer_ids(req))
                 }
                 "/ottla.internal.v1.ControllerService/Administer" => {
-                    #[allow(non_camel_case_types)]
-                    struct AdministerSvc<T: ControllerService>(pub Arc<T>);
-                    impl<
-                        T: ControllerService,
-                    > tonic::server::UnaryService<super::AdministerRequest>
-                    for AdministerSvc<T> {
-                        type Response = super::AdministerResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::AdministerRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as ControllerService>::administer(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = AdministerSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
+                    let config = crate::unary::ServerConfig {
+                        compression: (self.accept_compression_encodings, self.send_compression_encodings),
+                        max_bytes: (self.max_decoding_message_size, self.max_encoding_message_size),
                     };
-                    Box::pin(fut)
+                    crate::unary::serve(config, req, &self.inner, |it, req| it.administer(req))
                 }
                 "/ottla.internal.v1.ControllerService/ReadIndex" => {
-                    #[allow(non_camel_case_types)]
-                    struct ReadIndexSvc<T: ControllerService>(pub Arc<T>);
-                    impl<
-                        T: ControllerService,
-                    > tonic::server::UnaryService<super::ReadIndexRequest>
-                    for ReadIndexSvc<T> {
-                        type Response = super::ReadIndexResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::ReadIndexRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as ControllerService>::read_index(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = ReadIndexSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
+                    let config = crate::unary::ServerConfig {
+                        compression: (self.accept_compression_encodings, self.send_compression_encodings),
+                        max_bytes: (self.max_decoding_message_size, self.max_encoding_message_size),
                     };
-                    Box::pin(fut)
+                    crate::unary::serve(config, req, &self.inner, |it, req| it.read_index(req))
                 }
                 _ => {
                     Box::pin(async move {
@@ -2234,45 +1783,15 @@ pub mod raft_service_client {
             tonic::Response<super::AppendEntriesResponse>,
             tonic::Status,
         > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/ottla.internal.v1.RaftService/AppendEntries",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(
-                    GrpcMethod::new("ottla.internal.v1.RaftService", "AppendEntries"),
-                );
-            self.inner.unary(req, path, codec).await
+            let path = "/ottla.internal.v1.RaftService/AppendEntries";
+            crate::unary::call(&mut self.inner, path, request.into_request()).await
         }
         pub async fn vote(
             &mut self,
             request: impl tonic::IntoRequest<super::VoteRequest>,
         ) -> std::result::Result<tonic::Response<super::VoteResponse>, tonic::Status> {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/ottla.internal.v1.RaftService/Vote",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("ottla.internal.v1.RaftService", "Vote"));
-            self.inner.unary(req, path, codec).await
+            let path = "/ottla.internal.v1.RaftService/Vote";
+            crate::unary::call(&mut self.inner, path, request.into_request()).await
         }
         pub async fn install_snapshot(
             &mut self,
@@ -2309,24 +1828,8 @@ pub mod raft_service_client {
             tonic::Response<super::TransferLeaderResponse>,
             tonic::Status,
         > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/ottla.internal.v1.RaftService/TransferLeader",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(
-                    GrpcMethod::new("ottla.internal.v1.RaftService", "TransferLeader"),
-                );
-            self.inner.unary(req, path, codec).await
+            let path = "/ottla.internal.v1.RaftService/TransferLeader";
+            crate::unary::call(&mut self.inner, path, request.into_request()).await
         }
         /// Asked by a node whose disk is blank, before it takes part in anything.
         pub async fn introduce(
@@ -2336,22 +1839,8 @@ pub mod raft_service_client {
             tonic::Response<super::IntroduceResponse>,
             tonic::Status,
         > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/ottla.internal.v1.RaftService/Introduce",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("ottla.internal.v1.RaftService", "Introduce"));
-            self.inner.unary(req, path, codec).await
+            let path = "/ottla.internal.v1.RaftService/Introduce";
+            crate::unary::call(&mut self.inner, path, request.into_request()).await
         }
     }
 }
@@ -2487,92 +1976,18 @@ pub mod raft_service_server {
         fn call(&mut self, req: http::Request<B>) -> Self::Future {
             match req.uri().path() {
                 "/ottla.internal.v1.RaftService/AppendEntries" => {
-                    #[allow(non_camel_case_types)]
-                    struct AppendEntriesSvc<T: RaftService>(pub Arc<T>);
-                    impl<
-                        T: RaftService,
-                    > tonic::server::UnaryService<super::AppendEntriesRequest>
-                    for AppendEntriesSvc<T> {
-                        type Response = super::AppendEntriesResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::AppendEntriesRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as RaftService>::append_entries(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = AppendEntriesSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
+                    let config = crate::unary::ServerConfig {
+                        compression: (self.accept_compression_encodings, self.send_compression_encodings),
+                        max_bytes: (self.max_decoding_message_size, self.max_encoding_message_size),
                     };
-                    Box::pin(fut)
+                    crate::unary::serve(config, req, &self.inner, |it, req| it.append_entries(req))
                 }
                 "/ottla.internal.v1.RaftService/Vote" => {
-                    #[allow(non_camel_case_types)]
-                    struct VoteSvc<T: RaftService>(pub Arc<T>);
-                    impl<T: RaftService> tonic::server::UnaryService<super::VoteRequest>
-                    for VoteSvc<T> {
-                        type Response = super::VoteResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::VoteRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as RaftService>::vote(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = VoteSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
+                    let config = crate::unary::ServerConfig {
+                        compression: (self.accept_compression_encodings, self.send_compression_encodings),
+                        max_bytes: (self.max_decoding_message_size, self.max_encoding_message_size),
                     };
-                    Box::pin(fut)
+                    crate::unary::serve(config, req, &self.inner, |it, req| it.vote(req))
                 }
                 "/ottla.internal.v1.RaftService/InstallSnapshot" => {
                     #[allow(non_camel_case_types)]
@@ -2623,94 +2038,18 @@ pub mod raft_service_server {
                     Box::pin(fut)
                 }
                 "/ottla.internal.v1.RaftService/TransferLeader" => {
-                    #[allow(non_camel_case_types)]
-                    struct TransferLeaderSvc<T: RaftService>(pub Arc<T>);
-                    impl<
-                        T: RaftService,
-                    > tonic::server::UnaryService<super::TransferLeaderRequest>
-                    for TransferLeaderSvc<T> {
-                        type Response = super::TransferLeaderResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::TransferLeaderRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as RaftService>::transfer_leader(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = TransferLeaderSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
+                    let config = crate::unary::ServerConfig {
+                        compression: (self.accept_compression_encodings, self.send_compression_encodings),
+                        max_bytes: (self.max_decoding_message_size, self.max_encoding_message_size),
                     };
-                    Box::pin(fut)
+                    crate::unary::serve(config, req, &self.inner, |it, req| it.transfer_leader(req))
                 }
                 "/ottla.internal.v1.RaftService/Introduce" => {
-                    #[allow(non_camel_case_types)]
-                    struct IntroduceSvc<T: RaftService>(pub Arc<T>);
-                    impl<
-                        T: RaftService,
-                    > tonic::server::UnaryService<super::IntroduceRequest>
-                    for IntroduceSvc<T> {
-                        type Response = super::IntroduceResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::IntroduceRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as RaftService>::introduce(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = IntroduceSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
+                    let config = crate::unary::ServerConfig {
+                        compression: (self.accept_compression_encodings, self.send_compression_encodings),
+                        max_bytes: (self.max_decoding_message_size, self.max_encoding_message_size),
                     };
-                    Box::pin(fut)
+                    crate::unary::serve(config, req, &self.inner, |it, req| it.introduce(req))
                 }
                 _ => {
                     Box::pin(async move {
@@ -3201,24 +2540,8 @@ pub mod replication_service_client {
             tonic::Response<super::HoldWritesResponse>,
             tonic::Status,
         > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/ottla.internal.v1.ReplicationService/HoldWrites",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(
-                    GrpcMethod::new("ottla.internal.v1.ReplicationService", "HoldWrites"),
-                );
-            self.inner.unary(req, path, codec).await
+            let path = "/ottla.internal.v1.ReplicationService/HoldWrites";
+            crate::unary::call(&mut self.inner, path, request.into_request()).await
         }
         /// Reads a replica in any role, for a node that repairs its own.
         pub async fn read_replica(
@@ -3228,27 +2551,8 @@ pub mod replication_service_client {
             tonic::Response<super::ReadReplicaResponse>,
             tonic::Status,
         > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/ottla.internal.v1.ReplicationService/ReadReplica",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(
-                    GrpcMethod::new(
-                        "ottla.internal.v1.ReplicationService",
-                        "ReadReplica",
-                    ),
-                );
-            self.inner.unary(req, path, codec).await
+            let path = "/ottla.internal.v1.ReplicationService/ReadReplica";
+            crate::unary::call(&mut self.inner, path, request.into_request()).await
         }
     }
 }
@@ -3427,96 +2731,18 @@ pub mod replication_service_server {
                     Box::pin(fut)
                 }
                 "/ottla.internal.v1.ReplicationService/HoldWrites" => {
-                    #[allow(non_camel_case_types)]
-                    struct HoldWritesSvc<T: ReplicationService>(pub Arc<T>);
-                    impl<
-                        T: ReplicationService,
-                    > tonic::server::UnaryService<super::HoldWritesRequest>
-                    for HoldWritesSvc<T> {
-                        type Response = super::HoldWritesResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::HoldWritesRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as ReplicationService>::hold_writes(&inner, request)
-                                    .await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = HoldWritesSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
+                    let config = crate::unary::ServerConfig {
+                        compression: (self.accept_compression_encodings, self.send_compression_encodings),
+                        max_bytes: (self.max_decoding_message_size, self.max_encoding_message_size),
                     };
-                    Box::pin(fut)
+                    crate::unary::serve(config, req, &self.inner, |it, req| it.hold_writes(req))
                 }
                 "/ottla.internal.v1.ReplicationService/ReadReplica" => {
-                    #[allow(non_camel_case_types)]
-                    struct ReadReplicaSvc<T: ReplicationService>(pub Arc<T>);
-                    impl<
-                        T: ReplicationService,
-                    > tonic::server::UnaryService<super::ReadReplicaRequest>
-                    for ReadReplicaSvc<T> {
-                        type Response = super::ReadReplicaResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::ReadReplicaRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as ReplicationService>::read_replica(&inner, request)
-                                    .await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = ReadReplicaSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
+                    let config = crate::unary::ServerConfig {
+                        compression: (self.accept_compression_encodings, self.send_compression_encodings),
+                        max_bytes: (self.max_decoding_message_size, self.max_encoding_message_size),
                     };
-                    Box::pin(fut)
+                    crate::unary::serve(config, req, &self.inner, |it, req| it.read_replica(req))
                 }
                 _ => {
                     Box::pin(async move {
@@ -4198,48 +3424,16 @@ pub mod share_coordinator_service_client {
             &mut self,
             request: impl tonic::IntoRequest<super::ShareRequest>,
         ) -> std::result::Result<tonic::Response<super::ShareResponse>, tonic::Status> {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/ottla.internal.v1.ShareCoordinatorService/Share",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(
-                    GrpcMethod::new("ottla.internal.v1.ShareCoordinatorService", "Share"),
-                );
-            self.inner.unary(req, path, codec).await
+            let path = "/ottla.internal.v1.ShareCoordinatorService/Share";
+            crate::unary::call(&mut self.inner, path, request.into_request()).await
         }
         /// A coordinator tells every node which records its groups still need.
         pub async fn hold(
             &mut self,
             request: impl tonic::IntoRequest<super::HoldRequest>,
         ) -> std::result::Result<tonic::Response<super::HoldResponse>, tonic::Status> {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/ottla.internal.v1.ShareCoordinatorService/Hold",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(
-                    GrpcMethod::new("ottla.internal.v1.ShareCoordinatorService", "Hold"),
-                );
-            self.inner.unary(req, path, codec).await
+            let path = "/ottla.internal.v1.ShareCoordinatorService/Hold";
+            crate::unary::call(&mut self.inner, path, request.into_request()).await
         }
     }
 }
@@ -4346,92 +3540,18 @@ pub mod share_coordinator_service_server {
         fn call(&mut self, req: http::Request<B>) -> Self::Future {
             match req.uri().path() {
                 "/ottla.internal.v1.ShareCoordinatorService/Share" => {
-                    #[allow(non_camel_case_types)]
-                    struct ShareSvc<T: ShareCoordinatorService>(pub Arc<T>);
-                    impl<
-                        T: ShareCoordinatorService,
-                    > tonic::server::UnaryService<super::ShareRequest> for ShareSvc<T> {
-                        type Response = super::ShareResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::ShareRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as ShareCoordinatorService>::share(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = ShareSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
+                    let config = crate::unary::ServerConfig {
+                        compression: (self.accept_compression_encodings, self.send_compression_encodings),
+                        max_bytes: (self.max_decoding_message_size, self.max_encoding_message_size),
                     };
-                    Box::pin(fut)
+                    crate::unary::serve(config, req, &self.inner, |it, req| it.share(req))
                 }
                 "/ottla.internal.v1.ShareCoordinatorService/Hold" => {
-                    #[allow(non_camel_case_types)]
-                    struct HoldSvc<T: ShareCoordinatorService>(pub Arc<T>);
-                    impl<
-                        T: ShareCoordinatorService,
-                    > tonic::server::UnaryService<super::HoldRequest> for HoldSvc<T> {
-                        type Response = super::HoldResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::HoldRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as ShareCoordinatorService>::hold(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = HoldSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
+                    let config = crate::unary::ServerConfig {
+                        compression: (self.accept_compression_encodings, self.send_compression_encodings),
+                        max_bytes: (self.max_decoding_message_size, self.max_encoding_message_size),
                     };
-                    Box::pin(fut)
+                    crate::unary::serve(config, req, &self.inner, |it, req| it.hold(req))
                 }
                 _ => {
                     Box::pin(async move {
@@ -4770,24 +3890,8 @@ pub mod transaction_service_client {
             tonic::Response<super::CoordinateResponse>,
             tonic::Status,
         > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/ottla.internal.v1.TransactionService/Coordinate",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(
-                    GrpcMethod::new("ottla.internal.v1.TransactionService", "Coordinate"),
-                );
-            self.inner.unary(req, path, codec).await
+            let path = "/ottla.internal.v1.TransactionService/Coordinate";
+            crate::unary::call(&mut self.inner, path, request.into_request()).await
         }
         /// The coordinator tells the leaders of partitions how a transaction ended.
         pub async fn write_marker(
@@ -4797,27 +3901,8 @@ pub mod transaction_service_client {
             tonic::Response<super::WriteMarkerResponse>,
             tonic::Status,
         > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/ottla.internal.v1.TransactionService/WriteMarker",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(
-                    GrpcMethod::new(
-                        "ottla.internal.v1.TransactionService",
-                        "WriteMarker",
-                    ),
-                );
-            self.inner.unary(req, path, codec).await
+            let path = "/ottla.internal.v1.TransactionService/WriteMarker";
+            crate::unary::call(&mut self.inner, path, request.into_request()).await
         }
     }
 }
@@ -4929,95 +4014,18 @@ pub mod transaction_service_server {
         fn call(&mut self, req: http::Request<B>) -> Self::Future {
             match req.uri().path() {
                 "/ottla.internal.v1.TransactionService/Coordinate" => {
-                    #[allow(non_camel_case_types)]
-                    struct CoordinateSvc<T: TransactionService>(pub Arc<T>);
-                    impl<
-                        T: TransactionService,
-                    > tonic::server::UnaryService<super::CoordinateRequest>
-                    for CoordinateSvc<T> {
-                        type Response = super::CoordinateResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::CoordinateRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as TransactionService>::coordinate(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = CoordinateSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
+                    let config = crate::unary::ServerConfig {
+                        compression: (self.accept_compression_encodings, self.send_compression_encodings),
+                        max_bytes: (self.max_decoding_message_size, self.max_encoding_message_size),
                     };
-                    Box::pin(fut)
+                    crate::unary::serve(config, req, &self.inner, |it, req| it.coordinate(req))
                 }
                 "/ottla.internal.v1.TransactionService/WriteMarker" => {
-                    #[allow(non_camel_case_types)]
-                    struct WriteMarkerSvc<T: TransactionService>(pub Arc<T>);
-                    impl<
-                        T: TransactionService,
-                    > tonic::server::UnaryService<super::WriteMarkerRequest>
-                    for WriteMarkerSvc<T> {
-                        type Response = super::WriteMarkerResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::WriteMarkerRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as TransactionService>::write_marker(&inner, request)
-                                    .await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = WriteMarkerSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
+                    let config = crate::unary::ServerConfig {
+                        compression: (self.accept_compression_encodings, self.send_compression_encodings),
+                        max_bytes: (self.max_decoding_message_size, self.max_encoding_message_size),
                     };
-                    Box::pin(fut)
+                    crate::unary::serve(config, req, &self.inner, |it, req| it.write_marker(req))
                 }
                 _ => {
                     Box::pin(async move {

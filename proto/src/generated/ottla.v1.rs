@@ -551,22 +551,8 @@ pub mod mirror_service_client {
             tonic::Response<super::CreateMirrorResponse>,
             tonic::Status,
         > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/ottla.v1.MirrorService/CreateMirror",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("ottla.v1.MirrorService", "CreateMirror"));
-            self.inner.unary(req, path, codec).await
+            let path = "/ottla.v1.MirrorService/CreateMirror";
+            crate::unary::call(&mut self.inner, path, request.into_request()).await
         }
         pub async fn alter_mirror(
             &mut self,
@@ -575,22 +561,8 @@ pub mod mirror_service_client {
             tonic::Response<super::AlterMirrorResponse>,
             tonic::Status,
         > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/ottla.v1.MirrorService/AlterMirror",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("ottla.v1.MirrorService", "AlterMirror"));
-            self.inner.unary(req, path, codec).await
+            let path = "/ottla.v1.MirrorService/AlterMirror";
+            crate::unary::call(&mut self.inner, path, request.into_request()).await
         }
         pub async fn describe_mirrors(
             &mut self,
@@ -599,22 +571,8 @@ pub mod mirror_service_client {
             tonic::Response<super::DescribeMirrorsResponse>,
             tonic::Status,
         > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/ottla.v1.MirrorService/DescribeMirrors",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("ottla.v1.MirrorService", "DescribeMirrors"));
-            self.inner.unary(req, path, codec).await
+            let path = "/ottla.v1.MirrorService/DescribeMirrors";
+            crate::unary::call(&mut self.inner, path, request.into_request()).await
         }
         /// Stops copying and makes topics writable. Unless forced, it waits until the call's deadline for
         /// the copy to complete, and fails with `MIRROR_NOT_READY` if anything may be missing.
@@ -625,22 +583,8 @@ pub mod mirror_service_client {
             tonic::Response<super::PromoteMirrorResponse>,
             tonic::Status,
         > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/ottla.v1.MirrorService/PromoteMirror",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("ottla.v1.MirrorService", "PromoteMirror"));
-            self.inner.unary(req, path, codec).await
+            let path = "/ottla.v1.MirrorService/PromoteMirror";
+            crate::unary::call(&mut self.inner, path, request.into_request()).await
         }
         /// Deletes a mirror and its credentials. Its topics must have been promoted or deleted.
         pub async fn delete_mirror(
@@ -650,22 +594,8 @@ pub mod mirror_service_client {
             tonic::Response<super::DeleteMirrorResponse>,
             tonic::Status,
         > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/ottla.v1.MirrorService/DeleteMirror",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("ottla.v1.MirrorService", "DeleteMirror"));
-            self.inner.unary(req, path, codec).await
+            let path = "/ottla.v1.MirrorService/DeleteMirror";
+            crate::unary::call(&mut self.inner, path, request.into_request()).await
         }
     }
 }
@@ -802,230 +732,39 @@ pub mod mirror_service_server {
         fn call(&mut self, req: http::Request<B>) -> Self::Future {
             match req.uri().path() {
                 "/ottla.v1.MirrorService/CreateMirror" => {
-                    #[allow(non_camel_case_types)]
-                    struct CreateMirrorSvc<T: MirrorService>(pub Arc<T>);
-                    impl<
-                        T: MirrorService,
-                    > tonic::server::UnaryService<super::CreateMirrorRequest>
-                    for CreateMirrorSvc<T> {
-                        type Response = super::CreateMirrorResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::CreateMirrorRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as MirrorService>::create_mirror(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = CreateMirrorSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
+                    let config = crate::unary::ServerConfig {
+                        compression: (self.accept_compression_encodings, self.send_compression_encodings),
+                        max_bytes: (self.max_decoding_message_size, self.max_encoding_message_size),
                     };
-                    Box::pin(fut)
+                    crate::unary::serve(config, req, &self.inner, |it, req| it.create_mirror(req))
                 }
                 "/ottla.v1.MirrorService/AlterMirror" => {
-                    #[allow(non_camel_case_types)]
-                    struct AlterMirrorSvc<T: MirrorService>(pub Arc<T>);
-                    impl<
-                        T: MirrorService,
-                    > tonic::server::UnaryService<super::AlterMirrorRequest>
-                    for AlterMirrorSvc<T> {
-                        type Response = super::AlterMirrorResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::AlterMirrorRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as MirrorService>::alter_mirror(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = AlterMirrorSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
+                    let config = crate::unary::ServerConfig {
+                        compression: (self.accept_compression_encodings, self.send_compression_encodings),
+                        max_bytes: (self.max_decoding_message_size, self.max_encoding_message_size),
                     };
-                    Box::pin(fut)
+                    crate::unary::serve(config, req, &self.inner, |it, req| it.alter_mirror(req))
                 }
                 "/ottla.v1.MirrorService/DescribeMirrors" => {
-                    #[allow(non_camel_case_types)]
-                    struct DescribeMirrorsSvc<T: MirrorService>(pub Arc<T>);
-                    impl<
-                        T: MirrorService,
-                    > tonic::server::UnaryService<super::DescribeMirrorsRequest>
-                    for DescribeMirrorsSvc<T> {
-                        type Response = super::DescribeMirrorsResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::DescribeMirrorsRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as MirrorService>::describe_mirrors(&inner, request)
-                                    .await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = DescribeMirrorsSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
+                    let config = crate::unary::ServerConfig {
+                        compression: (self.accept_compression_encodings, self.send_compression_encodings),
+                        max_bytes: (self.max_decoding_message_size, self.max_encoding_message_size),
                     };
-                    Box::pin(fut)
+                    crate::unary::serve(config, req, &self.inner, |it, req| it.describe_mirrors(req))
                 }
                 "/ottla.v1.MirrorService/PromoteMirror" => {
-                    #[allow(non_camel_case_types)]
-                    struct PromoteMirrorSvc<T: MirrorService>(pub Arc<T>);
-                    impl<
-                        T: MirrorService,
-                    > tonic::server::UnaryService<super::PromoteMirrorRequest>
-                    for PromoteMirrorSvc<T> {
-                        type Response = super::PromoteMirrorResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::PromoteMirrorRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as MirrorService>::promote_mirror(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = PromoteMirrorSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
+                    let config = crate::unary::ServerConfig {
+                        compression: (self.accept_compression_encodings, self.send_compression_encodings),
+                        max_bytes: (self.max_decoding_message_size, self.max_encoding_message_size),
                     };
-                    Box::pin(fut)
+                    crate::unary::serve(config, req, &self.inner, |it, req| it.promote_mirror(req))
                 }
                 "/ottla.v1.MirrorService/DeleteMirror" => {
-                    #[allow(non_camel_case_types)]
-                    struct DeleteMirrorSvc<T: MirrorService>(pub Arc<T>);
-                    impl<
-                        T: MirrorService,
-                    > tonic::server::UnaryService<super::DeleteMirrorRequest>
-                    for DeleteMirrorSvc<T> {
-                        type Response = super::DeleteMirrorResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::DeleteMirrorRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as MirrorService>::delete_mirror(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = DeleteMirrorSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
+                    let config = crate::unary::ServerConfig {
+                        compression: (self.accept_compression_encodings, self.send_compression_encodings),
+                        max_bytes: (self.max_decoding_message_size, self.max_encoding_message_size),
                     };
-                    Box::pin(fut)
+                    crate::unary::serve(config, req, &self.inner, |it, req| it.delete_mirror(req))
                 }
                 _ => {
                     Box::pin(async move {
@@ -2259,24 +1998,8 @@ pub mod share_group_service_client {
             tonic::Response<super::ListShareGroupsResponse>,
             tonic::Status,
         > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/ottla.v1.ShareGroupService/ListShareGroups",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(
-                    GrpcMethod::new("ottla.v1.ShareGroupService", "ListShareGroups"),
-                );
-            self.inner.unary(req, path, codec).await
+            let path = "/ottla.v1.ShareGroupService/ListShareGroups";
+            crate::unary::call(&mut self.inner, path, request.into_request()).await
         }
         pub async fn describe_share_group(
             &mut self,
@@ -2285,24 +2008,8 @@ pub mod share_group_service_client {
             tonic::Response<super::DescribeShareGroupResponse>,
             tonic::Status,
         > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/ottla.v1.ShareGroupService/DescribeShareGroup",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(
-                    GrpcMethod::new("ottla.v1.ShareGroupService", "DescribeShareGroup"),
-                );
-            self.inner.unary(req, path, codec).await
+            let path = "/ottla.v1.ShareGroupService/DescribeShareGroup";
+            crate::unary::call(&mut self.inner, path, request.into_request()).await
         }
         /// Sets a group's options, creating the group if necessary.
         pub async fn alter_share_group(
@@ -2312,24 +2019,8 @@ pub mod share_group_service_client {
             tonic::Response<super::AlterShareGroupResponse>,
             tonic::Status,
         > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/ottla.v1.ShareGroupService/AlterShareGroup",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(
-                    GrpcMethod::new("ottla.v1.ShareGroupService", "AlterShareGroup"),
-                );
-            self.inner.unary(req, path, codec).await
+            let path = "/ottla.v1.ShareGroupService/AlterShareGroup";
+            crate::unary::call(&mut self.inner, path, request.into_request()).await
         }
         /// Changes which records of a topic are a group's jobs, creating the group if necessary. The change
         /// applies to records that are written afterwards or, if the topic is new to the group, to all.
@@ -2340,22 +2031,8 @@ pub mod share_group_service_client {
             tonic::Response<super::BindShareGroupResponse>,
             tonic::Status,
         > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/ottla.v1.ShareGroupService/BindShareGroup",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("ottla.v1.ShareGroupService", "BindShareGroup"));
-            self.inner.unary(req, path, codec).await
+            let path = "/ottla.v1.ShareGroupService/BindShareGroup";
+            crate::unary::call(&mut self.inner, path, request.into_request()).await
         }
         /// Makes the group's coordinator send its jobs to a URL, with the caller's permissions.
         pub async fn alter_push(
@@ -2365,22 +2042,8 @@ pub mod share_group_service_client {
             tonic::Response<super::AlterPushResponse>,
             tonic::Status,
         > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/ottla.v1.ShareGroupService/AlterPush",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("ottla.v1.ShareGroupService", "AlterPush"));
-            self.inner.unary(req, path, codec).await
+            let path = "/ottla.v1.ShareGroupService/AlterPush";
+            crate::unary::call(&mut self.inner, path, request.into_request()).await
         }
         /// Lists the unfinished jobs that the group has read in one partition, without their records.
         pub async fn list_jobs(
@@ -2390,22 +2053,8 @@ pub mod share_group_service_client {
             tonic::Response<super::ListJobsResponse>,
             tonic::Status,
         > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/ottla.v1.ShareGroupService/ListJobs",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("ottla.v1.ShareGroupService", "ListJobs"));
-            self.inner.unary(req, path, codec).await
+            let path = "/ottla.v1.ShareGroupService/ListJobs";
+            crate::unary::call(&mut self.inner, path, request.into_request()).await
         }
         /// Restores a group that has no workers from the results of `DescribeShareGroup` and `ListJobs`.
         pub async fn restore_share_group(
@@ -2415,24 +2064,8 @@ pub mod share_group_service_client {
             tonic::Response<super::RestoreShareGroupResponse>,
             tonic::Status,
         > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/ottla.v1.ShareGroupService/RestoreShareGroup",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(
-                    GrpcMethod::new("ottla.v1.ShareGroupService", "RestoreShareGroup"),
-                );
-            self.inner.unary(req, path, codec).await
+            let path = "/ottla.v1.ShareGroupService/RestoreShareGroup";
+            crate::unary::call(&mut self.inner, path, request.into_request()).await
         }
         /// Cancels one job, or all jobs of a topic. Leased jobs are not cancelled.
         pub async fn cancel_jobs(
@@ -2442,22 +2075,8 @@ pub mod share_group_service_client {
             tonic::Response<super::CancelJobsResponse>,
             tonic::Status,
         > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/ottla.v1.ShareGroupService/CancelJobs",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("ottla.v1.ShareGroupService", "CancelJobs"));
-            self.inner.unary(req, path, codec).await
+            let path = "/ottla.v1.ShareGroupService/CancelJobs";
+            crate::unary::call(&mut self.inner, path, request.into_request()).await
         }
         /// Sends a group's dead letters back to the group's own topics. A call works for about a second:
         /// repeat it with the returned cursor until there is none. Progress is committed with each letter
@@ -2473,24 +2092,8 @@ pub mod share_group_service_client {
             tonic::Response<super::RedriveDeadLettersResponse>,
             tonic::Status,
         > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/ottla.v1.ShareGroupService/RedriveDeadLetters",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(
-                    GrpcMethod::new("ottla.v1.ShareGroupService", "RedriveDeadLetters"),
-                );
-            self.inner.unary(req, path, codec).await
+            let path = "/ottla.v1.ShareGroupService/RedriveDeadLetters";
+            crate::unary::call(&mut self.inner, path, request.into_request()).await
         }
         /// Deletes a group that has no workers, and its progress.
         pub async fn delete_share_group(
@@ -2500,24 +2103,8 @@ pub mod share_group_service_client {
             tonic::Response<super::DeleteShareGroupResponse>,
             tonic::Status,
         > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/ottla.v1.ShareGroupService/DeleteShareGroup",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(
-                    GrpcMethod::new("ottla.v1.ShareGroupService", "DeleteShareGroup"),
-                );
-            self.inner.unary(req, path, codec).await
+            let path = "/ottla.v1.ShareGroupService/DeleteShareGroup";
+            crate::unary::call(&mut self.inner, path, request.into_request()).await
         }
     }
 }
@@ -2767,473 +2354,74 @@ pub mod share_group_service_server {
                     Box::pin(fut)
                 }
                 "/ottla.v1.ShareGroupService/ListShareGroups" => {
-                    #[allow(non_camel_case_types)]
-                    struct ListShareGroupsSvc<T: ShareGroupService>(pub Arc<T>);
-                    impl<
-                        T: ShareGroupService,
-                    > tonic::server::UnaryService<super::ListShareGroupsRequest>
-                    for ListShareGroupsSvc<T> {
-                        type Response = super::ListShareGroupsResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::ListShareGroupsRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as ShareGroupService>::list_share_groups(&inner, request)
-                                    .await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = ListShareGroupsSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
+                    let config = crate::unary::ServerConfig {
+                        compression: (self.accept_compression_encodings, self.send_compression_encodings),
+                        max_bytes: (self.max_decoding_message_size, self.max_encoding_message_size),
                     };
-                    Box::pin(fut)
+                    crate::unary::serve(config, req, &self.inner, |it, req| it.list_share_groups(req))
                 }
                 "/ottla.v1.ShareGroupService/DescribeShareGroup" => {
-                    #[allow(non_camel_case_types)]
-                    struct DescribeShareGroupSvc<T: ShareGroupService>(pub Arc<T>);
-                    impl<
-                        T: ShareGroupService,
-                    > tonic::server::UnaryService<super::DescribeShareGroupRequest>
-                    for DescribeShareGroupSvc<T> {
-                        type Response = super::DescribeShareGroupResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::DescribeShareGroupRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as ShareGroupService>::describe_share_group(
-                                        &inner,
-                                        request,
-                                    )
-                                    .await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = DescribeShareGroupSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
+                    let config = crate::unary::ServerConfig {
+                        compression: (self.accept_compression_encodings, self.send_compression_encodings),
+                        max_bytes: (self.max_decoding_message_size, self.max_encoding_message_size),
                     };
-                    Box::pin(fut)
+                    crate::unary::serve(config, req, &self.inner, |it, req| it.describe_share_group(req))
                 }
                 "/ottla.v1.ShareGroupService/AlterShareGroup" => {
-                    #[allow(non_camel_case_types)]
-                    struct AlterShareGroupSvc<T: ShareGroupService>(pub Arc<T>);
-                    impl<
-                        T: ShareGroupService,
-                    > tonic::server::UnaryService<super::AlterShareGroupRequest>
-                    for AlterShareGroupSvc<T> {
-                        type Response = super::AlterShareGroupResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::AlterShareGroupRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as ShareGroupService>::alter_share_group(&inner, request)
-                                    .await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = AlterShareGroupSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
+                    let config = crate::unary::ServerConfig {
+                        compression: (self.accept_compression_encodings, self.send_compression_encodings),
+                        max_bytes: (self.max_decoding_message_size, self.max_encoding_message_size),
                     };
-                    Box::pin(fut)
+                    crate::unary::serve(config, req, &self.inner, |it, req| it.alter_share_group(req))
                 }
                 "/ottla.v1.ShareGroupService/BindShareGroup" => {
-                    #[allow(non_camel_case_types)]
-                    struct BindShareGroupSvc<T: ShareGroupService>(pub Arc<T>);
-                    impl<
-                        T: ShareGroupService,
-                    > tonic::server::UnaryService<super::BindShareGroupRequest>
-                    for BindShareGroupSvc<T> {
-                        type Response = super::BindShareGroupResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::BindShareGroupRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as ShareGroupService>::bind_share_group(&inner, request)
-                                    .await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = BindShareGroupSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
+                    let config = crate::unary::ServerConfig {
+                        compression: (self.accept_compression_encodings, self.send_compression_encodings),
+                        max_bytes: (self.max_decoding_message_size, self.max_encoding_message_size),
                     };
-                    Box::pin(fut)
+                    crate::unary::serve(config, req, &self.inner, |it, req| it.bind_share_group(req))
                 }
                 "/ottla.v1.ShareGroupService/AlterPush" => {
-                    #[allow(non_camel_case_types)]
-                    struct AlterPushSvc<T: ShareGroupService>(pub Arc<T>);
-                    impl<
-                        T: ShareGroupService,
-                    > tonic::server::UnaryService<super::AlterPushRequest>
-                    for AlterPushSvc<T> {
-                        type Response = super::AlterPushResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::AlterPushRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as ShareGroupService>::alter_push(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = AlterPushSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
+                    let config = crate::unary::ServerConfig {
+                        compression: (self.accept_compression_encodings, self.send_compression_encodings),
+                        max_bytes: (self.max_decoding_message_size, self.max_encoding_message_size),
                     };
-                    Box::pin(fut)
+                    crate::unary::serve(config, req, &self.inner, |it, req| it.alter_push(req))
                 }
                 "/ottla.v1.ShareGroupService/ListJobs" => {
-                    #[allow(non_camel_case_types)]
-                    struct ListJobsSvc<T: ShareGroupService>(pub Arc<T>);
-                    impl<
-                        T: ShareGroupService,
-                    > tonic::server::UnaryService<super::ListJobsRequest>
-                    for ListJobsSvc<T> {
-                        type Response = super::ListJobsResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::ListJobsRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as ShareGroupService>::list_jobs(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = ListJobsSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
+                    let config = crate::unary::ServerConfig {
+                        compression: (self.accept_compression_encodings, self.send_compression_encodings),
+                        max_bytes: (self.max_decoding_message_size, self.max_encoding_message_size),
                     };
-                    Box::pin(fut)
+                    crate::unary::serve(config, req, &self.inner, |it, req| it.list_jobs(req))
                 }
                 "/ottla.v1.ShareGroupService/RestoreShareGroup" => {
-                    #[allow(non_camel_case_types)]
-                    struct RestoreShareGroupSvc<T: ShareGroupService>(pub Arc<T>);
-                    impl<
-                        T: ShareGroupService,
-                    > tonic::server::UnaryService<super::RestoreShareGroupRequest>
-                    for RestoreShareGroupSvc<T> {
-                        type Response = super::RestoreShareGroupResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::RestoreShareGroupRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as ShareGroupService>::restore_share_group(
-                                        &inner,
-                                        request,
-                                    )
-                                    .await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = RestoreShareGroupSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
+                    let config = crate::unary::ServerConfig {
+                        compression: (self.accept_compression_encodings, self.send_compression_encodings),
+                        max_bytes: (self.max_decoding_message_size, self.max_encoding_message_size),
                     };
-                    Box::pin(fut)
+                    crate::unary::serve(config, req, &self.inner, |it, req| it.restore_share_group(req))
                 }
                 "/ottla.v1.ShareGroupService/CancelJobs" => {
-                    #[allow(non_camel_case_types)]
-                    struct CancelJobsSvc<T: ShareGroupService>(pub Arc<T>);
-                    impl<
-                        T: ShareGroupService,
-                    > tonic::server::UnaryService<super::CancelJobsRequest>
-                    for CancelJobsSvc<T> {
-                        type Response = super::CancelJobsResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::CancelJobsRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as ShareGroupService>::cancel_jobs(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = CancelJobsSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
+                    let config = crate::unary::ServerConfig {
+                        compression: (self.accept_compression_encodings, self.send_compression_encodings),
+                        max_bytes: (self.max_decoding_message_size, self.max_encoding_message_size),
                     };
-                    Box::pin(fut)
+                    crate::unary::serve(config, req, &self.inner, |it, req| it.cancel_jobs(req))
                 }
                 "/ottla.v1.ShareGroupService/RedriveDeadLetters" => {
-                    #[allow(non_camel_case_types)]
-                    struct RedriveDeadLettersSvc<T: ShareGroupService>(pub Arc<T>);
-                    impl<
-                        T: ShareGroupService,
-                    > tonic::server::UnaryService<super::RedriveDeadLettersRequest>
-                    for RedriveDeadLettersSvc<T> {
-                        type Response = super::RedriveDeadLettersResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::RedriveDeadLettersRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as ShareGroupService>::redrive_dead_letters(
-                                        &inner,
-                                        request,
-                                    )
-                                    .await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = RedriveDeadLettersSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
+                    let config = crate::unary::ServerConfig {
+                        compression: (self.accept_compression_encodings, self.send_compression_encodings),
+                        max_bytes: (self.max_decoding_message_size, self.max_encoding_message_size),
                     };
-                    Box::pin(fut)
+                    crate::unary::serve(config, req, &self.inner, |it, req| it.redrive_dead_letters(req))
                 }
                 "/ottla.v1.ShareGroupService/DeleteShareGroup" => {
-                    #[allow(non_camel_case_types)]
-                    struct DeleteShareGroupSvc<T: ShareGroupService>(pub Arc<T>);
-                    impl<
-                        T: ShareGroupService,
-                    > tonic::server::UnaryService<super::DeleteShareGroupRequest>
-                    for DeleteShareGroupSvc<T> {
-                        type Response = super::DeleteShareGroupResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::DeleteShareGroupRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as ShareGroupService>::delete_share_group(
-                                        &inner,
-                                        request,
-                                    )
-                                    .await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = DeleteShareGroupSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
+                    let config = crate::unary::ServerConfig {
+                        compression: (self.accept_compression_encodings, self.send_compression_encodings),
+                        max_bytes: (self.max_decoding_message_size, self.max_encoding_message_size),
                     };
-                    Box::pin(fut)
+                    crate::unary::serve(config, req, &self.inner, |it, req| it.delete_share_group(req))
                 }
                 _ => {
                     Box::pin(async move {
@@ -3748,22 +2936,8 @@ pub mod access_service_client {
             tonic::Response<super::AlterUserResponse>,
             tonic::Status,
         > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/ottla.v1.AccessService/AlterUser",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("ottla.v1.AccessService", "AlterUser"));
-            self.inner.unary(req, path, codec).await
+            let path = "/ottla.v1.AccessService/AlterUser";
+            crate::unary::call(&mut self.inner, path, request.into_request()).await
         }
         /// Deletes a user, but not its ACLs.
         pub async fn delete_user(
@@ -3773,22 +2947,8 @@ pub mod access_service_client {
             tonic::Response<super::DeleteUserResponse>,
             tonic::Status,
         > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/ottla.v1.AccessService/DeleteUser",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("ottla.v1.AccessService", "DeleteUser"));
-            self.inner.unary(req, path, codec).await
+            let path = "/ottla.v1.AccessService/DeleteUser";
+            crate::unary::call(&mut self.inner, path, request.into_request()).await
         }
         pub async fn list_users(
             &mut self,
@@ -3797,22 +2957,8 @@ pub mod access_service_client {
             tonic::Response<super::ListUsersResponse>,
             tonic::Status,
         > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/ottla.v1.AccessService/ListUsers",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("ottla.v1.AccessService", "ListUsers"));
-            self.inner.unary(req, path, codec).await
+            let path = "/ottla.v1.AccessService/ListUsers";
+            crate::unary::call(&mut self.inner, path, request.into_request()).await
         }
         /// Adds and removes ACLs.
         pub async fn alter_acls(
@@ -3822,22 +2968,8 @@ pub mod access_service_client {
             tonic::Response<super::AlterAclsResponse>,
             tonic::Status,
         > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/ottla.v1.AccessService/AlterAcls",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("ottla.v1.AccessService", "AlterAcls"));
-            self.inner.unary(req, path, codec).await
+            let path = "/ottla.v1.AccessService/AlterAcls";
+            crate::unary::call(&mut self.inner, path, request.into_request()).await
         }
         pub async fn list_acls(
             &mut self,
@@ -3846,22 +2978,8 @@ pub mod access_service_client {
             tonic::Response<super::ListAclsResponse>,
             tonic::Status,
         > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/ottla.v1.AccessService/ListAcls",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("ottla.v1.AccessService", "ListAcls"));
-            self.inner.unary(req, path, codec).await
+            let path = "/ottla.v1.AccessService/ListAcls";
+            crate::unary::call(&mut self.inner, path, request.into_request()).await
         }
         /// Reports whether a user may perform an operation, and why.
         pub async fn check_access(
@@ -3871,22 +2989,8 @@ pub mod access_service_client {
             tonic::Response<super::CheckAccessResponse>,
             tonic::Status,
         > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/ottla.v1.AccessService/CheckAccess",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("ottla.v1.AccessService", "CheckAccess"));
-            self.inner.unary(req, path, codec).await
+            let path = "/ottla.v1.AccessService/CheckAccess";
+            crate::unary::call(&mut self.inner, path, request.into_request()).await
         }
     }
 }
@@ -4029,274 +3133,46 @@ pub mod access_service_server {
         fn call(&mut self, req: http::Request<B>) -> Self::Future {
             match req.uri().path() {
                 "/ottla.v1.AccessService/AlterUser" => {
-                    #[allow(non_camel_case_types)]
-                    struct AlterUserSvc<T: AccessService>(pub Arc<T>);
-                    impl<
-                        T: AccessService,
-                    > tonic::server::UnaryService<super::AlterUserRequest>
-                    for AlterUserSvc<T> {
-                        type Response = super::AlterUserResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::AlterUserRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as AccessService>::alter_user(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = AlterUserSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
+                    let config = crate::unary::ServerConfig {
+                        compression: (self.accept_compression_encodings, self.send_compression_encodings),
+                        max_bytes: (self.max_decoding_message_size, self.max_encoding_message_size),
                     };
-                    Box::pin(fut)
+                    crate::unary::serve(config, req, &self.inner, |it, req| it.alter_user(req))
                 }
                 "/ottla.v1.AccessService/DeleteUser" => {
-                    #[allow(non_camel_case_types)]
-                    struct DeleteUserSvc<T: AccessService>(pub Arc<T>);
-                    impl<
-                        T: AccessService,
-                    > tonic::server::UnaryService<super::DeleteUserRequest>
-                    for DeleteUserSvc<T> {
-                        type Response = super::DeleteUserResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::DeleteUserRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as AccessService>::delete_user(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = DeleteUserSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
+                    let config = crate::unary::ServerConfig {
+                        compression: (self.accept_compression_encodings, self.send_compression_encodings),
+                        max_bytes: (self.max_decoding_message_size, self.max_encoding_message_size),
                     };
-                    Box::pin(fut)
+                    crate::unary::serve(config, req, &self.inner, |it, req| it.delete_user(req))
                 }
                 "/ottla.v1.AccessService/ListUsers" => {
-                    #[allow(non_camel_case_types)]
-                    struct ListUsersSvc<T: AccessService>(pub Arc<T>);
-                    impl<
-                        T: AccessService,
-                    > tonic::server::UnaryService<super::ListUsersRequest>
-                    for ListUsersSvc<T> {
-                        type Response = super::ListUsersResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::ListUsersRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as AccessService>::list_users(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = ListUsersSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
+                    let config = crate::unary::ServerConfig {
+                        compression: (self.accept_compression_encodings, self.send_compression_encodings),
+                        max_bytes: (self.max_decoding_message_size, self.max_encoding_message_size),
                     };
-                    Box::pin(fut)
+                    crate::unary::serve(config, req, &self.inner, |it, req| it.list_users(req))
                 }
                 "/ottla.v1.AccessService/AlterAcls" => {
-                    #[allow(non_camel_case_types)]
-                    struct AlterAclsSvc<T: AccessService>(pub Arc<T>);
-                    impl<
-                        T: AccessService,
-                    > tonic::server::UnaryService<super::AlterAclsRequest>
-                    for AlterAclsSvc<T> {
-                        type Response = super::AlterAclsResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::AlterAclsRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as AccessService>::alter_acls(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = AlterAclsSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
+                    let config = crate::unary::ServerConfig {
+                        compression: (self.accept_compression_encodings, self.send_compression_encodings),
+                        max_bytes: (self.max_decoding_message_size, self.max_encoding_message_size),
                     };
-                    Box::pin(fut)
+                    crate::unary::serve(config, req, &self.inner, |it, req| it.alter_acls(req))
                 }
                 "/ottla.v1.AccessService/ListAcls" => {
-                    #[allow(non_camel_case_types)]
-                    struct ListAclsSvc<T: AccessService>(pub Arc<T>);
-                    impl<
-                        T: AccessService,
-                    > tonic::server::UnaryService<super::ListAclsRequest>
-                    for ListAclsSvc<T> {
-                        type Response = super::ListAclsResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::ListAclsRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as AccessService>::list_acls(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = ListAclsSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
+                    let config = crate::unary::ServerConfig {
+                        compression: (self.accept_compression_encodings, self.send_compression_encodings),
+                        max_bytes: (self.max_decoding_message_size, self.max_encoding_message_size),
                     };
-                    Box::pin(fut)
+                    crate::unary::serve(config, req, &self.inner, |it, req| it.list_acls(req))
                 }
                 "/ottla.v1.AccessService/CheckAccess" => {
-                    #[allow(non_camel_case_types)]
-                    struct CheckAccessSvc<T: AccessService>(pub Arc<T>);
-                    impl<
-                        T: AccessService,
-                    > tonic::server::UnaryService<super::CheckAccessRequest>
-                    for CheckAccessSvc<T> {
-                        type Response = super::CheckAccessResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::CheckAccessRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as AccessService>::check_access(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = CheckAccessSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
+                    let config = crate::unary::ServerConfig {
+                        compression: (self.accept_compression_encodings, self.send_compression_encodings),
+                        max_bytes: (self.max_decoding_message_size, self.max_encoding_message_size),
                     };
-                    Box::pin(fut)
+                    crate::unary::serve(config, req, &self.inner, |it, req| it.check_access(req))
                 }
                 _ => {
                     Box::pin(async move {
@@ -5034,22 +3910,8 @@ pub mod cluster_service_client {
             tonic::Response<super::GetClusterInfoResponse>,
             tonic::Status,
         > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/ottla.v1.ClusterService/GetClusterInfo",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("ottla.v1.ClusterService", "GetClusterInfo"));
-            self.inner.unary(req, path, codec).await
+            let path = "/ottla.v1.ClusterService/GetClusterInfo";
+            crate::unary::call(&mut self.inner, path, request.into_request()).await
         }
         /// Reports problems with nodes, partitions and the quorum.
         pub async fn get_cluster_health(
@@ -5059,22 +3921,8 @@ pub mod cluster_service_client {
             tonic::Response<super::GetClusterHealthResponse>,
             tonic::Status,
         > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/ottla.v1.ClusterService/GetClusterHealth",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("ottla.v1.ClusterService", "GetClusterHealth"));
-            self.inner.unary(req, path, codec).await
+            let path = "/ottla.v1.ClusterService/GetClusterHealth";
+            crate::unary::call(&mut self.inner, path, request.into_request()).await
         }
         /// What stopping a node would interrupt now, and whether the node has recovered
         /// from a restart. The node itself may be down.
@@ -5085,22 +3933,8 @@ pub mod cluster_service_client {
             tonic::Response<super::CheckRestartResponse>,
             tonic::Status,
         > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/ottla.v1.ClusterService/CheckRestart",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("ottla.v1.ClusterService", "CheckRestart"));
-            self.inner.unary(req, path, codec).await
+            let path = "/ottla.v1.ClusterService/CheckRestart";
+            crate::unary::call(&mut self.inner, path, request.into_request()).await
         }
         /// Returns the metadata quorum as its leader sees it.
         pub async fn describe_quorum(
@@ -5110,22 +3944,8 @@ pub mod cluster_service_client {
             tonic::Response<super::DescribeQuorumResponse>,
             tonic::Status,
         > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/ottla.v1.ClusterService/DescribeQuorum",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("ottla.v1.ClusterService", "DescribeQuorum"));
-            self.inner.unary(req, path, codec).await
+            let path = "/ottla.v1.ClusterService/DescribeQuorum";
+            crate::unary::call(&mut self.inner, path, request.into_request()).await
         }
         /// Promotes a learner to voter. Fails with `LEARNER_BEHIND` until it has caught up.
         pub async fn add_voter(
@@ -5135,22 +3955,8 @@ pub mod cluster_service_client {
             tonic::Response<super::AddVoterResponse>,
             tonic::Status,
         > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/ottla.v1.ClusterService/AddVoter",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("ottla.v1.ClusterService", "AddVoter"));
-            self.inner.unary(req, path, codec).await
+            let path = "/ottla.v1.ClusterService/AddVoter";
+            crate::unary::call(&mut self.inner, path, request.into_request()).await
         }
         /// Permanently removes a node's vote, registration and data directory from the cluster. Fails with
         /// `NODE_IN_USE` while the node has replicas.
@@ -5161,22 +3967,8 @@ pub mod cluster_service_client {
             tonic::Response<super::RemoveNodeResponse>,
             tonic::Status,
         > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/ottla.v1.ClusterService/RemoveNode",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("ottla.v1.ClusterService", "RemoveNode"));
-            self.inner.unary(req, path, codec).await
+            let path = "/ottla.v1.ClusterService/RemoveNode";
+            crate::unary::call(&mut self.inner, path, request.into_request()).await
         }
         /// Retires the data directory of a stopped node, so that the node can rejoin with an empty one.
         /// Its data is restored from the other replicas.
@@ -5187,22 +3979,8 @@ pub mod cluster_service_client {
             tonic::Response<super::ReplaceDiskResponse>,
             tonic::Status,
         > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/ottla.v1.ClusterService/ReplaceDisk",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("ottla.v1.ClusterService", "ReplaceDisk"));
-            self.inner.unary(req, path, codec).await
+            let path = "/ottla.v1.ClusterService/ReplaceDisk";
+            crate::unary::call(&mut self.inner, path, request.into_request()).await
         }
         /// Moves a node's replicas away, a few at a time, so that it can be removed. The node gets no new
         /// replicas. Returns once draining has started; `GetClusterInfo` reports how many remain.
@@ -5213,22 +3991,8 @@ pub mod cluster_service_client {
             tonic::Response<super::DrainNodeResponse>,
             tonic::Status,
         > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/ottla.v1.ClusterService/DrainNode",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("ottla.v1.ClusterService", "DrainNode"));
-            self.inner.unary(req, path, codec).await
+            let path = "/ottla.v1.ClusterService/DrainNode";
+            crate::unary::call(&mut self.inner, path, request.into_request()).await
         }
         /// Raises the cluster's feature level once every node's release supports it. This is irreversible.
         pub async fn upgrade_features(
@@ -5238,22 +4002,8 @@ pub mod cluster_service_client {
             tonic::Response<super::UpgradeFeaturesResponse>,
             tonic::Status,
         > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/ottla.v1.ClusterService/UpgradeFeatures",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("ottla.v1.ClusterService", "UpgradeFeatures"));
-            self.inner.unary(req, path, codec).await
+            let path = "/ottla.v1.ClusterService/UpgradeFeatures";
+            crate::unary::call(&mut self.inner, path, request.into_request()).await
         }
         /// Returns the options of the cluster or a node, with their effective values and sources.
         pub async fn describe_config(
@@ -5263,22 +4013,8 @@ pub mod cluster_service_client {
             tonic::Response<super::DescribeConfigResponse>,
             tonic::Status,
         > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/ottla.v1.ClusterService/DescribeConfig",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("ottla.v1.ClusterService", "DescribeConfig"));
-            self.inner.unary(req, path, codec).await
+            let path = "/ottla.v1.ClusterService/DescribeConfig";
+            crate::unary::call(&mut self.inner, path, request.into_request()).await
         }
         /// Atomically sets and unsets options of the cluster or a node. Running nodes apply them
         /// immediately. Retries with the same request ID within ten minutes are deduplicated.
@@ -5289,22 +4025,8 @@ pub mod cluster_service_client {
             tonic::Response<super::AlterConfigResponse>,
             tonic::Status,
         > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/ottla.v1.ClusterService/AlterConfig",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("ottla.v1.ClusterService", "AlterConfig"));
-            self.inner.unary(req, path, codec).await
+            let path = "/ottla.v1.ClusterService/AlterConfig";
+            crate::unary::call(&mut self.inner, path, request.into_request()).await
         }
     }
 }
@@ -5495,504 +4217,81 @@ pub mod cluster_service_server {
         fn call(&mut self, req: http::Request<B>) -> Self::Future {
             match req.uri().path() {
                 "/ottla.v1.ClusterService/GetClusterInfo" => {
-                    #[allow(non_camel_case_types)]
-                    struct GetClusterInfoSvc<T: ClusterService>(pub Arc<T>);
-                    impl<
-                        T: ClusterService,
-                    > tonic::server::UnaryService<super::GetClusterInfoRequest>
-                    for GetClusterInfoSvc<T> {
-                        type Response = super::GetClusterInfoResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::GetClusterInfoRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as ClusterService>::get_cluster_info(&inner, request)
-                                    .await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = GetClusterInfoSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
+                    let config = crate::unary::ServerConfig {
+                        compression: (self.accept_compression_encodings, self.send_compression_encodings),
+                        max_bytes: (self.max_decoding_message_size, self.max_encoding_message_size),
                     };
-                    Box::pin(fut)
+                    crate::unary::serve(config, req, &self.inner, |it, req| it.get_cluster_info(req))
                 }
                 "/ottla.v1.ClusterService/GetClusterHealth" => {
-                    #[allow(non_camel_case_types)]
-                    struct GetClusterHealthSvc<T: ClusterService>(pub Arc<T>);
-                    impl<
-                        T: ClusterService,
-                    > tonic::server::UnaryService<super::GetClusterHealthRequest>
-                    for GetClusterHealthSvc<T> {
-                        type Response = super::GetClusterHealthResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::GetClusterHealthRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as ClusterService>::get_cluster_health(&inner, request)
-                                    .await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = GetClusterHealthSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
+                    let config = crate::unary::ServerConfig {
+                        compression: (self.accept_compression_encodings, self.send_compression_encodings),
+                        max_bytes: (self.max_decoding_message_size, self.max_encoding_message_size),
                     };
-                    Box::pin(fut)
+                    crate::unary::serve(config, req, &self.inner, |it, req| it.get_cluster_health(req))
                 }
                 "/ottla.v1.ClusterService/CheckRestart" => {
-                    #[allow(non_camel_case_types)]
-                    struct CheckRestartSvc<T: ClusterService>(pub Arc<T>);
-                    impl<
-                        T: ClusterService,
-                    > tonic::server::UnaryService<super::CheckRestartRequest>
-                    for CheckRestartSvc<T> {
-                        type Response = super::CheckRestartResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::CheckRestartRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as ClusterService>::check_restart(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = CheckRestartSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
+                    let config = crate::unary::ServerConfig {
+                        compression: (self.accept_compression_encodings, self.send_compression_encodings),
+                        max_bytes: (self.max_decoding_message_size, self.max_encoding_message_size),
                     };
-                    Box::pin(fut)
+                    crate::unary::serve(config, req, &self.inner, |it, req| it.check_restart(req))
                 }
                 "/ottla.v1.ClusterService/DescribeQuorum" => {
-                    #[allow(non_camel_case_types)]
-                    struct DescribeQuorumSvc<T: ClusterService>(pub Arc<T>);
-                    impl<
-                        T: ClusterService,
-                    > tonic::server::UnaryService<super::DescribeQuorumRequest>
-                    for DescribeQuorumSvc<T> {
-                        type Response = super::DescribeQuorumResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::DescribeQuorumRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as ClusterService>::describe_quorum(&inner, request)
-                                    .await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = DescribeQuorumSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
+                    let config = crate::unary::ServerConfig {
+                        compression: (self.accept_compression_encodings, self.send_compression_encodings),
+                        max_bytes: (self.max_decoding_message_size, self.max_encoding_message_size),
                     };
-                    Box::pin(fut)
+                    crate::unary::serve(config, req, &self.inner, |it, req| it.describe_quorum(req))
                 }
                 "/ottla.v1.ClusterService/AddVoter" => {
-                    #[allow(non_camel_case_types)]
-                    struct AddVoterSvc<T: ClusterService>(pub Arc<T>);
-                    impl<
-                        T: ClusterService,
-                    > tonic::server::UnaryService<super::AddVoterRequest>
-                    for AddVoterSvc<T> {
-                        type Response = super::AddVoterResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::AddVoterRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as ClusterService>::add_voter(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = AddVoterSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
+                    let config = crate::unary::ServerConfig {
+                        compression: (self.accept_compression_encodings, self.send_compression_encodings),
+                        max_bytes: (self.max_decoding_message_size, self.max_encoding_message_size),
                     };
-                    Box::pin(fut)
+                    crate::unary::serve(config, req, &self.inner, |it, req| it.add_voter(req))
                 }
                 "/ottla.v1.ClusterService/RemoveNode" => {
-                    #[allow(non_camel_case_types)]
-                    struct RemoveNodeSvc<T: ClusterService>(pub Arc<T>);
-                    impl<
-                        T: ClusterService,
-                    > tonic::server::UnaryService<super::RemoveNodeRequest>
-                    for RemoveNodeSvc<T> {
-                        type Response = super::RemoveNodeResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::RemoveNodeRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as ClusterService>::remove_node(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = RemoveNodeSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
+                    let config = crate::unary::ServerConfig {
+                        compression: (self.accept_compression_encodings, self.send_compression_encodings),
+                        max_bytes: (self.max_decoding_message_size, self.max_encoding_message_size),
                     };
-                    Box::pin(fut)
+                    crate::unary::serve(config, req, &self.inner, |it, req| it.remove_node(req))
                 }
                 "/ottla.v1.ClusterService/ReplaceDisk" => {
-                    #[allow(non_camel_case_types)]
-                    struct ReplaceDiskSvc<T: ClusterService>(pub Arc<T>);
-                    impl<
-                        T: ClusterService,
-                    > tonic::server::UnaryService<super::ReplaceDiskRequest>
-                    for ReplaceDiskSvc<T> {
-                        type Response = super::ReplaceDiskResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::ReplaceDiskRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as ClusterService>::replace_disk(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = ReplaceDiskSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
+                    let config = crate::unary::ServerConfig {
+                        compression: (self.accept_compression_encodings, self.send_compression_encodings),
+                        max_bytes: (self.max_decoding_message_size, self.max_encoding_message_size),
                     };
-                    Box::pin(fut)
+                    crate::unary::serve(config, req, &self.inner, |it, req| it.replace_disk(req))
                 }
                 "/ottla.v1.ClusterService/DrainNode" => {
-                    #[allow(non_camel_case_types)]
-                    struct DrainNodeSvc<T: ClusterService>(pub Arc<T>);
-                    impl<
-                        T: ClusterService,
-                    > tonic::server::UnaryService<super::DrainNodeRequest>
-                    for DrainNodeSvc<T> {
-                        type Response = super::DrainNodeResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::DrainNodeRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as ClusterService>::drain_node(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = DrainNodeSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
+                    let config = crate::unary::ServerConfig {
+                        compression: (self.accept_compression_encodings, self.send_compression_encodings),
+                        max_bytes: (self.max_decoding_message_size, self.max_encoding_message_size),
                     };
-                    Box::pin(fut)
+                    crate::unary::serve(config, req, &self.inner, |it, req| it.drain_node(req))
                 }
                 "/ottla.v1.ClusterService/UpgradeFeatures" => {
-                    #[allow(non_camel_case_types)]
-                    struct UpgradeFeaturesSvc<T: ClusterService>(pub Arc<T>);
-                    impl<
-                        T: ClusterService,
-                    > tonic::server::UnaryService<super::UpgradeFeaturesRequest>
-                    for UpgradeFeaturesSvc<T> {
-                        type Response = super::UpgradeFeaturesResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::UpgradeFeaturesRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as ClusterService>::upgrade_features(&inner, request)
-                                    .await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = UpgradeFeaturesSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
+                    let config = crate::unary::ServerConfig {
+                        compression: (self.accept_compression_encodings, self.send_compression_encodings),
+                        max_bytes: (self.max_decoding_message_size, self.max_encoding_message_size),
                     };
-                    Box::pin(fut)
+                    crate::unary::serve(config, req, &self.inner, |it, req| it.upgrade_features(req))
                 }
                 "/ottla.v1.ClusterService/DescribeConfig" => {
-                    #[allow(non_camel_case_types)]
-                    struct DescribeConfigSvc<T: ClusterService>(pub Arc<T>);
-                    impl<
-                        T: ClusterService,
-                    > tonic::server::UnaryService<super::DescribeConfigRequest>
-                    for DescribeConfigSvc<T> {
-                        type Response = super::DescribeConfigResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::DescribeConfigRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as ClusterService>::describe_config(&inner, request)
-                                    .await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = DescribeConfigSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
+                    let config = crate::unary::ServerConfig {
+                        compression: (self.accept_compression_encodings, self.send_compression_encodings),
+                        max_bytes: (self.max_decoding_message_size, self.max_encoding_message_size),
                     };
-                    Box::pin(fut)
+                    crate::unary::serve(config, req, &self.inner, |it, req| it.describe_config(req))
                 }
                 "/ottla.v1.ClusterService/AlterConfig" => {
-                    #[allow(non_camel_case_types)]
-                    struct AlterConfigSvc<T: ClusterService>(pub Arc<T>);
-                    impl<
-                        T: ClusterService,
-                    > tonic::server::UnaryService<super::AlterConfigRequest>
-                    for AlterConfigSvc<T> {
-                        type Response = super::AlterConfigResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::AlterConfigRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as ClusterService>::alter_config(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = AlterConfigSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
+                    let config = crate::unary::ServerConfig {
+                        compression: (self.accept_compression_encodings, self.send_compression_encodings),
+                        max_bytes: (self.max_decoding_message_size, self.max_encoding_message_size),
                     };
-                    Box::pin(fut)
+                    crate::unary::serve(config, req, &self.inner, |it, req| it.alter_config(req))
                 }
                 _ => {
                     Box::pin(async move {
@@ -6237,22 +4536,8 @@ pub mod metadata_service_client {
             tonic::Response<super::GetMetadataResponse>,
             tonic::Status,
         > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/ottla.v1.MetadataService/GetMetadata",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("ottla.v1.MetadataService", "GetMetadata"));
-            self.inner.unary(req, path, codec).await
+            let path = "/ottla.v1.MetadataService/GetMetadata";
+            crate::unary::call(&mut self.inner, path, request.into_request()).await
         }
         /// Streams the current metadata, and again whenever it changes for the requested topics.
         pub async fn watch_metadata(
@@ -6394,49 +4679,11 @@ pub mod metadata_service_server {
         fn call(&mut self, req: http::Request<B>) -> Self::Future {
             match req.uri().path() {
                 "/ottla.v1.MetadataService/GetMetadata" => {
-                    #[allow(non_camel_case_types)]
-                    struct GetMetadataSvc<T: MetadataService>(pub Arc<T>);
-                    impl<
-                        T: MetadataService,
-                    > tonic::server::UnaryService<super::GetMetadataRequest>
-                    for GetMetadataSvc<T> {
-                        type Response = super::GetMetadataResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::GetMetadataRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as MetadataService>::get_metadata(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = GetMetadataSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
+                    let config = crate::unary::ServerConfig {
+                        compression: (self.accept_compression_encodings, self.send_compression_encodings),
+                        max_bytes: (self.max_decoding_message_size, self.max_encoding_message_size),
                     };
-                    Box::pin(fut)
+                    crate::unary::serve(config, req, &self.inner, |it, req| it.get_metadata(req))
                 }
                 "/ottla.v1.MetadataService/WatchMetadata" => {
                     #[allow(non_camel_case_types)]
@@ -7067,22 +5314,8 @@ pub mod topic_service_client {
             tonic::Response<super::CreateTopicResponse>,
             tonic::Status,
         > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/ottla.v1.TopicService/CreateTopic",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("ottla.v1.TopicService", "CreateTopic"));
-            self.inner.unary(req, path, codec).await
+            let path = "/ottla.v1.TopicService/CreateTopic";
+            crate::unary::call(&mut self.inner, path, request.into_request()).await
         }
         /// From feature level 6 on, the topic can be restored for `deletion_grace_ms`.
         pub async fn delete_topic(
@@ -7092,22 +5325,8 @@ pub mod topic_service_client {
             tonic::Response<super::DeleteTopicResponse>,
             tonic::Status,
         > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/ottla.v1.TopicService/DeleteTopic",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("ottla.v1.TopicService", "DeleteTopic"));
-            self.inner.unary(req, path, codec).await
+            let path = "/ottla.v1.TopicService/DeleteTopic";
+            crate::unary::call(&mut self.inner, path, request.into_request()).await
         }
         /// Deletes a topic immediately and permanently, even one that is already deleted.
         pub async fn purge_topic(
@@ -7117,22 +5336,8 @@ pub mod topic_service_client {
             tonic::Response<super::PurgeTopicResponse>,
             tonic::Status,
         > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/ottla.v1.TopicService/PurgeTopic",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("ottla.v1.TopicService", "PurgeTopic"));
-            self.inner.unary(req, path, codec).await
+            let path = "/ottla.v1.TopicService/PurgeTopic";
+            crate::unary::call(&mut self.inner, path, request.into_request()).await
         }
         /// Undoes a deletion. Returns before the partitions have leaders.
         pub async fn restore_topic(
@@ -7142,22 +5347,8 @@ pub mod topic_service_client {
             tonic::Response<super::RestoreTopicResponse>,
             tonic::Status,
         > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/ottla.v1.TopicService/RestoreTopic",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("ottla.v1.TopicService", "RestoreTopic"));
-            self.inner.unary(req, path, codec).await
+            let path = "/ottla.v1.TopicService/RestoreTopic";
+            crate::unary::call(&mut self.inner, path, request.into_request()).await
         }
         /// Lists the topics that can be restored, in the order of their deletion.
         pub async fn list_deleted_topics(
@@ -7167,22 +5358,8 @@ pub mod topic_service_client {
             tonic::Response<super::ListDeletedTopicsResponse>,
             tonic::Status,
         > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/ottla.v1.TopicService/ListDeletedTopics",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("ottla.v1.TopicService", "ListDeletedTopics"));
-            self.inner.unary(req, path, codec).await
+            let path = "/ottla.v1.TopicService/ListDeletedTopics";
+            crate::unary::call(&mut self.inner, path, request.into_request()).await
         }
         /// Atomically sets and resets options of a topic on all nodes. Idempotent.
         pub async fn alter_topic_config(
@@ -7192,22 +5369,8 @@ pub mod topic_service_client {
             tonic::Response<super::AlterTopicConfigResponse>,
             tonic::Status,
         > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/ottla.v1.TopicService/AlterTopicConfig",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("ottla.v1.TopicService", "AlterTopicConfig"));
-            self.inner.unary(req, path, codec).await
+            let path = "/ottla.v1.TopicService/AlterTopicConfig";
+            crate::unary::call(&mut self.inner, path, request.into_request()).await
         }
         /// Atomically adds partitions to a topic. The count cannot decrease; requesting the current count
         /// is a no-op. Keys may map to different partitions afterwards.
@@ -7218,22 +5381,8 @@ pub mod topic_service_client {
             tonic::Response<super::CreatePartitionsResponse>,
             tonic::Status,
         > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/ottla.v1.TopicService/CreatePartitions",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("ottla.v1.TopicService", "CreatePartitions"));
-            self.inner.unary(req, path, codec).await
+            let path = "/ottla.v1.TopicService/CreatePartitions";
+            crate::unary::call(&mut self.inner, path, request.into_request()).await
         }
         /// Moves partitions to other nodes, replacing any reassignment in progress. Returns once the move
         /// has started; reads and writes continue during it.
@@ -7244,22 +5393,8 @@ pub mod topic_service_client {
             tonic::Response<super::ReassignPartitionsResponse>,
             tonic::Status,
         > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/ottla.v1.TopicService/ReassignPartitions",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("ottla.v1.TopicService", "ReassignPartitions"));
-            self.inner.unary(req, path, codec).await
+            let path = "/ottla.v1.TopicService/ReassignPartitions";
+            crate::unary::call(&mut self.inner, path, request.into_request()).await
         }
         /// Reverts reassignments in progress.
         pub async fn cancel_reassignments(
@@ -7269,22 +5404,8 @@ pub mod topic_service_client {
             tonic::Response<super::CancelReassignmentsResponse>,
             tonic::Status,
         > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/ottla.v1.TopicService/CancelReassignments",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("ottla.v1.TopicService", "CancelReassignments"));
-            self.inner.unary(req, path, codec).await
+            let path = "/ottla.v1.TopicService/CancelReassignments";
+            crate::unary::call(&mut self.inner, path, request.into_request()).await
         }
         /// Lists reassignments in progress.
         pub async fn list_reassignments(
@@ -7294,22 +5415,8 @@ pub mod topic_service_client {
             tonic::Response<super::ListReassignmentsResponse>,
             tonic::Status,
         > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/ottla.v1.TopicService/ListReassignments",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("ottla.v1.TopicService", "ListReassignments"));
-            self.inner.unary(req, path, codec).await
+            let path = "/ottla.v1.TopicService/ListReassignments";
+            crate::unary::call(&mut self.inner, path, request.into_request()).await
         }
         /// Elects the preferred replica or, for a leaderless partition, any available replica. Idempotent.
         pub async fn elect_leader(
@@ -7319,22 +5426,8 @@ pub mod topic_service_client {
             tonic::Response<super::ElectLeaderResponse>,
             tonic::Status,
         > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/ottla.v1.TopicService/ElectLeader",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("ottla.v1.TopicService", "ElectLeader"));
-            self.inner.unary(req, path, codec).await
+            let path = "/ottla.v1.TopicService/ElectLeader";
+            crate::unary::call(&mut self.inner, path, request.into_request()).await
         }
         pub async fn list_topics(
             &mut self,
@@ -7343,22 +5436,8 @@ pub mod topic_service_client {
             tonic::Response<super::ListTopicsResponse>,
             tonic::Status,
         > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/ottla.v1.TopicService/ListTopics",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("ottla.v1.TopicService", "ListTopics"));
-            self.inner.unary(req, path, codec).await
+            let path = "/ottla.v1.TopicService/ListTopics";
+            crate::unary::call(&mut self.inner, path, request.into_request()).await
         }
         pub async fn describe_topic(
             &mut self,
@@ -7367,22 +5446,8 @@ pub mod topic_service_client {
             tonic::Response<super::DescribeTopicResponse>,
             tonic::Status,
         > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/ottla.v1.TopicService/DescribeTopic",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("ottla.v1.TopicService", "DescribeTopic"));
-            self.inner.unary(req, path, codec).await
+            let path = "/ottla.v1.TopicService/DescribeTopic";
+            crate::unary::call(&mut self.inner, path, request.into_request()).await
         }
     }
 }
@@ -7585,595 +5650,95 @@ pub mod topic_service_server {
         fn call(&mut self, req: http::Request<B>) -> Self::Future {
             match req.uri().path() {
                 "/ottla.v1.TopicService/CreateTopic" => {
-                    #[allow(non_camel_case_types)]
-                    struct CreateTopicSvc<T: TopicService>(pub Arc<T>);
-                    impl<
-                        T: TopicService,
-                    > tonic::server::UnaryService<super::CreateTopicRequest>
-                    for CreateTopicSvc<T> {
-                        type Response = super::CreateTopicResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::CreateTopicRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as TopicService>::create_topic(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = CreateTopicSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
+                    let config = crate::unary::ServerConfig {
+                        compression: (self.accept_compression_encodings, self.send_compression_encodings),
+                        max_bytes: (self.max_decoding_message_size, self.max_encoding_message_size),
                     };
-                    Box::pin(fut)
+                    crate::unary::serve(config, req, &self.inner, |it, req| it.create_topic(req))
                 }
                 "/ottla.v1.TopicService/DeleteTopic" => {
-                    #[allow(non_camel_case_types)]
-                    struct DeleteTopicSvc<T: TopicService>(pub Arc<T>);
-                    impl<
-                        T: TopicService,
-                    > tonic::server::UnaryService<super::DeleteTopicRequest>
-                    for DeleteTopicSvc<T> {
-                        type Response = super::DeleteTopicResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::DeleteTopicRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as TopicService>::delete_topic(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = DeleteTopicSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
+                    let config = crate::unary::ServerConfig {
+                        compression: (self.accept_compression_encodings, self.send_compression_encodings),
+                        max_bytes: (self.max_decoding_message_size, self.max_encoding_message_size),
                     };
-                    Box::pin(fut)
+                    crate::unary::serve(config, req, &self.inner, |it, req| it.delete_topic(req))
                 }
                 "/ottla.v1.TopicService/PurgeTopic" => {
-                    #[allow(non_camel_case_types)]
-                    struct PurgeTopicSvc<T: TopicService>(pub Arc<T>);
-                    impl<
-                        T: TopicService,
-                    > tonic::server::UnaryService<super::PurgeTopicRequest>
-                    for PurgeTopicSvc<T> {
-                        type Response = super::PurgeTopicResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::PurgeTopicRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as TopicService>::purge_topic(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = PurgeTopicSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
+                    let config = crate::unary::ServerConfig {
+                        compression: (self.accept_compression_encodings, self.send_compression_encodings),
+                        max_bytes: (self.max_decoding_message_size, self.max_encoding_message_size),
                     };
-                    Box::pin(fut)
+                    crate::unary::serve(config, req, &self.inner, |it, req| it.purge_topic(req))
                 }
                 "/ottla.v1.TopicService/RestoreTopic" => {
-                    #[allow(non_camel_case_types)]
-                    struct RestoreTopicSvc<T: TopicService>(pub Arc<T>);
-                    impl<
-                        T: TopicService,
-                    > tonic::server::UnaryService<super::RestoreTopicRequest>
-                    for RestoreTopicSvc<T> {
-                        type Response = super::RestoreTopicResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::RestoreTopicRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as TopicService>::restore_topic(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = RestoreTopicSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
+                    let config = crate::unary::ServerConfig {
+                        compression: (self.accept_compression_encodings, self.send_compression_encodings),
+                        max_bytes: (self.max_decoding_message_size, self.max_encoding_message_size),
                     };
-                    Box::pin(fut)
+                    crate::unary::serve(config, req, &self.inner, |it, req| it.restore_topic(req))
                 }
                 "/ottla.v1.TopicService/ListDeletedTopics" => {
-                    #[allow(non_camel_case_types)]
-                    struct ListDeletedTopicsSvc<T: TopicService>(pub Arc<T>);
-                    impl<
-                        T: TopicService,
-                    > tonic::server::UnaryService<super::ListDeletedTopicsRequest>
-                    for ListDeletedTopicsSvc<T> {
-                        type Response = super::ListDeletedTopicsResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::ListDeletedTopicsRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as TopicService>::list_deleted_topics(&inner, request)
-                                    .await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = ListDeletedTopicsSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
+                    let config = crate::unary::ServerConfig {
+                        compression: (self.accept_compression_encodings, self.send_compression_encodings),
+                        max_bytes: (self.max_decoding_message_size, self.max_encoding_message_size),
                     };
-                    Box::pin(fut)
+                    crate::unary::serve(config, req, &self.inner, |it, req| it.list_deleted_topics(req))
                 }
                 "/ottla.v1.TopicService/AlterTopicConfig" => {
-                    #[allow(non_camel_case_types)]
-                    struct AlterTopicConfigSvc<T: TopicService>(pub Arc<T>);
-                    impl<
-                        T: TopicService,
-                    > tonic::server::UnaryService<super::AlterTopicConfigRequest>
-                    for AlterTopicConfigSvc<T> {
-                        type Response = super::AlterTopicConfigResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::AlterTopicConfigRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as TopicService>::alter_topic_config(&inner, request)
-                                    .await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = AlterTopicConfigSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
+                    let config = crate::unary::ServerConfig {
+                        compression: (self.accept_compression_encodings, self.send_compression_encodings),
+                        max_bytes: (self.max_decoding_message_size, self.max_encoding_message_size),
                     };
-                    Box::pin(fut)
+                    crate::unary::serve(config, req, &self.inner, |it, req| it.alter_topic_config(req))
                 }
                 "/ottla.v1.TopicService/CreatePartitions" => {
-                    #[allow(non_camel_case_types)]
-                    struct CreatePartitionsSvc<T: TopicService>(pub Arc<T>);
-                    impl<
-                        T: TopicService,
-                    > tonic::server::UnaryService<super::CreatePartitionsRequest>
-                    for CreatePartitionsSvc<T> {
-                        type Response = super::CreatePartitionsResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::CreatePartitionsRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as TopicService>::create_partitions(&inner, request)
-                                    .await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = CreatePartitionsSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
+                    let config = crate::unary::ServerConfig {
+                        compression: (self.accept_compression_encodings, self.send_compression_encodings),
+                        max_bytes: (self.max_decoding_message_size, self.max_encoding_message_size),
                     };
-                    Box::pin(fut)
+                    crate::unary::serve(config, req, &self.inner, |it, req| it.create_partitions(req))
                 }
                 "/ottla.v1.TopicService/ReassignPartitions" => {
-                    #[allow(non_camel_case_types)]
-                    struct ReassignPartitionsSvc<T: TopicService>(pub Arc<T>);
-                    impl<
-                        T: TopicService,
-                    > tonic::server::UnaryService<super::ReassignPartitionsRequest>
-                    for ReassignPartitionsSvc<T> {
-                        type Response = super::ReassignPartitionsResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::ReassignPartitionsRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as TopicService>::reassign_partitions(&inner, request)
-                                    .await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = ReassignPartitionsSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
+                    let config = crate::unary::ServerConfig {
+                        compression: (self.accept_compression_encodings, self.send_compression_encodings),
+                        max_bytes: (self.max_decoding_message_size, self.max_encoding_message_size),
                     };
-                    Box::pin(fut)
+                    crate::unary::serve(config, req, &self.inner, |it, req| it.reassign_partitions(req))
                 }
                 "/ottla.v1.TopicService/CancelReassignments" => {
-                    #[allow(non_camel_case_types)]
-                    struct CancelReassignmentsSvc<T: TopicService>(pub Arc<T>);
-                    impl<
-                        T: TopicService,
-                    > tonic::server::UnaryService<super::CancelReassignmentsRequest>
-                    for CancelReassignmentsSvc<T> {
-                        type Response = super::CancelReassignmentsResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::CancelReassignmentsRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as TopicService>::cancel_reassignments(&inner, request)
-                                    .await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = CancelReassignmentsSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
+                    let config = crate::unary::ServerConfig {
+                        compression: (self.accept_compression_encodings, self.send_compression_encodings),
+                        max_bytes: (self.max_decoding_message_size, self.max_encoding_message_size),
                     };
-                    Box::pin(fut)
+                    crate::unary::serve(config, req, &self.inner, |it, req| it.cancel_reassignments(req))
                 }
                 "/ottla.v1.TopicService/ListReassignments" => {
-                    #[allow(non_camel_case_types)]
-                    struct ListReassignmentsSvc<T: TopicService>(pub Arc<T>);
-                    impl<
-                        T: TopicService,
-                    > tonic::server::UnaryService<super::ListReassignmentsRequest>
-                    for ListReassignmentsSvc<T> {
-                        type Response = super::ListReassignmentsResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::ListReassignmentsRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as TopicService>::list_reassignments(&inner, request)
-                                    .await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = ListReassignmentsSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
+                    let config = crate::unary::ServerConfig {
+                        compression: (self.accept_compression_encodings, self.send_compression_encodings),
+                        max_bytes: (self.max_decoding_message_size, self.max_encoding_message_size),
                     };
-                    Box::pin(fut)
+                    crate::unary::serve(config, req, &self.inner, |it, req| it.list_reassignments(req))
                 }
                 "/ottla.v1.TopicService/ElectLeader" => {
-                    #[allow(non_camel_case_types)]
-                    struct ElectLeaderSvc<T: TopicService>(pub Arc<T>);
-                    impl<
-                        T: TopicService,
-                    > tonic::server::UnaryService<super::ElectLeaderRequest>
-                    for ElectLeaderSvc<T> {
-                        type Response = super::ElectLeaderResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::ElectLeaderRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as TopicService>::elect_leader(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = ElectLeaderSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
+                    let config = crate::unary::ServerConfig {
+                        compression: (self.accept_compression_encodings, self.send_compression_encodings),
+                        max_bytes: (self.max_decoding_message_size, self.max_encoding_message_size),
                     };
-                    Box::pin(fut)
+                    crate::unary::serve(config, req, &self.inner, |it, req| it.elect_leader(req))
                 }
                 "/ottla.v1.TopicService/ListTopics" => {
-                    #[allow(non_camel_case_types)]
-                    struct ListTopicsSvc<T: TopicService>(pub Arc<T>);
-                    impl<
-                        T: TopicService,
-                    > tonic::server::UnaryService<super::ListTopicsRequest>
-                    for ListTopicsSvc<T> {
-                        type Response = super::ListTopicsResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::ListTopicsRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as TopicService>::list_topics(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = ListTopicsSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
+                    let config = crate::unary::ServerConfig {
+                        compression: (self.accept_compression_encodings, self.send_compression_encodings),
+                        max_bytes: (self.max_decoding_message_size, self.max_encoding_message_size),
                     };
-                    Box::pin(fut)
+                    crate::unary::serve(config, req, &self.inner, |it, req| it.list_topics(req))
                 }
                 "/ottla.v1.TopicService/DescribeTopic" => {
-                    #[allow(non_camel_case_types)]
-                    struct DescribeTopicSvc<T: TopicService>(pub Arc<T>);
-                    impl<
-                        T: TopicService,
-                    > tonic::server::UnaryService<super::DescribeTopicRequest>
-                    for DescribeTopicSvc<T> {
-                        type Response = super::DescribeTopicResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::DescribeTopicRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as TopicService>::describe_topic(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = DescribeTopicSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
+                    let config = crate::unary::ServerConfig {
+                        compression: (self.accept_compression_encodings, self.send_compression_encodings),
+                        max_bytes: (self.max_decoding_message_size, self.max_encoding_message_size),
                     };
-                    Box::pin(fut)
+                    crate::unary::serve(config, req, &self.inner, |it, req| it.describe_topic(req))
                 }
                 _ => {
                     Box::pin(async move {
@@ -8383,22 +5948,8 @@ pub mod bucket_service_client {
             tonic::Response<super::VerifyBucketResponse>,
             tonic::Status,
         > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/ottla.v1.BucketService/VerifyBucket",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("ottla.v1.BucketService", "VerifyBucket"));
-            self.inner.unary(req, path, codec).await
+            let path = "/ottla.v1.BucketService/VerifyBucket";
+            crate::unary::call(&mut self.inner, path, request.into_request()).await
         }
         /// Restores a lost cluster from its bucket into this one, which must have no other topics. Repeat
         /// the call until `pending_partitions` is 0.
@@ -8409,22 +5960,8 @@ pub mod bucket_service_client {
             tonic::Response<super::RestoreClusterResponse>,
             tonic::Status,
         > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/ottla.v1.BucketService/RestoreCluster",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("ottla.v1.BucketService", "RestoreCluster"));
-            self.inner.unary(req, path, codec).await
+            let path = "/ottla.v1.BucketService/RestoreCluster";
+            crate::unary::call(&mut self.inner, path, request.into_request()).await
         }
     }
 }
@@ -8538,94 +6075,18 @@ pub mod bucket_service_server {
         fn call(&mut self, req: http::Request<B>) -> Self::Future {
             match req.uri().path() {
                 "/ottla.v1.BucketService/VerifyBucket" => {
-                    #[allow(non_camel_case_types)]
-                    struct VerifyBucketSvc<T: BucketService>(pub Arc<T>);
-                    impl<
-                        T: BucketService,
-                    > tonic::server::UnaryService<super::VerifyBucketRequest>
-                    for VerifyBucketSvc<T> {
-                        type Response = super::VerifyBucketResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::VerifyBucketRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as BucketService>::verify_bucket(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = VerifyBucketSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
+                    let config = crate::unary::ServerConfig {
+                        compression: (self.accept_compression_encodings, self.send_compression_encodings),
+                        max_bytes: (self.max_decoding_message_size, self.max_encoding_message_size),
                     };
-                    Box::pin(fut)
+                    crate::unary::serve(config, req, &self.inner, |it, req| it.verify_bucket(req))
                 }
                 "/ottla.v1.BucketService/RestoreCluster" => {
-                    #[allow(non_camel_case_types)]
-                    struct RestoreClusterSvc<T: BucketService>(pub Arc<T>);
-                    impl<
-                        T: BucketService,
-                    > tonic::server::UnaryService<super::RestoreClusterRequest>
-                    for RestoreClusterSvc<T> {
-                        type Response = super::RestoreClusterResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::RestoreClusterRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as BucketService>::restore_cluster(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = RestoreClusterSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
+                    let config = crate::unary::ServerConfig {
+                        compression: (self.accept_compression_encodings, self.send_compression_encodings),
+                        max_bytes: (self.max_decoding_message_size, self.max_encoding_message_size),
                     };
-                    Box::pin(fut)
+                    crate::unary::serve(config, req, &self.inner, |it, req| it.restore_cluster(req))
                 }
                 _ => {
                     Box::pin(async move {
@@ -9140,22 +6601,8 @@ pub mod group_service_client {
             tonic::Response<super::FindCoordinatorResponse>,
             tonic::Status,
         > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/ottla.v1.GroupService/FindCoordinator",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("ottla.v1.GroupService", "FindCoordinator"));
-            self.inner.unary(req, path, codec).await
+            let path = "/ottla.v1.GroupService/FindCoordinator";
+            crate::unary::call(&mut self.inner, path, request.into_request()).await
         }
         /// Joins or leaves a group, keeps the session alive, and reconciles the assignment.
         pub async fn heartbeat(
@@ -9165,22 +6612,8 @@ pub mod group_service_client {
             tonic::Response<super::HeartbeatResponse>,
             tonic::Status,
         > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/ottla.v1.GroupService/Heartbeat",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("ottla.v1.GroupService", "Heartbeat"));
-            self.inner.unary(req, path, codec).await
+            let path = "/ottla.v1.GroupService/Heartbeat";
+            crate::unary::call(&mut self.inner, path, request.into_request()).await
         }
         /// Commits offsets atomically: all partitions in the request, or none.
         pub async fn commit_offsets(
@@ -9190,22 +6623,8 @@ pub mod group_service_client {
             tonic::Response<super::CommitOffsetsResponse>,
             tonic::Status,
         > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/ottla.v1.GroupService/CommitOffsets",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("ottla.v1.GroupService", "CommitOffsets"));
-            self.inner.unary(req, path, codec).await
+            let path = "/ottla.v1.GroupService/CommitOffsets";
+            crate::unary::call(&mut self.inner, path, request.into_request()).await
         }
         /// Returns a group's committed offsets.
         pub async fn fetch_offsets(
@@ -9215,22 +6634,8 @@ pub mod group_service_client {
             tonic::Response<super::FetchOffsetsResponse>,
             tonic::Status,
         > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/ottla.v1.GroupService/FetchOffsets",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("ottla.v1.GroupService", "FetchOffsets"));
-            self.inner.unary(req, path, codec).await
+            let path = "/ottla.v1.GroupService/FetchOffsets";
+            crate::unary::call(&mut self.inner, path, request.into_request()).await
         }
         /// Lists the groups that this node coordinates. Call every node for a full list.
         pub async fn list_groups(
@@ -9240,22 +6645,8 @@ pub mod group_service_client {
             tonic::Response<super::ListGroupsResponse>,
             tonic::Status,
         > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/ottla.v1.GroupService/ListGroups",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("ottla.v1.GroupService", "ListGroups"));
-            self.inner.unary(req, path, codec).await
+            let path = "/ottla.v1.GroupService/ListGroups";
+            crate::unary::call(&mut self.inner, path, request.into_request()).await
         }
         pub async fn describe_group(
             &mut self,
@@ -9264,22 +6655,8 @@ pub mod group_service_client {
             tonic::Response<super::DescribeGroupResponse>,
             tonic::Status,
         > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/ottla.v1.GroupService/DescribeGroup",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("ottla.v1.GroupService", "DescribeGroup"));
-            self.inner.unary(req, path, codec).await
+            let path = "/ottla.v1.GroupService/DescribeGroup";
+            crate::unary::call(&mut self.inner, path, request.into_request()).await
         }
         /// Returns the lag and lag history of the groups that this node coordinates. Call every node for a
         /// full list.
@@ -9290,22 +6667,8 @@ pub mod group_service_client {
             tonic::Response<super::DescribeLagResponse>,
             tonic::Status,
         > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/ottla.v1.GroupService/DescribeLag",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("ottla.v1.GroupService", "DescribeLag"));
-            self.inner.unary(req, path, codec).await
+            let path = "/ottla.v1.GroupService/DescribeLag";
+            crate::unary::call(&mut self.inner, path, request.into_request()).await
         }
         /// Deletes an empty group and its offsets.
         pub async fn delete_group(
@@ -9315,22 +6678,8 @@ pub mod group_service_client {
             tonic::Response<super::DeleteGroupResponse>,
             tonic::Status,
         > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/ottla.v1.GroupService/DeleteGroup",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("ottla.v1.GroupService", "DeleteGroup"));
-            self.inner.unary(req, path, codec).await
+            let path = "/ottla.v1.GroupService/DeleteGroup";
+            crate::unary::call(&mut self.inner, path, request.into_request()).await
         }
     }
 }
@@ -9492,364 +6841,60 @@ pub mod group_service_server {
         fn call(&mut self, req: http::Request<B>) -> Self::Future {
             match req.uri().path() {
                 "/ottla.v1.GroupService/FindCoordinator" => {
-                    #[allow(non_camel_case_types)]
-                    struct FindCoordinatorSvc<T: GroupService>(pub Arc<T>);
-                    impl<
-                        T: GroupService,
-                    > tonic::server::UnaryService<super::FindCoordinatorRequest>
-                    for FindCoordinatorSvc<T> {
-                        type Response = super::FindCoordinatorResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::FindCoordinatorRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as GroupService>::find_coordinator(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = FindCoordinatorSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
+                    let config = crate::unary::ServerConfig {
+                        compression: (self.accept_compression_encodings, self.send_compression_encodings),
+                        max_bytes: (self.max_decoding_message_size, self.max_encoding_message_size),
                     };
-                    Box::pin(fut)
+                    crate::unary::serve(config, req, &self.inner, |it, req| it.find_coordinator(req))
                 }
                 "/ottla.v1.GroupService/Heartbeat" => {
-                    #[allow(non_camel_case_types)]
-                    struct HeartbeatSvc<T: GroupService>(pub Arc<T>);
-                    impl<
-                        T: GroupService,
-                    > tonic::server::UnaryService<super::HeartbeatRequest>
-                    for HeartbeatSvc<T> {
-                        type Response = super::HeartbeatResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::HeartbeatRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as GroupService>::heartbeat(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = HeartbeatSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
+                    let config = crate::unary::ServerConfig {
+                        compression: (self.accept_compression_encodings, self.send_compression_encodings),
+                        max_bytes: (self.max_decoding_message_size, self.max_encoding_message_size),
                     };
-                    Box::pin(fut)
+                    crate::unary::serve(config, req, &self.inner, |it, req| it.heartbeat(req))
                 }
                 "/ottla.v1.GroupService/CommitOffsets" => {
-                    #[allow(non_camel_case_types)]
-                    struct CommitOffsetsSvc<T: GroupService>(pub Arc<T>);
-                    impl<
-                        T: GroupService,
-                    > tonic::server::UnaryService<super::CommitOffsetsRequest>
-                    for CommitOffsetsSvc<T> {
-                        type Response = super::CommitOffsetsResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::CommitOffsetsRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as GroupService>::commit_offsets(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = CommitOffsetsSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
+                    let config = crate::unary::ServerConfig {
+                        compression: (self.accept_compression_encodings, self.send_compression_encodings),
+                        max_bytes: (self.max_decoding_message_size, self.max_encoding_message_size),
                     };
-                    Box::pin(fut)
+                    crate::unary::serve(config, req, &self.inner, |it, req| it.commit_offsets(req))
                 }
                 "/ottla.v1.GroupService/FetchOffsets" => {
-                    #[allow(non_camel_case_types)]
-                    struct FetchOffsetsSvc<T: GroupService>(pub Arc<T>);
-                    impl<
-                        T: GroupService,
-                    > tonic::server::UnaryService<super::FetchOffsetsRequest>
-                    for FetchOffsetsSvc<T> {
-                        type Response = super::FetchOffsetsResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::FetchOffsetsRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as GroupService>::fetch_offsets(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = FetchOffsetsSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
+                    let config = crate::unary::ServerConfig {
+                        compression: (self.accept_compression_encodings, self.send_compression_encodings),
+                        max_bytes: (self.max_decoding_message_size, self.max_encoding_message_size),
                     };
-                    Box::pin(fut)
+                    crate::unary::serve(config, req, &self.inner, |it, req| it.fetch_offsets(req))
                 }
                 "/ottla.v1.GroupService/ListGroups" => {
-                    #[allow(non_camel_case_types)]
-                    struct ListGroupsSvc<T: GroupService>(pub Arc<T>);
-                    impl<
-                        T: GroupService,
-                    > tonic::server::UnaryService<super::ListGroupsRequest>
-                    for ListGroupsSvc<T> {
-                        type Response = super::ListGroupsResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::ListGroupsRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as GroupService>::list_groups(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = ListGroupsSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
+                    let config = crate::unary::ServerConfig {
+                        compression: (self.accept_compression_encodings, self.send_compression_encodings),
+                        max_bytes: (self.max_decoding_message_size, self.max_encoding_message_size),
                     };
-                    Box::pin(fut)
+                    crate::unary::serve(config, req, &self.inner, |it, req| it.list_groups(req))
                 }
                 "/ottla.v1.GroupService/DescribeGroup" => {
-                    #[allow(non_camel_case_types)]
-                    struct DescribeGroupSvc<T: GroupService>(pub Arc<T>);
-                    impl<
-                        T: GroupService,
-                    > tonic::server::UnaryService<super::DescribeGroupRequest>
-                    for DescribeGroupSvc<T> {
-                        type Response = super::DescribeGroupResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::DescribeGroupRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as GroupService>::describe_group(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = DescribeGroupSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
+                    let config = crate::unary::ServerConfig {
+                        compression: (self.accept_compression_encodings, self.send_compression_encodings),
+                        max_bytes: (self.max_decoding_message_size, self.max_encoding_message_size),
                     };
-                    Box::pin(fut)
+                    crate::unary::serve(config, req, &self.inner, |it, req| it.describe_group(req))
                 }
                 "/ottla.v1.GroupService/DescribeLag" => {
-                    #[allow(non_camel_case_types)]
-                    struct DescribeLagSvc<T: GroupService>(pub Arc<T>);
-                    impl<
-                        T: GroupService,
-                    > tonic::server::UnaryService<super::DescribeLagRequest>
-                    for DescribeLagSvc<T> {
-                        type Response = super::DescribeLagResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::DescribeLagRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as GroupService>::describe_lag(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = DescribeLagSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
+                    let config = crate::unary::ServerConfig {
+                        compression: (self.accept_compression_encodings, self.send_compression_encodings),
+                        max_bytes: (self.max_decoding_message_size, self.max_encoding_message_size),
                     };
-                    Box::pin(fut)
+                    crate::unary::serve(config, req, &self.inner, |it, req| it.describe_lag(req))
                 }
                 "/ottla.v1.GroupService/DeleteGroup" => {
-                    #[allow(non_camel_case_types)]
-                    struct DeleteGroupSvc<T: GroupService>(pub Arc<T>);
-                    impl<
-                        T: GroupService,
-                    > tonic::server::UnaryService<super::DeleteGroupRequest>
-                    for DeleteGroupSvc<T> {
-                        type Response = super::DeleteGroupResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::DeleteGroupRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as GroupService>::delete_group(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = DeleteGroupSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
+                    let config = crate::unary::ServerConfig {
+                        compression: (self.accept_compression_encodings, self.send_compression_encodings),
+                        max_bytes: (self.max_decoding_message_size, self.max_encoding_message_size),
                     };
-                    Box::pin(fut)
+                    crate::unary::serve(config, req, &self.inner, |it, req| it.delete_group(req))
                 }
                 _ => {
                     Box::pin(async move {
@@ -10506,22 +7551,8 @@ pub mod log_service_client {
             tonic::Response<super::ProduceResponse>,
             tonic::Status,
         > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/ottla.v1.LogService/Produce",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("ottla.v1.LogService", "Produce"));
-            self.inner.unary(req, path, codec).await
+            let path = "/ottla.v1.LogService/Produce";
+            crate::unary::call(&mut self.inner, path, request.into_request()).await
         }
         /// Pipelined `Produce`. Requests are appended in stream order. Responses arrive in any order and
         /// carry the request's correlation ID.
@@ -10556,21 +7587,8 @@ pub mod log_service_client {
             &mut self,
             request: impl tonic::IntoRequest<super::FetchRequest>,
         ) -> std::result::Result<tonic::Response<super::FetchResponse>, tonic::Status> {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/ottla.v1.LogService/Fetch",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("ottla.v1.LogService", "Fetch"));
-            self.inner.unary(req, path, codec).await
+            let path = "/ottla.v1.LogService/Fetch";
+            crate::unary::call(&mut self.inner, path, request.into_request()).await
         }
         /// Streams committed records, limited by the caller's credit.
         pub async fn consume(
@@ -10630,22 +7648,8 @@ pub mod log_service_client {
             tonic::Response<super::ListOffsetsResponse>,
             tonic::Status,
         > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/ottla.v1.LogService/ListOffsets",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("ottla.v1.LogService", "ListOffsets"));
-            self.inner.unary(req, path, codec).await
+            let path = "/ottla.v1.LogService/ListOffsets";
+            crate::unary::call(&mut self.inner, path, request.into_request()).await
         }
         /// Returns the offsets and sizes of the partitions that this node leads. Call every node for a
         /// complete list. Topics that the caller may not describe are omitted.
@@ -10656,22 +7660,8 @@ pub mod log_service_client {
             tonic::Response<super::DescribeLogsResponse>,
             tonic::Status,
         > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/ottla.v1.LogService/DescribeLogs",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("ottla.v1.LogService", "DescribeLogs"));
-            self.inner.unary(req, path, codec).await
+            let path = "/ottla.v1.LogService/DescribeLogs";
+            crate::unary::call(&mut self.inner, path, request.into_request()).await
         }
         /// Deletes committed records from the start of a partition. Returns once every in-sync replica has
         /// deleted them durably.
@@ -10682,22 +7672,8 @@ pub mod log_service_client {
             tonic::Response<super::DeleteRecordsResponse>,
             tonic::Status,
         > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/ottla.v1.LogService/DeleteRecords",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("ottla.v1.LogService", "DeleteRecords"));
-            self.inner.unary(req, path, codec).await
+            let path = "/ottla.v1.LogService/DeleteRecords";
+            crate::unary::call(&mut self.inner, path, request.into_request()).await
         }
     }
 }
@@ -10871,49 +7847,11 @@ pub mod log_service_server {
         fn call(&mut self, req: http::Request<B>) -> Self::Future {
             match req.uri().path() {
                 "/ottla.v1.LogService/Produce" => {
-                    #[allow(non_camel_case_types)]
-                    struct ProduceSvc<T: LogService>(pub Arc<T>);
-                    impl<
-                        T: LogService,
-                    > tonic::server::UnaryService<super::ProduceRequest>
-                    for ProduceSvc<T> {
-                        type Response = super::ProduceResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::ProduceRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as LogService>::produce(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = ProduceSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
+                    let config = crate::unary::ServerConfig {
+                        compression: (self.accept_compression_encodings, self.send_compression_encodings),
+                        max_bytes: (self.max_decoding_message_size, self.max_encoding_message_size),
                     };
-                    Box::pin(fut)
+                    crate::unary::serve(config, req, &self.inner, |it, req| it.produce(req))
                 }
                 "/ottla.v1.LogService/ProduceStream" => {
                     #[allow(non_camel_case_types)]
@@ -10964,47 +7902,11 @@ pub mod log_service_server {
                     Box::pin(fut)
                 }
                 "/ottla.v1.LogService/Fetch" => {
-                    #[allow(non_camel_case_types)]
-                    struct FetchSvc<T: LogService>(pub Arc<T>);
-                    impl<T: LogService> tonic::server::UnaryService<super::FetchRequest>
-                    for FetchSvc<T> {
-                        type Response = super::FetchResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::FetchRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as LogService>::fetch(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = FetchSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
+                    let config = crate::unary::ServerConfig {
+                        compression: (self.accept_compression_encodings, self.send_compression_encodings),
+                        max_bytes: (self.max_decoding_message_size, self.max_encoding_message_size),
                     };
-                    Box::pin(fut)
+                    crate::unary::serve(config, req, &self.inner, |it, req| it.fetch(req))
                 }
                 "/ottla.v1.LogService/Consume" => {
                     #[allow(non_camel_case_types)]
@@ -11101,139 +8003,25 @@ pub mod log_service_server {
                     Box::pin(fut)
                 }
                 "/ottla.v1.LogService/ListOffsets" => {
-                    #[allow(non_camel_case_types)]
-                    struct ListOffsetsSvc<T: LogService>(pub Arc<T>);
-                    impl<
-                        T: LogService,
-                    > tonic::server::UnaryService<super::ListOffsetsRequest>
-                    for ListOffsetsSvc<T> {
-                        type Response = super::ListOffsetsResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::ListOffsetsRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as LogService>::list_offsets(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = ListOffsetsSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
+                    let config = crate::unary::ServerConfig {
+                        compression: (self.accept_compression_encodings, self.send_compression_encodings),
+                        max_bytes: (self.max_decoding_message_size, self.max_encoding_message_size),
                     };
-                    Box::pin(fut)
+                    crate::unary::serve(config, req, &self.inner, |it, req| it.list_offsets(req))
                 }
                 "/ottla.v1.LogService/DescribeLogs" => {
-                    #[allow(non_camel_case_types)]
-                    struct DescribeLogsSvc<T: LogService>(pub Arc<T>);
-                    impl<
-                        T: LogService,
-                    > tonic::server::UnaryService<super::DescribeLogsRequest>
-                    for DescribeLogsSvc<T> {
-                        type Response = super::DescribeLogsResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::DescribeLogsRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as LogService>::describe_logs(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = DescribeLogsSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
+                    let config = crate::unary::ServerConfig {
+                        compression: (self.accept_compression_encodings, self.send_compression_encodings),
+                        max_bytes: (self.max_decoding_message_size, self.max_encoding_message_size),
                     };
-                    Box::pin(fut)
+                    crate::unary::serve(config, req, &self.inner, |it, req| it.describe_logs(req))
                 }
                 "/ottla.v1.LogService/DeleteRecords" => {
-                    #[allow(non_camel_case_types)]
-                    struct DeleteRecordsSvc<T: LogService>(pub Arc<T>);
-                    impl<
-                        T: LogService,
-                    > tonic::server::UnaryService<super::DeleteRecordsRequest>
-                    for DeleteRecordsSvc<T> {
-                        type Response = super::DeleteRecordsResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::DeleteRecordsRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as LogService>::delete_records(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = DeleteRecordsSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
+                    let config = crate::unary::ServerConfig {
+                        compression: (self.accept_compression_encodings, self.send_compression_encodings),
+                        max_bytes: (self.max_decoding_message_size, self.max_encoding_message_size),
                     };
-                    Box::pin(fut)
+                    crate::unary::serve(config, req, &self.inner, |it, req| it.delete_records(req))
                 }
                 _ => {
                     Box::pin(async move {
@@ -11401,22 +8189,8 @@ pub mod producer_service_client {
             tonic::Response<super::InitProducerIdResponse>,
             tonic::Status,
         > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/ottla.v1.ProducerService/InitProducerId",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("ottla.v1.ProducerService", "InitProducerId"));
-            self.inner.unary(req, path, codec).await
+            let path = "/ottla.v1.ProducerService/InitProducerId";
+            crate::unary::call(&mut self.inner, path, request.into_request()).await
         }
     }
 }
@@ -11533,50 +8307,11 @@ pub mod producer_service_server {
         fn call(&mut self, req: http::Request<B>) -> Self::Future {
             match req.uri().path() {
                 "/ottla.v1.ProducerService/InitProducerId" => {
-                    #[allow(non_camel_case_types)]
-                    struct InitProducerIdSvc<T: ProducerService>(pub Arc<T>);
-                    impl<
-                        T: ProducerService,
-                    > tonic::server::UnaryService<super::InitProducerIdRequest>
-                    for InitProducerIdSvc<T> {
-                        type Response = super::InitProducerIdResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::InitProducerIdRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as ProducerService>::init_producer_id(&inner, request)
-                                    .await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = InitProducerIdSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
+                    let config = crate::unary::ServerConfig {
+                        compression: (self.accept_compression_encodings, self.send_compression_encodings),
+                        max_bytes: (self.max_decoding_message_size, self.max_encoding_message_size),
                     };
-                    Box::pin(fut)
+                    crate::unary::serve(config, req, &self.inner, |it, req| it.init_producer_id(req))
                 }
                 _ => {
                     Box::pin(async move {
@@ -11908,24 +8643,8 @@ pub mod transaction_service_client {
             tonic::Response<super::InitTransactionsResponse>,
             tonic::Status,
         > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/ottla.v1.TransactionService/InitTransactions",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(
-                    GrpcMethod::new("ottla.v1.TransactionService", "InitTransactions"),
-                );
-            self.inner.unary(req, path, codec).await
+            let path = "/ottla.v1.TransactionService/InitTransactions";
+            crate::unary::call(&mut self.inner, path, request.into_request()).await
         }
         pub async fn end_transaction(
             &mut self,
@@ -11934,24 +8653,8 @@ pub mod transaction_service_client {
             tonic::Response<super::EndTransactionResponse>,
             tonic::Status,
         > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/ottla.v1.TransactionService/EndTransaction",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(
-                    GrpcMethod::new("ottla.v1.TransactionService", "EndTransaction"),
-                );
-            self.inner.unary(req, path, codec).await
+            let path = "/ottla.v1.TransactionService/EndTransaction";
+            crate::unary::call(&mut self.inner, path, request.into_request()).await
         }
         /// Lists the transactional IDs that this node coordinates. Call every node for a full list.
         /// Fails with COORDINATOR_NOT_AVAILABLE if that list would be incomplete.
@@ -11962,24 +8665,8 @@ pub mod transaction_service_client {
             tonic::Response<super::ListTransactionsResponse>,
             tonic::Status,
         > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/ottla.v1.TransactionService/ListTransactions",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(
-                    GrpcMethod::new("ottla.v1.TransactionService", "ListTransactions"),
-                );
-            self.inner.unary(req, path, codec).await
+            let path = "/ottla.v1.TransactionService/ListTransactions";
+            crate::unary::call(&mut self.inner, path, request.into_request()).await
         }
         pub async fn describe_transaction(
             &mut self,
@@ -11988,24 +8675,8 @@ pub mod transaction_service_client {
             tonic::Response<super::DescribeTransactionResponse>,
             tonic::Status,
         > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/ottla.v1.TransactionService/DescribeTransaction",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(
-                    GrpcMethod::new("ottla.v1.TransactionService", "DescribeTransaction"),
-                );
-            self.inner.unary(req, path, codec).await
+            let path = "/ottla.v1.TransactionService/DescribeTransaction";
+            crate::unary::call(&mut self.inner, path, request.into_request()).await
         }
         /// For operators: aborts a hanging transaction and fences its producer.
         pub async fn abort_transaction(
@@ -12015,24 +8686,8 @@ pub mod transaction_service_client {
             tonic::Response<super::AbortTransactionResponse>,
             tonic::Status,
         > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/ottla.v1.TransactionService/AbortTransaction",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(
-                    GrpcMethod::new("ottla.v1.TransactionService", "AbortTransaction"),
-                );
-            self.inner.unary(req, path, codec).await
+            let path = "/ottla.v1.TransactionService/AbortTransaction";
+            crate::unary::call(&mut self.inner, path, request.into_request()).await
         }
         /// For backups: delays the end of the transactions that this node coordinates. Call it on every
         /// node. Data that is read between two calls contains each transaction entirely or not at all if,
@@ -12045,22 +8700,8 @@ pub mod transaction_service_client {
             tonic::Response<super::PauseCommitsResponse>,
             tonic::Status,
         > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/ottla.v1.TransactionService/PauseCommits",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("ottla.v1.TransactionService", "PauseCommits"));
-            self.inner.unary(req, path, codec).await
+            let path = "/ottla.v1.TransactionService/PauseCommits";
+            crate::unary::call(&mut self.inner, path, request.into_request()).await
         }
     }
 }
@@ -12220,292 +8861,46 @@ pub mod transaction_service_server {
         fn call(&mut self, req: http::Request<B>) -> Self::Future {
             match req.uri().path() {
                 "/ottla.v1.TransactionService/InitTransactions" => {
-                    #[allow(non_camel_case_types)]
-                    struct InitTransactionsSvc<T: TransactionService>(pub Arc<T>);
-                    impl<
-                        T: TransactionService,
-                    > tonic::server::UnaryService<super::InitTransactionsRequest>
-                    for InitTransactionsSvc<T> {
-                        type Response = super::InitTransactionsResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::InitTransactionsRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as TransactionService>::init_transactions(
-                                        &inner,
-                                        request,
-                                    )
-                                    .await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = InitTransactionsSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
+                    let config = crate::unary::ServerConfig {
+                        compression: (self.accept_compression_encodings, self.send_compression_encodings),
+                        max_bytes: (self.max_decoding_message_size, self.max_encoding_message_size),
                     };
-                    Box::pin(fut)
+                    crate::unary::serve(config, req, &self.inner, |it, req| it.init_transactions(req))
                 }
                 "/ottla.v1.TransactionService/EndTransaction" => {
-                    #[allow(non_camel_case_types)]
-                    struct EndTransactionSvc<T: TransactionService>(pub Arc<T>);
-                    impl<
-                        T: TransactionService,
-                    > tonic::server::UnaryService<super::EndTransactionRequest>
-                    for EndTransactionSvc<T> {
-                        type Response = super::EndTransactionResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::EndTransactionRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as TransactionService>::end_transaction(&inner, request)
-                                    .await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = EndTransactionSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
+                    let config = crate::unary::ServerConfig {
+                        compression: (self.accept_compression_encodings, self.send_compression_encodings),
+                        max_bytes: (self.max_decoding_message_size, self.max_encoding_message_size),
                     };
-                    Box::pin(fut)
+                    crate::unary::serve(config, req, &self.inner, |it, req| it.end_transaction(req))
                 }
                 "/ottla.v1.TransactionService/ListTransactions" => {
-                    #[allow(non_camel_case_types)]
-                    struct ListTransactionsSvc<T: TransactionService>(pub Arc<T>);
-                    impl<
-                        T: TransactionService,
-                    > tonic::server::UnaryService<super::ListTransactionsRequest>
-                    for ListTransactionsSvc<T> {
-                        type Response = super::ListTransactionsResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::ListTransactionsRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as TransactionService>::list_transactions(
-                                        &inner,
-                                        request,
-                                    )
-                                    .await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = ListTransactionsSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
+                    let config = crate::unary::ServerConfig {
+                        compression: (self.accept_compression_encodings, self.send_compression_encodings),
+                        max_bytes: (self.max_decoding_message_size, self.max_encoding_message_size),
                     };
-                    Box::pin(fut)
+                    crate::unary::serve(config, req, &self.inner, |it, req| it.list_transactions(req))
                 }
                 "/ottla.v1.TransactionService/DescribeTransaction" => {
-                    #[allow(non_camel_case_types)]
-                    struct DescribeTransactionSvc<T: TransactionService>(pub Arc<T>);
-                    impl<
-                        T: TransactionService,
-                    > tonic::server::UnaryService<super::DescribeTransactionRequest>
-                    for DescribeTransactionSvc<T> {
-                        type Response = super::DescribeTransactionResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::DescribeTransactionRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as TransactionService>::describe_transaction(
-                                        &inner,
-                                        request,
-                                    )
-                                    .await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = DescribeTransactionSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
+                    let config = crate::unary::ServerConfig {
+                        compression: (self.accept_compression_encodings, self.send_compression_encodings),
+                        max_bytes: (self.max_decoding_message_size, self.max_encoding_message_size),
                     };
-                    Box::pin(fut)
+                    crate::unary::serve(config, req, &self.inner, |it, req| it.describe_transaction(req))
                 }
                 "/ottla.v1.TransactionService/AbortTransaction" => {
-                    #[allow(non_camel_case_types)]
-                    struct AbortTransactionSvc<T: TransactionService>(pub Arc<T>);
-                    impl<
-                        T: TransactionService,
-                    > tonic::server::UnaryService<super::AbortTransactionRequest>
-                    for AbortTransactionSvc<T> {
-                        type Response = super::AbortTransactionResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::AbortTransactionRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as TransactionService>::abort_transaction(
-                                        &inner,
-                                        request,
-                                    )
-                                    .await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = AbortTransactionSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
+                    let config = crate::unary::ServerConfig {
+                        compression: (self.accept_compression_encodings, self.send_compression_encodings),
+                        max_bytes: (self.max_decoding_message_size, self.max_encoding_message_size),
                     };
-                    Box::pin(fut)
+                    crate::unary::serve(config, req, &self.inner, |it, req| it.abort_transaction(req))
                 }
                 "/ottla.v1.TransactionService/PauseCommits" => {
-                    #[allow(non_camel_case_types)]
-                    struct PauseCommitsSvc<T: TransactionService>(pub Arc<T>);
-                    impl<
-                        T: TransactionService,
-                    > tonic::server::UnaryService<super::PauseCommitsRequest>
-                    for PauseCommitsSvc<T> {
-                        type Response = super::PauseCommitsResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::PauseCommitsRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as TransactionService>::pause_commits(&inner, request)
-                                    .await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = PauseCommitsSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
+                    let config = crate::unary::ServerConfig {
+                        compression: (self.accept_compression_encodings, self.send_compression_encodings),
+                        max_bytes: (self.max_decoding_message_size, self.max_encoding_message_size),
                     };
-                    Box::pin(fut)
+                    crate::unary::serve(config, req, &self.inner, |it, req| it.pause_commits(req))
                 }
                 _ => {
                     Box::pin(async move {

@@ -4,6 +4,7 @@ use crate::auth::Permission;
 use crate::connection::Reservation;
 use crate::operation::{Call, Operation};
 use crate::{Broker, RequestContext};
+use async_trait::async_trait;
 use ottla_access::Resource;
 use ottla_metadata::image::{Image, Topic};
 use ottla_metadata::topic_metadata;
@@ -12,6 +13,7 @@ use prost::Message as _;
 use std::sync::Arc;
 use tokio::sync::mpsc;
 
+#[async_trait]
 impl Operation for v1::GetMetadataRequest {
     type Response = (v1::GetMetadataResponse, Option<Reservation>);
 
@@ -46,6 +48,7 @@ pub struct MetadataWatch {
     topics: Vec<String>,
 }
 
+#[async_trait]
 impl Operation for v1::WatchMetadataRequest {
     type Response = MetadataWatch;
 

@@ -31,6 +31,7 @@ pub use settings::NodeSettings;
 pub use topics::{DeleteTopicById, FindTopic, ListVisibleTopics, TopicRef};
 
 use crate::operation::{Call, Operation};
+use async_trait::async_trait;
 use ottla_metadata::AdminCall;
 use ottla_metadata::controller::unknown_topic;
 use ottla_proto::{ApiError, v1};
@@ -38,7 +39,8 @@ use ottla_proto::{ApiError, v1};
 /// Implements the operations that the active controller executes unchanged.
 macro_rules! controller_operations {
     ($($request:ident)*) => {
-        $(impl Operation for v1::$request {
+        $(#[async_trait]
+        impl Operation for v1::$request {
             type Response = <Self as AdminCall>::Response;
 
             async fn execute(self, call: Call<'_>) -> Result<Self::Response, ApiError> {

@@ -5,6 +5,7 @@ mod restore;
 
 use crate::Broker;
 use crate::operation::{Call, Operation};
+use async_trait::async_trait;
 use futures::FutureExt as _;
 use ottla_metadata::records::enables_tiering;
 use ottla_proto::v1::{self, ErrorReason as R};
@@ -35,6 +36,7 @@ impl Broker {
     }
 }
 
+#[async_trait]
 impl Operation for v1::VerifyBucketRequest {
     type Response = v1::VerifyBucketResponse;
 

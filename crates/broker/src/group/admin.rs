@@ -2,6 +2,7 @@
 
 use super::{CoordinatorError, Lag, classic, coordinate, messages};
 use crate::operation::{Call, Operation};
+use async_trait::async_trait;
 use ottla_access::Resource;
 use ottla_coordinator::group::consumer::{GroupError, GroupId};
 use ottla_proto::{ApiError, v1};
@@ -18,6 +19,7 @@ pub enum GroupSummary {
     Classic(classic::Described),
 }
 
+#[async_trait]
 impl Operation for ListGroups {
     type Response = BTreeMap<GroupId, GroupSummary>;
 
@@ -48,6 +50,7 @@ pub struct GroupDescription {
     pub hides_assignments: bool,
 }
 
+#[async_trait]
 impl Operation<CoordinatorError> for DescribeGroup {
     type Response = GroupDescription;
 
@@ -79,6 +82,7 @@ impl Operation<CoordinatorError> for DescribeGroup {
     }
 }
 
+#[async_trait]
 impl Operation<CoordinatorError> for v1::DeleteGroupRequest {
     type Response = v1::DeleteGroupResponse;
 
@@ -88,6 +92,7 @@ impl Operation<CoordinatorError> for v1::DeleteGroupRequest {
     }
 }
 
+#[async_trait]
 impl Operation for v1::DescribeLagRequest {
     type Response = v1::DescribeLagResponse;
 

@@ -4,6 +4,7 @@ use super::classic::{self, ClassicError};
 use super::{CoordinatorError, coordinate, messages, offsets_partition};
 use crate::operation::{Call, Operation};
 use crate::{NodeInfo, internal_topics};
+use async_trait::async_trait;
 use ottla_coordinator::Coordinator as _;
 use ottla_coordinator::group::consumer::{GroupOptions, Heartbeat};
 use ottla_coordinator::transaction::TransactionCoordinator;
@@ -18,6 +19,7 @@ pub enum CoordinatorKey {
 
 pub struct FindCoordinator(pub CoordinatorKey);
 
+#[async_trait]
 impl Operation for FindCoordinator {
     type Response = (Arc<NodeInfo>, LeaderEpoch);
 
@@ -49,6 +51,7 @@ pub struct ConsumerHeartbeat {
     pub default_session_ms: Option<u32>,
 }
 
+#[async_trait]
 impl Operation for ConsumerHeartbeat {
     type Response = v1::HeartbeatResponse;
 
@@ -99,7 +102,8 @@ macro_rules! classic_operations {
         $(/// A request to a classic group: its name and the parameters.
         pub struct $name(pub String, pub $request);
 
-        impl Operation<CoordinatorError> for $name {
+        #[async_trait]
+impl Operation<CoordinatorError> for $name {
             type Response = $response;
 
             async fn execute(self, call: Call<'_>) -> Result<$response, CoordinatorError> {

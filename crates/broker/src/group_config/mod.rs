@@ -6,6 +6,7 @@ mod options;
 use crate::group::{check_group, default_session_ms};
 use crate::operation::{Call, Operation};
 use crate::share::send;
+use async_trait::async_trait;
 use options::{DEAD_LETTER_TOPIC, OPTIONS, Options, Target};
 use ottla_coordinator::Coordinator as _;
 use ottla_coordinator::share::{Describe, GroupOptions as QueueConfig, ShareCoordinator};
@@ -31,6 +32,7 @@ pub struct GroupOption {
     pub default: Option<String>,
 }
 
+#[async_trait]
 impl Operation for DescribeGroupConfig {
     type Response = Vec<GroupOption>;
 
@@ -71,6 +73,7 @@ impl AlterGroupConfig {
     }
 }
 
+#[async_trait]
 impl Operation for AlterGroupConfig {
     type Response = ();
 
@@ -109,7 +112,7 @@ impl Operation for AlterGroupConfig {
                 ..Default::default()
             };
             // Kafka's permission for this is AlterConfigs, so that request's own does not apply.
-            Box::pin(request.execute(call)).await?;
+            request.execute(call).await?;
         }
         if old != new {
             call.broker.metadata.administer(consumer(validate_only), call.deadline).await?;

@@ -3,6 +3,7 @@
 
 use crate::Broker;
 use crate::operation::{Call, Operation};
+use async_trait::async_trait;
 use futures::TryFutureExt as _;
 use futures::future::join_all;
 use ottla_commitlog::Held;
@@ -89,6 +90,7 @@ fn request(needs: &Needs) -> wire::HoldRequest {
     wire::HoldRequest { coordinators: needs.iter().map(convert).collect(), full: None }
 }
 
+#[async_trait]
 impl Operation for wire::HoldRequest {
     type Response = wire::HoldResponse;
 

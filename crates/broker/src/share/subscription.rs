@@ -87,7 +87,7 @@ pub(super) async fn ensure_temporary(
                 add,
                 ..Default::default()
             };
-            Box::pin(bind.execute(call)).await?;
+            bind.execute(call).await?;
         }
     }
     Ok(())

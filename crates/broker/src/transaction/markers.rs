@@ -2,6 +2,7 @@
 
 use crate::Peers;
 use crate::operation::{Call, Operation};
+use async_trait::async_trait;
 use bytes::Bytes;
 use futures::FutureExt as _;
 use futures::future::{BoxFuture, join_all};
@@ -50,6 +51,7 @@ impl MarkerWriter for Markers {
     }
 }
 
+#[async_trait]
 impl Operation for internal::WriteMarkerRequest {
     type Response = internal::WriteMarkerResponse;
 

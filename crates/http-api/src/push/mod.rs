@@ -8,6 +8,7 @@ mod sender;
 
 pub use guard::Guard;
 
+use futures::future::BoxFuture;
 use message::Signer;
 use ottla_broker::Broker;
 use ottla_broker::share::{PushTarget, PushTargets};
@@ -49,21 +50,24 @@ pub fn check(guard: &Guard, push: &v1::Push) -> Result<(), String> {
 }
 
 /// Runs a pusher for each queue that this node coordinates, until `stop`.
-pub async fn run(egress: Egress, stop: CancellationToken) {
-    let mut targets = PushTargets::watch(&egress.broker);
-    let egress = Arc::new(egress);
-    let mut running: BTreeMap<Arc<str>, (PushTarget, DropGuard)> = BTreeMap::new();
-    while let Some(mut wanted) = stop.run_until_cancelled(targets.changed()).await {
-        wanted.retain(|_, target| !target.settings().paused());
-        // A pusher that is stopped finishes its requests in flight.
-        running
-            .retain(|group, (target, _)| wanted.get(group).is_some_and(|now| now.is_same(target)));
-        for (group, target) in wanted {
-            running.entry(group).or_insert_with(|| {
-                let stop = stop.child_token();
-                tokio::spawn(pusher::run(Arc::clone(&egress), target.clone(), stop.clone()));
-                (target, stop.drop_guard())
+pub fn run(egress: Egress, stop: CancellationToken) -> BoxFuture<'static, ()> {
+    Box::pin(async move {
+        let mut targets = PushTargets::watch(&egress.broker);
+        let egress = Arc::new(egress);
+        let mut running: BTreeMap<Arc<str>, (PushTarget, DropGuard)> = BTreeMap::new();
+        while let Some(mut wanted) = stop.run_until_cancelled(targets.changed()).await {
+            wanted.retain(|_, target| !target.settings().paused());
+            // A pusher that is stopped finishes its requests in flight.
+            running.retain(|group, (target, _)| {
+                wanted.get(group).is_some_and(|now| now.is_same(target))
             });
+            for (group, target) in wanted {
+                running.entry(group).or_insert_with(|| {
+                    let stop = stop.child_token();
+                    tokio::spawn(pusher::run(Arc::clone(&egress), target.clone(), stop.clone()));
+                    (target, stop.drop_guard())
+                });
+            }
         }
-    }
+    })
 }

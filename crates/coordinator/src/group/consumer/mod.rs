@@ -44,7 +44,6 @@ mod records;
 mod sessions;
 mod silence;
 mod subscription;
-#[cfg(any(test, feature = "testing"))]
 pub mod testing;
 #[cfg(test)]
 mod tests;
