@@ -4,6 +4,7 @@ use anyhow::Context as _;
 use indicatif::{ProgressBar, ProgressStyle};
 use ottla_chaos::report;
 use ottla_chaos::sim::{self, Lines, Options, Run, Scenario};
+use ottla_metadata::records::FeatureLevel;
 use serde::{Deserialize, Serialize};
 use std::fs::File;
 use std::io::{BufWriter, IsTerminal as _, stderr, stdout};
@@ -70,6 +71,11 @@ pub(crate) struct SimArgs {
     /// Use tiered topics with every seed, not only with a quarter of them.
     #[arg(long, conflicts_with = "mirror")]
     tiered: bool,
+
+    /// Start at this feature level, and upgrade during the run.
+    #[arg(long, conflicts_with_all = ["scenario", "mirror", "queues"])]
+    #[arg(value_parser = clap::value_parser!(u16).range(3..i64::from(FeatureLevel::NEWEST.0)))]
+    level: Option<u16>,
 
     /// Write what happens, line by line. For one seed.
     #[arg(long, value_name = "FILE", conflicts_with_all = ["seeds", "fresh"])]
@@ -143,6 +149,7 @@ impl SimArgs {
         if self.queues {
             command += " --queues";
         }
+        command.extend(self.level.map(|level| format!(" --level {level}")));
         if self.tiered {
             command += " --tiered";
         }
@@ -170,6 +177,7 @@ pub(crate) fn sim(args: SimArgs) -> anyhow::Result<ExitCode> {
         mirror: args.mirror,
         queues: args.queues,
         tiered: args.tiered,
+        level: args.level.map_or(FeatureLevel::NEWEST, FeatureLevel),
     };
     let started = Instant::now();
     if let Some(fresh) = args.fresh {
@@ -247,6 +255,7 @@ impl Report {
         command.args(["--windows", &args.windows.to_string()]);
         command.args(args.mirror.then_some("--mirror")).args(args.queues.then_some("--queues"));
         command.args(args.tiered.then_some("--tiered"));
+        command.args(args.level.map(|level| format!("--level={level}")));
         let output = command.stderr(Stdio::null()).output()?;
         Ok(serde_json::from_slice(&output.stdout).unwrap_or_else(|_| Self {
             seed,

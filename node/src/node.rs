@@ -39,6 +39,8 @@ pub struct Host {
     pub metadata_log: LogLimits,
     /// Replaces the store of `remote_storage_url`.
     pub object_store: Option<Arc<dyn Store>>,
+    /// Fewer levels make the node behave like an earlier release.
+    pub feature_levels: FeatureLevels,
 }
 
 impl Default for Host {
@@ -50,6 +52,7 @@ impl Default for Host {
             databases: Arc::new(SledDatabases),
             metadata_log: LogLimits::DEFAULT,
             object_store: None,
+            feature_levels: FeatureLevels::SUPPORTED,
         }
     }
 }
@@ -81,7 +84,7 @@ impl Node {
         config: NodeConfig,
         levels: LogLevels,
     ) -> anyhow::Result<Self> {
-        let Host { network, disk, databases, metadata_log, object_store } = host;
+        let Host { network, disk, databases, metadata_log, object_store, feature_levels } = host;
         let certificates = Certificates::open(config.listeners()).await?;
         // Ports first: a second process on the same ports must not touch data.
         let ports = Ports::bind(&config, &*network, &certificates).await?;
@@ -126,7 +129,7 @@ impl Node {
                 .map(|listener| (listener.name.clone(), listener.addresses()))
                 .collect(),
             rack: config.rack.clone(),
-            levels: FeatureLevels::SUPPORTED,
+            levels: feature_levels,
             replace_directory: config.dev,
             timings: timings(&config),
             limits: metadata_log,

@@ -16,15 +16,18 @@ use mortal::Mortal;
 use ottla_client::HostPort;
 use ottla_commitlog::vfs::{SimVfs, Vfs as _, create_dir_durably};
 use ottla_host::delay_work;
+use ottla_metadata::records::{FeatureLevel, FeatureLevels};
 use ottla_metadata::{LogLimits, MemoryDatabases};
 use ottla_node::config::NodeConfig;
 use ottla_node::{Host, run_on};
 use parking_lot::Mutex;
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
+use std::cell::Cell;
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::path::Path;
+use std::rc::Rc;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
@@ -93,6 +96,8 @@ pub(super) struct Cluster {
     pub(super) voters: u64,
     /// A node whose files were damaged.
     pub(super) damaged: Option<u64>,
+    /// The newest feature level that a node supports when it starts.
+    pub(super) max_level: Rc<Cell<FeatureLevel>>,
     lag_ms: u64,
     /// Empty in a run without TLS.
     pub(super) bucket: Option<Bucket>,
@@ -235,6 +240,7 @@ impl Cluster {
         lag_ms: u64,
         links: Links,
         bucket: Option<Bucket>,
+        level: FeatureLevel,
         dir: TempDir,
     ) -> anyhow::Result<Self> {
         network::set_links(links);
@@ -267,6 +273,7 @@ impl Cluster {
             mortal: None,
             voters: nodes,
             damaged: None,
+            max_level: Rc::new(level.into()),
             lag_ms,
             options,
             bucket,
@@ -300,12 +307,14 @@ impl Cluster {
         self.nodes.insert(node, state);
         self.members.lock().there.insert(node);
         let store = self.bucket.as_ref().map(|bucket| Arc::clone(&bucket.store));
+        let max_level = Rc::clone(&self.max_level);
         self.sim.host(name(node), move || {
             let host = Host {
                 network: Arc::new(SimNetwork::default()),
                 disk: Arc::new(disk.files.clone()),
                 databases: Arc::new(disk.databases.clone()),
                 metadata_log: METADATA_LOG,
+                feature_levels: FeatureLevels { max: max_level.get(), ..FeatureLevels::SUPPORTED },
                 object_store: store.clone().map(|store| store as _),
             };
             let (config, ended) = (config.clone(), Arc::clone(&ended));

@@ -109,6 +109,7 @@ impl Cluster {
                 .into_iter()
                 .map(Undo::Clock)
                 .collect(),
+            Fault::Upgrade => self.upgrade().map(|()| vec![])?,
             Fault::Join => self.join()?,
             Fault::Leave => self.leave(),
             Fault::Story(story) => self.tell(story, stage)?,

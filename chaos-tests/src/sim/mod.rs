@@ -80,6 +80,7 @@ mod shared;
 mod storage;
 mod story;
 mod trace;
+mod upgrade;
 mod view;
 mod writer;
 
@@ -100,6 +101,7 @@ use cluster::Cluster;
 use faults::Stage;
 use network::Links;
 use nix::sys::resource::{UsageWho, getrusage};
+use ottla_metadata::records::FeatureLevel;
 use parking_lot::Mutex;
 use std::cell::Cell;
 use std::fmt;
@@ -138,6 +140,8 @@ pub struct Options {
     pub queues: bool,
     /// Tiered topics, which otherwise a quarter of the seeds have.
     pub tiered: bool,
+    /// The initial feature level. A cluster at an older one is upgraded between two faults.
+    pub level: FeatureLevel,
 }
 
 impl Default for Options {
@@ -149,6 +153,7 @@ impl Default for Options {
             mirror: false,
             queues: false,
             tiered: false,
+            level: FeatureLevel::NEWEST,
         }
     }
 }
@@ -237,6 +242,7 @@ fn count_panics() {
 /// inside is in the [`Run`].
 pub fn run(seed: u64, options: Options, lines: Option<Lines>) -> anyhow::Result<Run> {
     count_panics();
+    ottla_host::enable_invariant_checks();
     let started = Instant::now();
     // Created on this thread, as its name is drawn at random. It becomes the working
     // directory, because errors name files and are sent to clients: paths must not contain the
@@ -305,19 +311,23 @@ fn simulate(seed: u64, options: Options, dir: TempDir) -> anyhow::Result<Run> {
     };
     let name = format!("simulation of seed {seed}");
     let extras = options.scenario.map_or_else(|| Extras::of(seed), |scenario| scenario.extras);
-    let extras = Extras { is_tiered: extras.is_tiered || options.tiered, ..extras };
+    let extras =
+        Extras { is_tiered: extras.is_tiered || options.tiered, ..extras }.at(options.level);
     let links = options.scenario.map_or_else(|| plan::links(seed), |_| Links::PLAIN);
     if extras.kafka_clients {
         plan::add_interruptions(seed, &mut plan);
     }
-    if options.scenario.is_none() {
+    if options.level < FeatureLevel::NEWEST {
+        plan::add_upgrade(seed, &mut plan);
+    }
+    if options.scenario.is_none() && options.level >= FeatureLevel::SAFE_RECOVERY {
         plan::add_damage(seed, &mut plan, None, 1);
     }
     trace::told(&format!("{extras:?}, {links:?}"));
     let (handle, load) =
         load::load(name, nodes, plan::group_partitions(seed), extras, links, &plan);
     let bucket = extras.is_tiered.then(|| bucket::Bucket::new(seed));
-    let mut cluster = Cluster::new(seed, nodes, lag_ms, links, bucket, dir)?;
+    let mut cluster = Cluster::new(seed, nodes, lag_ms, links, bucket, options.level, dir)?;
     let view = Arc::new(Mutex::new(View::default()));
     let seen = Arc::clone(&view);
     let (desk, asked) = operator::desk();

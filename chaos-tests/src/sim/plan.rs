@@ -5,6 +5,7 @@ use super::interruption::Interruption;
 use super::network::{Links, Resolver};
 use super::story::{self, Story};
 use crate::damage::Damage;
+use ottla_metadata::records::FeatureLevel;
 use rand::rngs::StdRng;
 use rand::seq::IndexedRandom;
 use rand::{RngExt, SeedableRng};
@@ -129,6 +130,8 @@ pub enum Fault {
     /// All nodes go down, and start in a random order. The files of `victims` nodes are damaged, and
     /// their clocks are `ahead_days` wrong until the window ends.
     Damage { who: Target, victims: usize, damage: Damage, ahead_days: i64, seed: u64 },
+    /// A rolling upgrade to the newest feature level.
+    Upgrade,
     /// A node joins, for good.
     Join,
     /// The node that joined last is drained and removed, if there are enough others.
@@ -191,6 +194,7 @@ impl Fault {
             Self::FullDisk { .. } => "full disk",
             Self::Clock { .. } => "clock skew",
             Self::Damage { .. } => "damaged files",
+            Self::Upgrade => "upgrade",
             Self::Join => "node joins",
             Self::Leave => "node leaves",
             Self::Story(story) => story.name,
@@ -256,6 +260,16 @@ impl Extras {
     pub const NONE: Self =
         Self { moves_money: false, shares_jobs: false, kafka_clients: false, is_tiered: false };
 
+    /// Without those whose guarantees need a higher feature level.
+    pub(super) fn at(self, level: FeatureLevel) -> Self {
+        Self {
+            moves_money: self.moves_money && level >= FeatureLevel::TRANSACTIONS,
+            shares_jobs: self.shares_jobs && level >= FeatureLevel::TRANSACTIONS,
+            kafka_clients: self.kafka_clients && level >= FeatureLevel::CLASSIC_GROUPS,
+            is_tiered: self.is_tiered && level >= FeatureLevel::TIERING,
+        }
+    }
+
     /// What a seed says.
     #[must_use]
     pub(super) fn of(seed: u64) -> Self {
@@ -318,6 +332,14 @@ pub(super) fn add_damage(seed: u64, plan: &mut Vec<Window>, node: Option<u64>, v
         let lasts = Duration::from_millis(rng.random_range(WINDOW_MS.0..=WINDOW_MS.1));
         plan.insert(rng.random_range(0..=plan.len()), Window { fault, lasts });
     }
+}
+
+/// Inserts a [`Fault::Upgrade`] whose window is so short that the next fault may interrupt it.
+pub(super) fn add_upgrade(seed: u64, plan: &mut Vec<Window>) {
+    // Independent of the plan, as above.
+    let mut rng = StdRng::seed_from_u64(!seed.rotate_left(44));
+    let lasts = Duration::from_millis(rng.random_range(10..WINDOW_MS.0));
+    plan.insert(rng.random_range(0..=plan.len()), Window { fault: Fault::Upgrade, lasts });
 }
 
 /// The windows of a seed.

@@ -51,6 +51,15 @@ fn tiered_topics_lose_nothing_with_a_faulty_store() {
 }
 
 #[test]
+fn clusters_at_older_feature_levels_are_upgraded_between_faults() {
+    for level in ["4", "5"] {
+        let (good, said) =
+            sim(&["--level", level, "--seed", level, "--nodes", "3", "--windows", "2"]);
+        assert!(good, "{said}");
+    }
+}
+
+#[test]
 fn a_run_leaves_a_page_and_the_same_as_json() {
     let dir = tempfile::tempdir().expect("a temporary directory");
     let report = |name: &str| {

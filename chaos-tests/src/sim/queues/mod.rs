@@ -51,8 +51,15 @@ pub(super) fn simulate(seed: u64, options: Options, dir: TempDir) -> anyhow::Res
     let victim = rng.random_range(1..=plan.nodes);
     super::plan::add_damage(seed, &mut windows, Some(victim), plan.replicas as usize / 2);
     let bucket = plan.is_tiered.then(|| Bucket::new(seed));
-    let cluster =
-        Cluster::new(seed, plan.nodes, super::plan::lag_ms(seed), Links::PLAIN, bucket, dir)?;
+    let cluster = Cluster::new(
+        seed,
+        plan.nodes,
+        super::plan::lag_ms(seed),
+        Links::PLAIN,
+        bucket,
+        options.level,
+        dir,
+    )?;
     application::simulate(seed, cluster, windows, async move |shared| {
         Ok(format!("{plan:?}, {}", workload::run(shared, plan, rng).await?))
     })

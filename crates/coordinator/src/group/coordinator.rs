@@ -59,8 +59,15 @@ impl GroupCoordinator {
     /// Starts the coordinator. Must be called within a Tokio runtime.
     #[must_use]
     pub fn start(replicas: Replicas, metadata: Metadata, options: GroupOptions) -> Self {
-        let context = Context { options, members: NodeMembers::default(), origin: Instant::now() };
-        Self { runtime: Runtime::start(replicas, metadata, context), options }
+        let (images, clock) = (replicas.images(), metadata.clock().clone());
+        let context = Context {
+            images,
+            metadata,
+            options,
+            members: NodeMembers::default(),
+            origin: Instant::now(),
+        };
+        Self { runtime: Runtime::start(replicas, clock, context), options }
     }
 
     /// Returns the limits and timeouts of all groups on this node.

@@ -17,7 +17,7 @@ use super::error::CoordinatorError;
 use super::node_members::{NodeMembers, ShardMembers};
 use crate::connection_fence::ConnectionFence;
 use crate::records::{EncodedRecord, UnreadableRecord};
-use crate::runtime::{Mailbox, PartitionWriter, Reload, Reply, Shard, WriteBatch, encoded_size};
+use crate::runtime::{LeaderLog, Mailbox, Reload, Reply, Shard, WriteBatch, encoded_size};
 use crate::transaction::Marker;
 use classic::Waiter;
 use futures::future::OptionFuture;
@@ -41,6 +41,10 @@ const RETENTION_INTERVAL: Duration = Duration::from_secs(600);
 
 #[derive(Clone)]
 pub(super) struct Context {
+    pub(super) images: watch::Receiver<Arc<Image>>,
+    /// Its image may be newer than that of `images`.
+    pub(super) metadata: Metadata,
+
     pub(super) options: GroupOptions,
     pub(super) members: NodeMembers,
     /// The zero of [`Now::monotonic`].
@@ -107,15 +111,15 @@ impl Shard for GroupShard {
     fn start(
         context: &Context,
         (mut groups, mut classic): Self::Loading,
-        partition: &PartitionWriter,
+        _: &LeaderLog,
         _: Offset,
         _: &mut WriteBatch,
     ) -> Self {
-        let now = now(context.origin, &partition.metadata);
+        let now = now(context.origin, &context.metadata);
         groups.begin(now);
         // The previous coordinator may accept heartbeats until its lease expires.
         classic.resume(now.monotonic + u64::from(context.options.coordinator_lease_ms));
-        let mut images = partition.replicas.images();
+        let mut images = context.images.clone();
         images.mark_changed();
         Self {
             groups,
@@ -124,7 +128,7 @@ impl Shard for GroupShard {
             connections: ConnectionFence::since(Instant::now()),
             members: context.members.register(),
             images,
-            metadata: partition.metadata.clone(),
+            metadata: context.metadata.clone(),
             origin: context.origin,
             next_retention: Instant::now() + RETENTION_INTERVAL,
             current: BatchState::default(),

@@ -8,20 +8,23 @@
 
 mod batch;
 mod failures;
+mod leader_log;
 mod mailbox;
 mod pipeline;
 mod shard;
 mod task;
+#[cfg(test)]
+mod tests;
 mod writer;
 
 pub(crate) use batch::{Reply, Response, WriteBatch, encoded_size, response};
+pub(crate) use leader_log::LeaderLog;
 pub(crate) use mailbox::{Envelope, Mailbox};
 pub(crate) use shard::{Reload, Shard};
-pub(crate) use writer::PartitionWriter;
 
 use failures::Failures;
 use futures::future::join_all;
-use ottla_metadata::Metadata;
+use ottla_host::ClusterClock;
 use ottla_metadata::image::Image;
 use ottla_proto::v1::ErrorReason as R;
 use ottla_proto::{ApiError, PartitionId};
@@ -32,6 +35,7 @@ use tokio::sync::mpsc::{self, error::TrySendError};
 use tokio::sync::oneshot;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
+use writer::ReplicaWriter;
 
 /// Requests that may be queued for a partition: about as many as arrive while one write commits.
 /// More would wait longer than their callers do.
@@ -40,7 +44,7 @@ const MAILBOX_REQUESTS: usize = 4096;
 /// The tasks of one coordinator's topic.
 pub(crate) struct Runtime<S> {
     replicas: Replicas,
-    metadata: Metadata,
+    clock: ClusterClock,
     mailboxes: Mutex<BTreeMap<PartitionId, mpsc::Sender<Envelope<S>>>>,
     failures: Arc<Failures>,
     stop: CancellationToken,
@@ -50,9 +54,9 @@ pub(crate) struct Runtime<S> {
 impl<S: Shard> Runtime<S> {
     /// Starts a task for each partition that this node hosts, now or later. Must be called within
     /// a Tokio runtime.
-    pub(crate) fn start(replicas: Replicas, metadata: Metadata, context: S::Context) -> Arc<Self> {
+    pub(crate) fn start(replicas: Replicas, clock: ClusterClock, context: S::Context) -> Arc<Self> {
         let (mailboxes, failures, stop, tasks) = Default::default();
-        let runtime = Arc::new(Self { replicas, metadata, mailboxes, failures, stop, tasks });
+        let runtime = Arc::new(Self { replicas, clock, mailboxes, failures, stop, tasks });
         runtime.tasks.spawn(Arc::clone(&runtime).follow_metadata(context));
         runtime
     }
@@ -81,12 +85,13 @@ impl<S: Shard> Runtime<S> {
 
     fn spawn(&self, id: PartitionId, context: S::Context) -> mpsc::Sender<Envelope<S>> {
         let (mailbox, requests) = mpsc::channel(MAILBOX_REQUESTS);
-        let (stop, replicas) = (self.stop.clone(), self.replicas.clone());
-        let (failures, metadata) = (Arc::clone(&self.failures), self.metadata.clone());
+        let (replicas, clock) = (self.replicas.clone(), self.clock.clone());
+        let writer = Arc::new(ReplicaWriter { replicas, clock, topic: S::TOPIC, id });
+        let (stop, failures) = (self.stop.clone(), Arc::clone(&self.failures));
         self.tasks.spawn(async move {
             tokio::select! {
                 () = stop.cancelled() => {}
-                () = task::run(replicas, metadata, id, context, requests, failures) => {}
+                () = task::run(writer, id, context, requests, failures) => {}
             }
         });
         mailbox

@@ -2,11 +2,12 @@
 
 use super::batch::{Response, WriteBatch};
 use super::failures::Failures;
+use super::leader_log::LeaderLog;
 use super::shard::{Reload, Shard};
-use super::writer::PartitionWriter;
-use super::{not_coordinator, stopped};
+use super::stopped;
+use super::writer::Confirmation;
 use futures::FutureExt as _;
-use futures::future::{BoxFuture, pending, ready};
+use futures::future::{pending, ready};
 use ottla_proto::ApiError;
 use ottla_proto::v1::ErrorReason as R;
 use std::collections::VecDeque;
@@ -20,14 +21,14 @@ const MANY_RESPONSES: usize = 16;
 type Outcome = Result<(), ApiError>;
 
 struct InFlight {
-    outcome: BoxFuture<'static, Outcome>,
+    outcome: Confirmation,
     responses: Vec<Response>,
     has_records: bool,
     changes_state: bool,
 }
 
 pub(super) struct Pipeline {
-    writer: PartitionWriter,
+    log: LeaderLog,
     depth: usize,
     batches: VecDeque<InFlight>,
     /// A change may not have been written, so whatever was decided after it is invalid.
@@ -36,8 +37,8 @@ pub(super) struct Pipeline {
 }
 
 impl Pipeline {
-    pub(super) fn new(writer: PartitionWriter, depth: usize, failures: Arc<Failures>) -> Self {
-        Self { writer, depth, batches: VecDeque::new(), is_lost: false, failures }
+    pub(super) fn new(log: LeaderLog, depth: usize, failures: Arc<Failures>) -> Self {
+        Self { log, depth, batches: VecDeque::new(), is_lost: false, failures }
     }
 
     pub(super) fn is_empty(&self) -> bool {
@@ -58,16 +59,16 @@ impl Pipeline {
         let has_records = batch.has_records();
         let WriteBatch { mut log_batches, responses, changes_state, .. } = batch;
         let outcome = if let Some(last) = log_batches.pop() {
-            let writer = &self.writer;
+            let log = &self.log;
             let append = async {
                 // Each is committed before the next is appended, so a failure leaves a prefix.
                 for records in log_batches {
-                    writer.write(records).await?;
+                    log.write(records).await?;
                 }
-                writer.append(last).await
+                log.append(last).await
             };
             match append.await {
-                Ok(ticket) => self.drive(async move { ticket.wait().await.map(drop) }),
+                Ok(commit) => self.drive(commit),
                 Err(error) => {
                     shard.completed(false);
                     return self.respond(responses, changes_state, Err(error));
@@ -76,8 +77,7 @@ impl Pipeline {
         } else if responses.is_empty() {
             return Ok(());
         } else if batch.confirm_leadership {
-            let PartitionWriter { replicas, id, epoch, .. } = self.writer.clone();
-            self.drive(async move { replicas.still_leads(id, epoch).await })
+            self.drive(self.log.writer.confirm_leadership(self.log.epoch))
         } else {
             ready(Ok(())).boxed()
         };
@@ -87,12 +87,9 @@ impl Pipeline {
 
     /// With pipelining, runs the future as a task. If it were polled only between batches, it
     /// could hold a lock that the next batch waits for.
-    fn drive(
-        &self,
-        outcome: impl Future<Output = Outcome> + Send + 'static,
-    ) -> BoxFuture<'static, Outcome> {
+    fn drive(&self, outcome: Confirmation) -> Confirmation {
         if self.depth == 1 {
-            return outcome.boxed();
+            return outcome;
         }
         let task = AbortOnDropHandle::new(tokio::spawn(outcome));
         task.map(|joined| joined.unwrap_or_else(|_| Err(stopped()))).boxed()
@@ -119,7 +116,7 @@ impl Pipeline {
             && outcome.as_ref().is_err_and(|error| error.reason != R::NotLeader)
             && let Some(probe) = shard.leadership_probe()
         {
-            outcome = self.writer.write(vec![probe]).await;
+            outcome = self.log.write(vec![probe]).await;
         }
         shard.completed(outcome.is_ok());
         self.respond(batch.responses, batch.changes_state, outcome)
@@ -144,11 +141,11 @@ impl Pipeline {
         changes_state: bool,
         outcome: Outcome,
     ) -> Result<(), Reload> {
-        let PartitionWriter { replicas, topic, id, .. } = &self.writer;
+        let LeaderLog { writer, topic, id, .. } = &self.log;
         let outcome = outcome.map_err(|error| {
             tracing::warn!(topic, partition = %id, %error, "a coordinator's batch failed");
             self.failures.record(id.index, &error);
-            if error.reason == R::NotLeader { not_coordinator(replicas, *id) } else { error }
+            if error.reason == R::NotLeader { writer.not_coordinator() } else { error }
         });
         responses.into_iter().for_each(|respond| respond(&outcome));
         self.is_lost |= changes_state && outcome.is_err();

@@ -1,8 +1,8 @@
 //! The interface between the runtime and a coordinator's state machine.
 
 use super::batch::WriteBatch;
+use super::leader_log::LeaderLog;
 use super::mailbox::{Envelope, Mailbox};
-use super::writer::PartitionWriter;
 use crate::records::{EncodedRecord, UnreadableRecord};
 use ottla_proto::Offset;
 
@@ -41,7 +41,7 @@ pub(crate) trait Shard: Sized + Send + 'static {
     fn start(
         context: &Self::Context,
         state: Self::Loading,
-        partition: &PartitionWriter,
+        partition: &LeaderLog,
         log_end: Offset,
         batch: &mut WriteBatch,
     ) -> Self;

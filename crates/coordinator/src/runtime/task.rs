@@ -2,15 +2,14 @@
 
 use super::batch::WriteBatch;
 use super::failures::Failures;
+use super::leader_log::LeaderLog;
 use super::mailbox::{Envelope, Mailbox};
-use super::not_coordinator;
 use super::pipeline::Pipeline;
 use super::shard::{Reload, Shard};
 use super::writer::PartitionWriter;
 use futures::FutureExt as _;
-use ottla_metadata::Metadata;
 use ottla_proto::{LeaderEpoch, PartitionId};
-use ottla_replication::{LocalPartition, Replicas};
+use ottla_replication::LocalPartition;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::{mpsc, watch};
@@ -20,8 +19,7 @@ const RETRY_BACKOFF: Duration = Duration::from_millis(100);
 
 /// Serves whenever this node leads the partition. Returns when the node no longer hosts it.
 pub(super) async fn run<S: Shard>(
-    replicas: Replicas,
-    metadata: Metadata,
+    writer: Arc<dyn PartitionWriter>,
     id: PartitionId,
     context: S::Context,
     queue: mpsc::Receiver<Envelope<S>>,
@@ -30,22 +28,15 @@ pub(super) async fn run<S: Shard>(
     let mut mailbox =
         Mailbox { queue, received: Vec::new(), limit: S::BATCH_REQUESTS, is_closed: false };
     while !mailbox.is_closed
-        && let Some(mut replica) = replicas.watch(id)
+        && let Some(mut replica) = writer.watch()
     {
-        let Some(epoch) = until_leader(&replicas, id, &mut replica, &mut mailbox).await else {
+        let Some(epoch) = until_leader(&*writer, &mut replica, &mut mailbox).await else {
             return;
         };
-        let writer = PartitionWriter {
-            replicas: replicas.clone(),
-            metadata: metadata.clone(),
-            topic: S::TOPIC,
-            id,
-            epoch,
-        };
+        let log = LeaderLog { writer: Arc::clone(&writer), topic: S::TOPIC, id, epoch };
         let mut state = S::loading(&context);
-        let loaded =
-            writer.read(&mut replica, |key, value| S::replay(&mut state, key, value)).await;
-        let status = writer.status(&replica);
+        let loaded = log.read(&mut replica, |key, value| S::replay(&mut state, key, value)).await;
+        let status = log.status(&replica);
         if let Err(error) = loaded {
             if status.is_some() {
                 tracing::warn!(topic = S::TOPIC, partition = %id, %error, "a coordinator failed to load");
@@ -56,14 +47,14 @@ pub(super) async fn run<S: Shard>(
         }
         let Some(status) = status else { continue };
         let mut batch = WriteBatch::new(S::SPLIT_BYTES);
-        let mut shard = S::start(&context, state, &writer, status.log_end, &mut batch);
-        let mut pipeline = Pipeline::new(writer, S::PIPELINE_DEPTH, Arc::clone(&failures));
+        let mut shard = S::start(&context, state, &log, status.log_end, &mut batch);
+        let mut pipeline = Pipeline::new(log, S::PIPELINE_DEPTH, Arc::clone(&failures));
         let end = serve(&mut shard, batch, &mut pipeline, &mut mailbox, &mut replica, epoch).await;
         mailbox.received.clear();
         let deferred = shard.into_deferred();
         // After a lost write their outcome is unknown, which dropping them reports.
         if pipeline.drain().await {
-            deferred.into_iter().for_each(|request| request.reject(not_coordinator(&replicas, id)));
+            deferred.into_iter().for_each(|request| request.reject(writer.not_coordinator()));
         }
         // A reloaded shard may repeat the failed write immediately, such as an expired transaction's abort.
         if end.is_err() && replica.borrow().leading().is_some() {
@@ -75,8 +66,7 @@ pub(super) async fn run<S: Shard>(
 /// Waits until this node leads the partition, or returns `None` if it never will. Until then,
 /// requests are rejected with the coordinator's address.
 async fn until_leader<S>(
-    replicas: &Replicas,
-    id: PartitionId,
+    writer: &dyn PartitionWriter,
     replica: &mut watch::Receiver<LocalPartition>,
     mailbox: &mut Mailbox<S>,
 ) -> Option<LeaderEpoch> {
@@ -86,7 +76,7 @@ async fn until_leader<S>(
             now = replica.wait_for(|now| now.leading().is_some()) => {
                 return now.ok()?.leading().map(|status| status.leader_epoch);
             }
-            request = mailbox.queue.recv() => request?.reject(not_coordinator(replicas, id)),
+            request = mailbox.queue.recv() => request?.reject(writer.not_coordinator()),
         }
     }
 }

@@ -1,15 +1,13 @@
-//! Reads and writes a partition of a coordinator's topic during one leader epoch.
+//! The runtime's access to a partition of a coordinator's topic.
 
-use crate::records::{EncodedRecord, UnreadableRecord};
+use super::not_coordinator;
 use bytes::Bytes;
-use ottla_commitlog::format::{self, BatchOptions, FormatError, NewRecord, ValidBatch};
-use ottla_metadata::Metadata;
-use ottla_proto::v1::ErrorReason as R;
-use ottla_proto::{ApiError, LeaderEpoch, Offset, PartitionId, STANDARD_BATCH_BYTES};
-use ottla_replication::{
-    Acks, FetchOptions, Isolation, LocalPartition, ProduceOptions, ProduceTicket, ReplicaStatus,
-    Replicas,
-};
+use futures::FutureExt as _;
+use futures::future::BoxFuture;
+use ottla_commitlog::format::ValidBatch;
+use ottla_host::ClusterClock;
+use ottla_proto::{ApiError, LeaderEpoch, Offset, PartitionId};
+use ottla_replication::{Acks, FetchOptions, Isolation, LocalPartition, ProduceOptions, Replicas};
 use std::time::Duration;
 use tokio::sync::watch;
 use tokio::time::Instant;
@@ -21,124 +19,84 @@ const READ_BYTES: usize = 1024 * 1024;
 /// finds the outcome in the log.
 const COMMIT_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// A partition that this node leads.
-#[derive(Clone)]
-pub(crate) struct PartitionWriter {
-    pub(crate) replicas: Replicas,
-    /// Its image may be newer than that of `replicas`.
-    pub(crate) metadata: Metadata,
-    pub(crate) topic: &'static str,
-    pub(crate) id: PartitionId,
-    pub(crate) epoch: LeaderEpoch,
+/// Completes when a write is committed or leadership is confirmed.
+pub(super) type Confirmation = BoxFuture<'static, Result<(), ApiError>>;
+
+/// A trait, so that tests can decide the outcome of each read and write.
+pub(super) trait PartitionWriter: Send + Sync {
+    /// Returns `None` once this node no longer hosts the partition.
+    fn watch(&self) -> Option<watch::Receiver<LocalPartition>>;
+
+    /// Returns the error that redirects a request to the current coordinator.
+    fn not_coordinator(&self) -> ApiError;
+
+    /// The timestamp for new records.
+    fn now_ms(&self) -> i64;
+
+    /// Reads committed batches.
+    fn read(&self, offset: Offset) -> BoxFuture<'_, Result<Bytes, ApiError>>;
+
+    /// Appends a batch if the epoch is current. After an error, it is not in the log.
+    fn append(
+        &self,
+        epoch: LeaderEpoch,
+        batch: ValidBatch,
+    ) -> BoxFuture<'_, Result<Confirmation, ApiError>>;
+
+    fn confirm_leadership(&self, epoch: LeaderEpoch) -> Confirmation;
 }
 
-impl PartitionWriter {
-    /// Replays the log up to its current end. Waits until all of it is committed: an uncommitted
-    /// record may still commit, and must not be missed.
-    ///
-    /// # Errors
-    /// The leadership is over, the log cannot be read, or a record is from a newer release.
-    pub(super) async fn read(
-        &self,
-        state: &mut watch::Receiver<LocalPartition>,
-        mut replay: impl FnMut(&[u8], Option<&[u8]>) -> Result<(), UnreadableRecord>,
-    ) -> Result<(), ApiError> {
-        let ended = || ApiError::new(R::NotLeader, "leadership was lost while loading");
-        let end = self.status(state).ok_or_else(ended)?.log_end;
-        let committed = |now: &LocalPartition| {
-            now.leading().is_none_or(|now| {
-                now.leader_epoch != self.epoch
-                    || (now.watermark_is_current && now.high_watermark >= end)
-            })
+pub(super) struct ReplicaWriter {
+    pub(super) replicas: Replicas,
+    pub(super) clock: ClusterClock,
+    pub(super) topic: &'static str,
+    pub(super) id: PartitionId,
+}
+
+impl PartitionWriter for ReplicaWriter {
+    fn watch(&self) -> Option<watch::Receiver<LocalPartition>> {
+        self.replicas.watch(self.id)
+    }
+
+    fn not_coordinator(&self) -> ApiError {
+        not_coordinator(&self.replicas, self.id)
+    }
+
+    fn now_ms(&self) -> i64 {
+        self.clock.now_ms()
+    }
+
+    fn read(&self, offset: Offset) -> BoxFuture<'_, Result<Bytes, ApiError>> {
+        let options = FetchOptions {
+            topic: self.topic,
+            partition: self.id.index,
+            offset,
+            max_bytes: READ_BYTES,
+            wait: Duration::ZERO,
+            allow_follower: false,
+            isolation: Isolation::ReadUncommitted,
         };
-        state.wait_for(committed).await.map_err(|_| ended())?;
-        let mut next = self.status(state).ok_or_else(ended)?.log_start;
-        while next < end {
-            let options = FetchOptions {
-                topic: self.topic,
-                partition: self.id.index,
-                offset: next,
-                max_bytes: READ_BYTES,
-                wait: Duration::ZERO,
-                allow_follower: false,
-                isolation: Isolation::ReadUncommitted,
-            };
-            let fetched = self.replicas.fetch(options, std::future::ready(Ok(()))).await?;
-            next = self.replay(&fetched.batches, next, &mut replay)?;
-        }
-        Ok(())
+        let fetch = self.replicas.fetch(options, std::future::ready(Ok(())));
+        fetch.map(|fetched| Ok(fetched?.batches)).boxed()
     }
 
-    /// Returns the replica's status, if it still leads in this epoch.
-    pub(super) fn status(&self, state: &watch::Receiver<LocalPartition>) -> Option<ReplicaStatus> {
-        state.borrow().leading().filter(|status| status.leader_epoch == self.epoch).copied()
-    }
-
-    /// Returns the offset to continue from.
-    fn replay(
+    fn append(
         &self,
-        batches: &Bytes,
-        from: Offset,
-        replay: &mut impl FnMut(&[u8], Option<&[u8]>) -> Result<(), UnreadableRecord>,
-    ) -> Result<Offset, ApiError> {
-        let unreadable =
-            |what: String| ApiError::new(R::Internal, format!("{}: {what}", self.topic));
-        let mut next = from;
-        for found in format::batch_headers(batches) {
-            let (header, range) = found.map_err(|error| unreadable(error.to_string()))?;
-            next = next.max(header.next_offset());
-            if header.is_control() {
-                continue;
-            }
-            for record in format::decode_records(&batches.slice(range)) {
-                let record = record.map_err(|error| unreadable(error.to_string()))?;
-                if record.offset < from {
-                    continue;
-                }
-                replay(&record.key.unwrap_or_default(), record.value.as_deref())
-                    .map_err(|error| unreadable(format!("offset {}: {error}", record.offset)))?;
-            }
-        }
-        if next == from {
-            return Err(unreadable(format!("no record at committed offset {from}")));
-        }
-        Ok(next)
-    }
-
-    /// Writes records atomically, and waits until they are committed.
-    ///
-    /// # Errors
-    /// The write failed, or its outcome is unknown.
-    pub(super) async fn write(&self, records: Vec<EncodedRecord>) -> Result<(), ApiError> {
-        self.append(records).await?.wait().await.map(drop)
-    }
-
-    /// Appends records atomically, without waiting for the commit.
-    ///
-    /// # Errors
-    /// They are not in the log.
-    pub(super) async fn append(
-        &self,
-        records: Vec<EncodedRecord>,
-    ) -> Result<ProduceTicket, ApiError> {
-        let batch = encode(records, self.metadata.clock().now_ms()).map_err(|error| {
-            let message = format!("{}: the records cannot be written: {error}", self.topic);
-            ApiError::new(R::Internal, message)
-        })?;
+        epoch: LeaderEpoch,
+        batch: ValidBatch,
+    ) -> BoxFuture<'_, Result<Confirmation, ApiError>> {
         let options = ProduceOptions {
-            leader_epoch: Some(self.epoch),
+            leader_epoch: Some(epoch),
             ..ProduceOptions::new(Acks::All, Instant::now() + COMMIT_TIMEOUT)
         };
-        self.replicas.produce(self.topic, self.id.index, batch, options).await
+        Box::pin(async move {
+            let ticket = self.replicas.produce(self.topic, self.id.index, batch, options).await?;
+            Ok(async move { ticket.wait().await.map(drop) }.boxed())
+        })
     }
-}
 
-fn encode(records: Vec<EncodedRecord>, timestamp_ms: i64) -> Result<ValidBatch, FormatError> {
-    let record = |(key, value): EncodedRecord| {
-        let (key, value) = (Some(Bytes::from(key)), value.map(Bytes::from));
-        NewRecord { key, value, headers: Vec::new(), timestamp_ms }
-    };
-    let records: Vec<NewRecord> = records.into_iter().map(record).collect();
-    let batch = format::encode_batch(&records, &BatchOptions::default())?;
-    ValidBatch::new(batch, STANDARD_BATCH_BYTES)
+    fn confirm_leadership(&self, epoch: LeaderEpoch) -> Confirmation {
+        let (replicas, id) = (self.replicas.clone(), self.id);
+        Box::pin(async move { replicas.still_leads(id, epoch).await })
+    }
 }

@@ -3,7 +3,7 @@
 use super::jobs::JobLog;
 use super::notices::{Board, Notices};
 use super::requests::Needed;
-use super::shard::ShareShard as Shard;
+use super::shard::{Context, ShareShard as Shard};
 use crate::group::consumer::GroupId;
 use crate::runtime::{Reply, Runtime, WriteBatch};
 use ottla_metadata::Metadata;
@@ -26,7 +26,9 @@ impl ShareCoordinator {
     #[must_use]
     pub fn start(replicas: Replicas, metadata: Metadata, jobs: Arc<dyn JobLog>) -> Self {
         let board = Arc::<Board>::default();
-        Self { runtime: Runtime::start(replicas, metadata, (jobs, Arc::clone(&board))), board }
+        let (images, clock) = (replicas.images(), metadata.clock().clone());
+        let context = Context { images, metadata, jobs, board: Arc::clone(&board) };
+        Self { runtime: Runtime::start(replicas, clock, context), board }
     }
 
     /// Stops all tasks. Pending requests fail.

@@ -24,7 +24,7 @@ use super::notices::{Board, Notice};
 use super::state::{Entry, State};
 use crate::group::consumer::GroupId;
 use crate::records::UnreadableRecord;
-use crate::runtime::{Mailbox, PartitionWriter, Reload, Shard, WriteBatch};
+use crate::runtime::{LeaderLog, Mailbox, Reload, Shard, WriteBatch};
 use fetch::PendingFetch;
 use futures::future::OptionFuture;
 use linger::Linger;
@@ -45,6 +45,15 @@ type QueueId = (GroupId, PartitionId);
 
 /// A job whose worker stopped waiting just before it was delivered.
 type Undelivered = (GroupId, AcquiredRecord);
+
+#[derive(Clone)]
+pub(super) struct Context {
+    pub(super) images: watch::Receiver<Arc<Image>>,
+    /// Its image may be newer than that of `images`.
+    pub(super) metadata: Metadata,
+    pub(super) jobs: Arc<dyn JobLog>,
+    pub(super) board: Arc<Board>,
+}
 
 pub(super) struct ShareShard {
     partition: PartitionId,
@@ -98,7 +107,7 @@ impl Shard for ShareShard {
     const SPLIT_BYTES: usize = 1024 * 1024;
     const PIPELINE_DEPTH: usize = 2;
 
-    type Context = (Arc<dyn JobLog>, Arc<Board>);
+    type Context = Context;
     type Loading = State;
     type Event = Event;
 
@@ -111,16 +120,16 @@ impl Shard for ShareShard {
     }
 
     fn start(
-        (jobs, board): &Self::Context,
+        context: &Context,
         state: State,
-        partition: &PartitionWriter,
+        partition: &LeaderLog,
         _: Offset,
         batch: &mut WriteBatch,
     ) -> Self {
-        let clock = Clock::start(partition.metadata.clock());
+        let clock = Clock::start(context.metadata.clock());
         let mut sessions = interval(SESSION_INTERVAL);
         sessions.set_missed_tick_behavior(MissedTickBehavior::Delay);
-        let mut images = partition.replicas.images();
+        let mut images = context.images.clone();
         images.mark_changed();
         let (_, random) = RequestId::random().0.as_u64_pair();
         let (report_undelivered, undelivered) = mpsc::unbounded_channel();
@@ -128,9 +137,9 @@ impl Shard for ShareShard {
         let mut shard = Self {
             partition: partition.id,
             images,
-            metadata: partition.metadata.clone(),
-            jobs: Arc::clone(jobs),
-            board: Arc::clone(board),
+            metadata: context.metadata.clone(),
+            jobs: Arc::clone(&context.jobs),
+            board: Arc::clone(&context.board),
             clock,
             sessions,
             active: groups.keys().cloned().collect(),

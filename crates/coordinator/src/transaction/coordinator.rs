@@ -40,8 +40,9 @@ impl TransactionCoordinator {
         producer_ids: Arc<dyn ProducerIdSource>,
     ) -> Self {
         let open = Open::default();
-        let runtime =
-            Runtime::start(replicas, metadata, Context { options, markers, open: open.clone() });
+        let clock = metadata.clock();
+        let context = Context { clock: clock.clone(), options, markers, open: open.clone() };
+        let runtime = Runtime::start(replicas, clock.clone(), context);
         Self { runtime, producer_ids, open }
     }
 

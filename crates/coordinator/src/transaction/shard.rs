@@ -13,7 +13,7 @@ use super::open::{Open, ShardOpen};
 use super::requests::{Abort, AddPartitions, Added, Describe, EndRequest};
 use crate::connection_fence::ConnectionFence;
 use crate::records::UnreadableRecord;
-use crate::runtime::{Envelope, Mailbox, PartitionWriter, Reload, Reply, Shard, WriteBatch};
+use crate::runtime::{Envelope, LeaderLog, Mailbox, Reload, Reply, Shard, WriteBatch};
 use futures::FutureExt as _;
 use futures::future::OptionFuture;
 use ottla_host::ClusterClock;
@@ -33,6 +33,7 @@ type Result<T, E = TransactionError> = std::result::Result<T, E>;
 
 #[derive(Clone)]
 pub(super) struct Context {
+    pub(super) clock: ottla_host::ClusterClock,
     pub(super) options: TransactionOptions,
     pub(super) markers: Arc<dyn MarkerWriter>,
     pub(super) open: Open,
@@ -102,7 +103,7 @@ impl Shard for TransactionShard {
     fn start(
         context: &Context,
         transactions: Transactions,
-        partition: &PartitionWriter,
+        partition: &LeaderLog,
         log_end: Offset,
         _: &mut WriteBatch,
     ) -> Self {
@@ -115,7 +116,7 @@ impl Shard for TransactionShard {
         Self {
             partition: partition.id.index,
             epoch: partition.epoch,
-            clock: partition.metadata.clock().clone(),
+            clock: context.clock.clone(),
             transactions,
             connections: ConnectionFence::since(Instant::now()),
             markers,
@@ -191,6 +192,9 @@ impl TransactionShard {
     /// Applies a record, and adds it to the batch.
     fn apply(&mut self, batch: &mut WriteBatch, record: Option<Record>) {
         let Some(record) = record else { return };
+        if ottla_host::checks_invariants() {
+            self.transactions.check_transition(&record);
+        }
         if let Some(Transaction { state: State::Prepare(prepared), .. }) = &record.transaction {
             self.commit_version += u64::from(prepared.outcome.is_commit());
             self.prepared.push((Arc::clone(&record.id), prepared.clone()));

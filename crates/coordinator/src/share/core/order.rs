@@ -5,7 +5,7 @@ use ottla_proto::Offset;
 use std::collections::{BTreeSet, HashMap};
 
 /// The open jobs of each key. The first of them may be worked on.
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Order(HashMap<KeyHash, BTreeSet<Offset>>);
 
 impl Order {

@@ -1,6 +1,7 @@
 //! The jobs of one partition for one group, and their transitions.
 
 mod intake;
+mod invariants;
 mod letters;
 mod open;
 mod storage;

@@ -505,7 +505,10 @@ proptest! {
     fn every_job_ends_once(steps in proptest::collection::vec(step(), 0..200)) {
         let mut world = World::new();
         world.serve();
-        steps.into_iter().for_each(|step| world.step(step));
+        for step in steps {
+            world.step(step);
+            world.queue.check_invariants();
+        }
         for _ in 0..10 * JOBS {
             world.step(Step::Wait(1_000));
             world.step(Step::Take(9, 9));

@@ -32,6 +32,9 @@ impl ShareShard {
                 self.write_dead_letters(batch, &queue_id);
                 self.read_ahead(&image, &queue_id);
                 let queue = self.groups.get(&id).and_then(|entry| entry.group.look(partition));
+                if ottla_host::checks_invariants() {
+                    queue.into_iter().for_each(Queue::check_invariants);
+                }
                 blocks += queue.map_or(0, Queue::changed_blocks);
                 if let Some(before) = self.timed.remove(&queue_id) {
                     self.times.remove(&(before, queue_id.clone()));

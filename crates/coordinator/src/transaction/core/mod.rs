@@ -26,6 +26,7 @@
 mod begin;
 mod end;
 mod error;
+mod invariants;
 mod outcome;
 mod producer;
 mod records;

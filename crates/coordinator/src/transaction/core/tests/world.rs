@@ -82,6 +82,7 @@ impl World {
 
     pub(super) fn write(&mut self, record: Option<Record>) {
         if let Some(record) = record {
+            self.transactions.check_transition(&record);
             self.records.push(record.encode());
             self.transactions.replay(record);
         }

@@ -1,0 +1,33 @@
+//! What must hold for a queue between events.
+
+use super::Queue;
+use super::open::State;
+
+impl Queue {
+    /// Takes time in proportion to the open jobs, so only tests and simulations call it.
+    ///
+    /// # Panics
+    /// If an index differs from the jobs, or a job waits for nothing.
+    pub(crate) fn check_invariants(&self) {
+        let mut expected = Self::default();
+        for (&offset, job) in &self.open {
+            assert!(offset < self.end, "job {offset} is open but unread");
+            expected.index(offset, job, true);
+            if !job.state.is_dead() {
+                let is_first = expected.order.enter(self.ordering(job.key), offset);
+                let wrong = if is_first { State::Behind } else { State::Ready };
+                assert_ne!(job.state, wrong, "job {offset} is out of order");
+            }
+        }
+        assert_eq!(self.ready, expected.ready);
+        assert_eq!(self.suspects, expected.suspects);
+        assert_eq!(self.times, expected.times);
+        assert_eq!(self.expiries, expected.expiries);
+        assert_eq!(self.dead, expected.dead);
+        assert_eq!(self.unwritable, expected.unwritable);
+        assert_eq!(self.leased, expected.leased);
+        assert_eq!(self.behind, expected.behind);
+        assert_eq!(self.order, expected.order);
+        assert_eq!(self.cancelled.range(..self.end).next(), None, "a cancellation was not used");
+    }
+}
