@@ -6,7 +6,8 @@
 //!
 //! A bug that is too rare in whole clusters is caught by a test of replication or the log, which
 //! the bug's file names (`caught by`) and which must fail. If the file names none, a seed or a
-//! scenario must fail. With `caught by seeds` a random seed must fail.
+//! scenario must fail. With `caught by seeds` a random seed must fail; a mode such as `--queues`
+//! may follow.
 //!
 //! `cargo test -p ottla-chaos --test mutations simulated -- --ignored --nocapture`; with
 //! `MUTATION=05` only the bugs whose names begin so, with `SEEDS=100` at most so many seeds of
@@ -74,7 +75,7 @@ fn every_bug_applies_beside_the_others_and_has_its_switch() {
     for bug in &bugs {
         let switch = format!("ottla_proto::bug(\"{}\")", bug.name);
         assert!(bug.replace.contains(&switch), "{}: no {switch}", bug.name);
-        for catcher in bug.caught_by.iter().filter(|catcher| *catcher != RANDOM_SEEDS) {
+        for catcher in bug.caught_by.iter().filter(|catcher| !catcher.starts_with(RANDOM_SEEDS)) {
             let is_story = root().join(SCRIPTS).join(format!("{catcher}.txt")).is_file();
             assert!(is_story || is_test(bug, catcher), "{}: there is no `{catcher}`", bug.name);
         }
@@ -101,7 +102,7 @@ fn simulated_bugs_are_seen() {
     let built = said(build);
     let program = copy.dir.join("target/sim/ottla-chaos");
     assert!(built.contains("Finished"), "the copy does not build:\n{built}");
-    assert_eq!(first_bad(&program, "", WITHOUT), None, "without any bug");
+    assert_eq!(first_bad(&program, "", "", WITHOUT), None, "without any bug");
     assert_eq!(first_bad_scenario(&program, ""), None, "without any bug");
     let mut missed = Vec::new();
     for bug in bugs.iter().filter(|bug| bug.name.starts_with(&only)) {
@@ -114,12 +115,14 @@ fn simulated_bugs_are_seen() {
 
 /// What catches a bug, if that meets the requirement in its file.
 fn catcher(copy: &Copied, program: &Path, bug: &Mutation, seeds: u64) -> Option<String> {
+    let mode = bug.caught_by.iter().find_map(|catcher| catcher.strip_prefix(RANDOM_SEEDS));
     let by_seed = || {
-        let seed = first_bad(program, &bug.name, seeds)?.to_string();
-        assert!(!is_bad(program, "", &["--seed", &seed]), "seed {seed} without any bug");
-        Some(format!("seed {seed}"))
+        let mode = mode.unwrap_or_default();
+        let options = format!("--seed {}{mode}", first_bad(program, &bug.name, mode, seeds)?);
+        assert!(!is_bad(program, "", &options), "{options} without any bug");
+        Some(options)
     };
-    if bug.caught_by.contains(RANDOM_SEEDS) {
+    if mode.is_some() {
         return by_seed();
     }
     if bug.caught_by.is_empty() {
@@ -131,14 +134,14 @@ fn catcher(copy: &Copied, program: &Path, bug: &Mutation, seeds: u64) -> Option<
 }
 
 /// The first of so many seeds that is bad.
-fn first_bad(program: &Path, bug: &str, seeds: u64) -> Option<u64> {
+fn first_bad(program: &Path, bug: &str, mode: &str, seeds: u64) -> Option<u64> {
     let seeds: Vec<u64> = (0..seeds).collect();
-    bad_of(&seeds, |seed| is_bad(program, bug, &["--seed", &seed.to_string()])).next()
+    bad_of(&seeds, |seed| is_bad(program, bug, &format!("--seed {seed}{mode}"))).next()
 }
 
 fn first_bad_scenario(program: &Path, bug: &str) -> Option<&'static str> {
     let names: Vec<&str> = SCENARIOS.iter().map(|scenario| scenario.name).collect();
-    bad_of(&names, |name| is_bad(program, bug, &["--seed", "1", "--scenario", name])).next()
+    bad_of(&names, |name| is_bad(program, bug, &format!("--seed 1 --scenario {name}"))).next()
 }
 
 /// Those of these runs that are bad, in their order. As many run at the same time as there are
@@ -159,9 +162,10 @@ fn bad_of<T: Copy + Send + Sync>(
     })
 }
 
-fn is_bad(program: &Path, bug: &str, options: &[&str]) -> bool {
+fn is_bad(program: &Path, bug: &str, options: &str) -> bool {
     let mut command = Command::new(program);
-    let outcome = command.arg("sim").args(options).env(VARIABLE, bug).output().expect("it runs");
+    let outcome =
+        command.arg("sim").args(options.split(' ')).env(VARIABLE, bug).output().expect("it runs");
     !outcome.status.success()
 }
 
