@@ -17,17 +17,10 @@ const ALL: &str = "OTTLA_ALL_TESTS";
 /// Ends a test that needs something of the system which is missing.
 pub(crate) fn not_tried(missing: &anyhow::Error) -> anyhow::Result<()> {
     anyhow::ensure!(std::env::var_os(ALL).is_none(), "{ALL} is set, but: {missing:#}");
-    say_not_tried(&format!("{missing:#}"));
-    Ok(())
-}
-
-/// Bypasses the capture of output of tests that pass, so that people see that a test did
-/// nothing.
-pub(crate) fn say_not_tried(missing: &str) {
     let thread = std::thread::current();
     let test = thread.name().unwrap_or("a test");
-    // If standard error is closed, the line is not needed.
-    let _said = writeln!(std::io::stderr(), "{test} is not tried: {missing}");
+    // Unlike `eprintln!`, this is shown for a test that passes.
+    Ok(writeln!(std::io::stderr(), "{test} is not tried: {missing:#}")?)
 }
 
 /// Runs a test in a world of its own, if this process can make one. Otherwise the other tests

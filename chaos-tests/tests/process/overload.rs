@@ -3,7 +3,7 @@
 
 mod starvation;
 
-use crate::network::{in_a_world, say_not_tried};
+use crate::network::{in_a_world, not_tried};
 use ottla_chaos::process::world::Disk;
 use ottla_chaos::process::{Cluster, Node, ottla};
 use serde_json::Value;
@@ -40,11 +40,8 @@ const NOISE: u64 = 32 * MIB;
 #[test]
 #[ignore = "minutes: .ci/long faults"]
 fn ten_times_what_disks_take_is_throttled() -> anyhow::Result<()> {
-    if !Disk::can_be_slow() {
-        // Not required by `.ci/run` either: it takes cgroups of version 1, which few systems
-        // have.
-        say_not_tried("this system cannot slow a disk down");
-        return Ok(());
+    if let Err(missing) = Disk::write_limits() {
+        return not_tried(&missing);
     }
     in_a_world(async |world| {
         let cluster = Cluster::start_in(&world, 3, BOUNDS).await?;

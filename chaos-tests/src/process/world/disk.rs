@@ -15,8 +15,7 @@ const BYTES: u64 = 1024 * 1024 * 1024;
 /// Size of the journal: enough for such a disk, and small beside it.
 const JOURNAL_MIB: &str = "size=16";
 
-/// Where the kernel takes a limit of bytes a second for a device. It is in cgroups version 1,
-/// whose first group contains all processes and the kernel's own writes.
+/// The root cgroup of version 1, which contains all processes.
 const WRITE_LIMITS: &str = "/sys/fs/cgroup/blkio/blkio.throttle.write_bps_device";
 
 /// A file that fills the disk.
@@ -63,29 +62,40 @@ impl Disk {
         run("xfs_io", &["-x", "-c", "shutdown", &path])
     }
 
-    /// Whether this system can slow disks down.
-    #[must_use]
-    pub fn can_be_slow() -> bool {
-        Path::new(WRITE_LIMITS).exists()
+    /// The file that limits the write rate of this process and its children, by device.
+    ///
+    /// # Errors
+    /// No cgroup of this process has an I/O controller.
+    pub fn write_limits() -> anyhow::Result<PathBuf> {
+        let cgroups = fs::read_to_string("/proc/self/cgroup")?;
+        let own = cgroups.lines().find_map(|line| line.strip_prefix("0::/")).unwrap_or_default();
+        let v2 = Path::new(own)
+            .ancestors()
+            .map(|it| Path::new("/sys/fs/cgroup").join(it).join("io.max"));
+        let mut files = std::iter::once(PathBuf::from(WRITE_LIMITS)).chain(v2);
+        files.find(|file| file.exists()).context("no cgroup has an I/O controller")
     }
 
     /// Limits the disk to so many bytes a second, until it loses power; 0 is no limit.
     ///
     /// # Errors
-    /// This system cannot do that ([`Disk::can_be_slow`]).
+    /// This system cannot do that ([`Disk::write_limits`]).
     pub fn slow_down(&self, bytes_per_second: u64) -> anyhow::Result<()> {
         let device = nix::sys::stat::stat(&self.mounted_at)?.st_dev;
         let (major, minor) = (nix::sys::stat::major(device), nix::sys::stat::minor(device));
-        let limit = format!("{major}:{minor} {bytes_per_second}");
-        fs::write(WRITE_LIMITS, &limit).with_context(|| format!("limit of a disk: {limit}"))
+        let file = Self::write_limits()?;
+        let limit = match (file.ends_with("io.max"), bytes_per_second) {
+            (true, 0) => format!("{major}:{minor} wbps=max"),
+            (true, rate) => format!("{major}:{minor} wbps={rate}"),
+            (false, rate) => format!("{major}:{minor} {rate}"),
+        };
+        fs::write(file, &limit).with_context(|| format!("limit of a disk: {limit}"))
     }
 
     /// Removes the limit, as the next file system may get the same device.
     fn is_quick_again(&self) {
-        if Self::can_be_slow() {
-            // A device that is gone has no limit either.
-            let _gone = self.slow_down(0);
-        }
+        // Fails only if there is no limit: the device is gone, or there is no I/O controller.
+        drop(self.slow_down(0));
     }
 
     /// Mounts it again after a loss of power.
