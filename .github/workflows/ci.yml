@@ -1,4 +1,4 @@
-# Provides the toolchains and runs .ci/run, which has all checks.
+# Runs the checks that a change must pass.
 name: CI
 
 on:
@@ -15,33 +15,7 @@ concurrency:
 
 jobs:
   ci:
-    runs-on: ubuntu-24.04
-    timeout-minutes: 60
-    container:
-      # Pins the Rust toolchain.
-      image: rust:1.95.0-bookworm
-      # The tests create network namespaces and loop devices, and need orphans to be reaped.
-      options: --privileged --init --volume /dev:/dev
-    steps:
-      - uses: actions/checkout@v4
-        with:
-          # The compatibility checks need the previous release.
-          fetch-depth: 0
-          persist-credentials: false
-      - uses: actions/setup-go@v5
-        with:
-          go-version: "1.26"
-          cache: false
-      - uses: actions/setup-node@v4
-        with:
-          node-version: 20
-      - uses: mamba-org/setup-micromamba@v2
-        with:
-          micromamba-binary-path: /usr/local/bin/micromamba
-          init-shell: none
-      - name: Complete the toolchains
-        run: |
-          rustup component add clippy rustfmt
-          apt-get update -q && apt-get install -qy python3-venv
-          git config --global --add safe.directory "$GITHUB_WORKSPACE"
-      - run: .ci/run
+    uses: ./.github/workflows/run.yml
+    with:
+      command: .ci/run
+      minutes: 60
