@@ -5,13 +5,12 @@
              and the nodes' peak memory for two backlog sizes
   lag        the time from a record's acknowledgement by Kafka until it is read from Ottla
 
-Uses the binary that OTTLA names, or target/release/ottla. Needs java and mvn.
+Uses the binary that OTTLA names, or builds a release binary. Needs java and mvn.
 """
 
 import argparse
 import os
 import signal
-import subprocess
 import sys
 import tempfile
 import time
@@ -21,15 +20,16 @@ from contextlib import closing, contextmanager
 from pathlib import Path
 from typing import NamedTuple
 
+from harness.dev import DevCluster
+from harness.tools import CACHE, ROOT, binary
+from harness.wait import TIMEOUT, wait_until
 from kafka import Kafka, OttlaAtKafkaPort
 from raw_client import Partition
-from servers import HERE, PATIENCE, peak_bytes, until
+from servers import peak_bytes
 
-if __name__ == "__main__":
-    sys.path.append(str(HERE.parent / ".ci"))
-    from bootstrap import enter_venv
-
-    enter_venv(HERE.parent / "target/bench-peers/mirror-venv", ["confluent-kafka==2.16.2"])
+if Path(sys.prefix).resolve() != (CACHE / "venv").resolve():
+    python = ROOT / "chaos-tests/system/python"
+    os.execv(python, [str(python), *sys.argv])
 
 from confluent_kafka import (
     OFFSET_BEGINNING,
@@ -67,11 +67,11 @@ class Cluster:
         # The brokers of kafka.py would otherwise delete the backlog.
         new = NewTopic(topic, partitions, config={"retention.bytes": "-1"})
         self.admin.create_topics([new])[topic].result()
-        until(f"leaders of {topic}", lambda: self.records(topic) is not None)
+        wait_until(f"leaders of {topic}", lambda: self.records(topic) is not None)
 
     def records(self, topic: str) -> int | None:
         """The sum of the high watermarks, or None if a partition is not available yet."""
-        found = self.admin.list_topics(timeout=PATIENCE).topics.get(topic)
+        found = self.admin.list_topics(timeout=TIMEOUT).topics.get(topic)
         if not found or not found.partitions:
             return None
         latest = {TopicPartition(topic, index): OffsetSpec.latest() for index in found.partitions}
@@ -82,33 +82,30 @@ class Cluster:
             return None
 
     def partitions(self, topic: str) -> list[Partition]:
-        metadata = self.admin.list_topics(topic, PATIENCE)
+        metadata = self.admin.list_topics(topic, TIMEOUT)
         found = metadata.topics[topic].partitions
         leaders = [metadata.brokers[found[index].leader] for index in sorted(found)]
         return [Partition((str(it.host), it.port), topic, n) for n, it in enumerate(leaders)]
 
 
 class Target(Cluster):
-    def __init__(self, addresses: list[str], pids: list[int], nodes: OttlaAtKafkaPort) -> None:
-        super().__init__(addresses)
-        self.pids, self.nodes = pids, nodes
+    def __init__(self, nodes: DevCluster) -> None:
+        super().__init__(nodes.kafka.split(","))
+        self.pids, self.cli = nodes.pids, nodes.cli
 
     def mirror(self, source: Cluster, topic: str) -> None:
-        command = [self.nodes.args.ottla, "mirror", "create", "bench", "--topics", topic]
-        command += ["--source", source.config["bootstrap.servers"]]
-        command += ["--bootstrap", self.nodes.bootstrap]
-        subprocess.run(command, check=True, stdout=subprocess.DEVNULL)
+        address = source.config["bootstrap.servers"]
+        self.cli("mirror", "create", "bench", "--topics", topic, "--source", address)
 
 
 @contextmanager
 def new_target(args: argparse.Namespace) -> Iterator[Target]:
     """New nodes, so that their peak memory is that of one measurement."""
-    nodes = OttlaAtKafkaPort(args)
     with (
         tempfile.TemporaryDirectory(prefix="ottla-mirror-", dir=args.dir) as folder,
-        nodes.servers(Path(folder)) as (addresses, pids),
+        DevCluster(Path(folder), binary=args.ottla) as nodes,
     ):
-        yield Target(addresses, pids, nodes)
+        yield Target(nodes)
 
 
 class Rate(NamedTuple):
@@ -133,7 +130,7 @@ def timed(transfer: Callable[[], int]) -> Rate:
 
 
 def flush(producer: Producer) -> None:
-    if producer.flush(PATIENCE):
+    if producer.flush(TIMEOUT):
         sys.exit("writes to Kafka timed out")
 
 
@@ -191,7 +188,7 @@ def copy_backlog(
 
         def copy() -> int:
             ottla.mirror(kafka, topic)
-            until("complete copy", lambda: ottla.records(topic) == count)
+            wait_until("complete copy", lambda: ottla.records(topic), count, interval=0.05)
             return read.total_bytes
 
         return read, timed(copy), peak_bytes(ottla.pids)
@@ -229,7 +226,7 @@ def lag(args: argparse.Namespace, kafka: Cluster) -> None:
     flush(producer)
     with new_target(args) as ottla:
         ottla.mirror(kafka, topic)
-        until("first records on Ottla", lambda: ottla.records(topic) == args.partitions)
+        wait_until("first records on Ottla", lambda: ottla.records(topic) == args.partitions)
         config = {**ottla.config, "group.id": "bench", "enable.auto.commit": False}
         with closing(Consumer(config)) as consumer:
             indexes = range(args.partitions)
@@ -264,7 +261,7 @@ def measure_lags(
     value, sent, started = os.urandom(RECORD_BYTES), 0, time.monotonic()
     while min(len(acknowledged), len(received)) < count:
         elapsed = time.monotonic() - started
-        if elapsed > count / args.rate + PATIENCE:
+        if elapsed > count / args.rate + TIMEOUT:
             sys.exit(f"{topic}: only {len(received)} of {count} records reached Ottla")
         while sent < min(count, elapsed * args.rate):
             producer.produce(topic, value, str(sent), sent % args.partitions, on_delivery=delivered)
@@ -293,7 +290,7 @@ def main() -> None:
         parser.error("all numbers must be positive")
     if args.backlogs[0] >= args.backlogs[1]:
         parser.error("the first backlog must be smaller than the second")
-    args.ottla = os.environ.get("OTTLA", HERE.parent / "target/release/ottla")
+    args.ottla = binary(release=True)
     signal.signal(signal.SIGTERM, lambda *_: sys.exit("terminated"))
     signal.signal(signal.SIGALRM, lambda *_: sys.exit(f"not done after {LIMIT} s"))
     signal.alarm(LIMIT)

@@ -12,7 +12,10 @@ import subprocess
 import urllib.error
 import urllib.request
 
-from servers import build_load, free_ports, load, stop, until
+from harness.ports import reserve_ports
+from harness.process import stop
+from harness.wait import wait_until
+from servers import build_load, load
 
 
 class Nats:
@@ -32,7 +35,7 @@ class Nats:
         return said.stdout.strip()
 
     def run(self, folder):
-        ports = free_ports(9)
+        ports = reserve_ports(9)
         clients, routes, monitors = ports[:3], ports[3:6], ports[6:]
         log = open(folder / "log", "w", encoding="utf-8")
         servers = []
@@ -41,11 +44,11 @@ class Nats:
                 config = folder / f"nats-{index}.conf"
                 config.write_text(configuration(index, clients, routes, monitors, folder))
                 servers.append(subprocess.Popen(["nats-server", "-c", config], stdout=log, stderr=log))
-            until("JetStream leader", lambda: all(has_leader(port, 3) for port in monitors))
+            wait_until("JetStream leader", lambda: all(has_leader(port, 3) for port in monitors))
             addresses = [f"nats://127.0.0.1:{port}" for port in clients]
             return self.measure(addresses, [one.pid for one in servers])
         finally:
-            stop(servers)
+            stop(*servers)
             log.close()
 
     def measure(self, servers, pids):

@@ -13,7 +13,10 @@ import shutil
 import subprocess
 from pathlib import Path
 
-from servers import build_load, free_ports, load, stop, until
+from harness.ports import reserve_ports
+from harness.process import stop
+from harness.wait import wait_until
+from servers import build_load, load
 
 # Debian's own command changes the user; this one is what it runs.
 SERVER = Path("/usr/lib/rabbitmq/bin/rabbitmq-server")
@@ -39,7 +42,7 @@ class RabbitMq:
         return f"RabbitMQ {said.stdout}"
 
     def run(self, folder):
-        ports = free_ports(7)
+        ports = reserve_ports(7)
         log = open(folder / "log", "w", encoding="utf-8")
         mapper = subprocess.Popen(["epmd", "-port", str(ports[6]), "-address", "127.0.0.1"])
         servers = []
@@ -48,13 +51,13 @@ class RabbitMq:
             for place in places:
                 server = subprocess.Popen([SERVER], env=place, stdout=log, stderr=log)
                 servers.append(server)
-            until("three RabbitMQ nodes", lambda: are_online(places[0], servers))
+            wait_until("three RabbitMQ nodes", lambda: are_online(places[0], servers))
             addresses = [f"127.0.0.1:{port}" for port in ports[:3]]
             pids = [int(Path(place["RABBITMQ_PID_FILE"]).read_text()) for place in places]
             return self.measure(addresses, pids)
         finally:
-            stop(servers)
-            stop([mapper])
+            stop(*servers)
+            stop(mapper)
             log.close()
 
     def measure(self, servers, pids):

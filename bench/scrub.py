@@ -1,11 +1,10 @@
 #!/usr/bin/env python3
 """Measures what scrubbing costs live writes, and how much the repair of one bad batch copies.
 
-Uses three nodes of the binary that OTTLA names, or of target/release/ottla.
+Uses three nodes of the binary that OTTLA names, or of a new release build.
 """
 
 import argparse
-import os
 import re
 import signal
 import statistics
@@ -13,7 +12,8 @@ import sys
 import tempfile
 from pathlib import Path
 
-from servers import HERE, until
+from harness.tools import binary
+from harness.wait import wait_until
 from tiering import RECORD_BYTES, Cluster, cluster, read_rate
 
 DEFAULT_RATE, SEGMENT_BYTES = 4 << 20, 32 << 20
@@ -58,7 +58,7 @@ def repair(nodes: Cluster, folder: Path) -> None:
         log = "".join(it.read_text() for it in node.glob("*.log"))
         return re.findall(r"SEGMENT_REPAIRED.*fetched=(\d+)", log)
 
-    until("repair", fetched)
+    wait_until("repair", fetched)
     read_rate(nodes, "history")
     print(f"Repair of one bit: {fetched()[0]} bytes fetched (goal: at most {len(data)})")
 
@@ -68,7 +68,7 @@ def main() -> None:
     parser.add_argument("--dir", help="where the cluster stores its data")
     parser.add_argument("--rounds", type=int, choices=range(3, 41), default=15, metavar="3..40")
     args = parser.parse_args()
-    args.ottla = os.environ.get("OTTLA", HERE.parent / "target/release/ottla")
+    args.ottla = binary(release=True)
     signal.signal(signal.SIGTERM, lambda *_: sys.exit("terminated"))
     with (
         tempfile.TemporaryDirectory(prefix="ottla-scrub-", dir=args.dir) as folder,

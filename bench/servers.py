@@ -1,41 +1,16 @@
-"""Processes of a peer: free ports, waiting for a state, processor time and memory."""
+"""Processes of a peer: its load, processor time and memory."""
 
-import contextlib
 import json
 import os
 import resource
-import socket
 import subprocess
 import sys
-import time
 from pathlib import Path
 
 HERE = Path(__file__).resolve().parent
 
-# How often a state that is waited for is looked at, and longest wait for it, in seconds.
-LOOK = 0.05
-PATIENCE = 120
-
 # Units of processor time in /proc, a second.
 TICKS = os.sysconf("SC_CLK_TCK")
-
-
-def free_ports(count):
-    """Ports that nobody listens on at the moment."""
-    with contextlib.ExitStack() as held:
-        sockets = [held.enter_context(socket.socket()) for _ in range(count)]
-        for one in sockets:
-            one.bind(("127.0.0.1", 0))
-        return [one.getsockname()[1] for one in sockets]
-
-
-def until(what, true):
-    """Waits until something is so."""
-    deadline = time.monotonic() + PATIENCE
-    while not true():
-        if time.monotonic() > deadline:
-            sys.exit(f"bench/run: no {what} within {PATIENCE} s")
-        time.sleep(LOOK)
 
 
 def cpu_seconds(pids):
@@ -55,17 +30,6 @@ def peak_bytes(pids):
             if line.startswith("VmHWM:"):
                 peaks.append(int(line.split()[1]) * 1024)
     return max(peaks)
-
-
-def stop(processes):
-    for process in processes:
-        process.terminate()
-    for process in processes:
-        try:
-            process.wait(timeout=30)
-        except subprocess.TimeoutExpired:
-            process.kill()
-            process.wait()
 
 
 def build_load(name):

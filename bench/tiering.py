@@ -7,12 +7,11 @@
   objects   memory and metadata size at two numbers of objects, in a local directory
   costs     the unit costs of docs/sizing.md: CPU time and bytes of writes and reads
 
-Uses the binary that OTTLA names, or target/release/ottla. Needs openssl, curl, and micromamba or
-minio.
+Uses the binary that OTTLA names, or builds a release binary. Needs openssl, curl, and micromamba
+or minio.
 """
 
 import argparse
-import json
 import os
 import signal
 import socket
@@ -25,13 +24,17 @@ import time
 from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing, contextmanager, suppress
+from functools import partial
 from pathlib import Path
 from typing import Any
 
+from harness.dev import DevCluster
+from harness.minio import BUCKET, PREFIX, USER, Minio
+from harness.tools import binary
+from harness.wait import wait_until
 from kafka import OttlaAtKafkaPort
-from minio import BUCKET, PREFIX, USER, Minio
 from raw_client import Partition
-from servers import HERE, cpu_seconds, peak_bytes, until
+from servers import cpu_seconds, peak_bytes
 
 RECORDS_PER_SECOND, RECORD_BYTES = 50_000, 1024
 TIERED = ["remote.storage.enable=true"]
@@ -77,13 +80,12 @@ class Proxy:
 
 
 class Cluster:
-    def __init__(self, nodes: OttlaAtKafkaPort, kafka: list[str], pids: list[int]) -> None:
-        self.nodes, self.kafka, self.pids = nodes, kafka, pids
-
-    def ottla(self, *arguments: object) -> Any:
-        command = [self.nodes.args.ottla, *map(str, arguments), "--bootstrap", self.nodes.bootstrap]
-        done = subprocess.run([*command, "--format", "json"], check=True, stdout=subprocess.PIPE)
-        return json.loads(done.stdout.splitlines()[-1])
+    def __init__(self, nodes: DevCluster) -> None:
+        self.ottla, self.kafka, self.pids = (
+            partial(nodes.cli.json, timeout=LIMIT),
+            nodes.kafka.split(","),
+            nodes.pids,
+        )
 
     def create(
         self, topic: str, options: list[str], partitions: int = 3, replicas: int = 3
@@ -112,7 +114,7 @@ class Cluster:
             status = self.status(topic)
             return bool(status["upload_lag_bytes"] == 0 and status["local_bytes"] <= local_bytes)
 
-        until(f"upload of {topic}", is_done)
+        wait_until(f"upload of {topic}", is_done)
 
     def partitions(self, topic: str) -> list[Partition]:
         found = self.ottla("topic", "describe", topic)["partitions"]
@@ -122,14 +124,8 @@ class Cluster:
 
 @contextmanager
 def cluster(args: argparse.Namespace, folder: Path, settings: dict[str, str]) -> Iterator[Cluster]:
-    before, nodes = dict(os.environ), OttlaAtKafkaPort(args)
-    os.environ.update(PROMPT | settings)
-    try:
-        with nodes.servers(folder) as (kafka, pids):
-            yield Cluster(nodes, kafka, pids)
-    finally:
-        os.environ.clear()
-        os.environ.update(before)
+    with DevCluster(folder / "dev", env=PROMPT | settings, binary=args.ottla) as nodes:
+        yield Cluster(nodes)
 
 
 @contextmanager
@@ -335,7 +331,7 @@ def main() -> None:
     args = parser.parse_args()
     if min(args.megabytes, args.objects) < 100:
         parser.error("numbers must be at least 100")
-    args.ottla = os.environ.get("OTTLA", HERE.parent / "target/release/ottla")
+    args.ottla = binary(release=True)
     signal.signal(signal.SIGTERM, lambda *_: sys.exit("terminated"))
     signal.signal(signal.SIGALRM, lambda *_: sys.exit(f"not done after {LIMIT} s"))
     signal.alarm(LIMIT)

@@ -18,7 +18,9 @@ from typing import NamedTuple
 from confluent_kafka import Producer
 from confluent_kafka.admin import AdminClient
 from confluent_kafka.cimpl import NewTopic
-from kafka import WARM_BYTES, Kafka, OttlaAtKafkaPort, jars
+from harness.java import jars
+from harness.kafka import BROKER
+from kafka import WARM_BYTES, Kafka, OttlaAtKafkaPort
 from servers import cpu_seconds, peak_bytes
 
 HERE = Path(__file__).resolve().parent
@@ -75,7 +77,7 @@ class Cluster:
 class Clients:
     def __init__(self) -> None:
         command = ["java", "-Xmx1g", "-Dorg.slf4j.simpleLogger.defaultLogLevel=error"]
-        command += ["-cp", f"{jars()}/*", str(HERE / "Load.java")]
+        command += ["-cp", f"{jars(*BROKER)}/*", str(HERE / "Load.java")]
         pipe = subprocess.PIPE
         self.jvm = subprocess.Popen(command, stdin=pipe, stdout=pipe, text=True)
 
@@ -192,7 +194,7 @@ def main() -> None:
             kafka = Kafka(args)
             stack.callback(kafka.close)
             kafka.start()
-            clusters["kafka"] = Cluster(kafka.addresses, [one.pid for one in kafka.brokers])
+            clusters["kafka"] = Cluster(kafka.addresses, kafka.pids)
             warm(clients, clusters["kafka"], args.warm_bytes)
         clusters["ottla"] = Cluster(*stack.enter_context(OttlaAtKafkaPort(args).servers(folder)))
         for name in args.cases:

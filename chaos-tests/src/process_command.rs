@@ -30,7 +30,7 @@ pub(crate) struct ProcessArgs {
     #[arg(long)]
     loopback: bool,
 
-    /// Tier all topics. `chaos-tests/s3` starts a server, and passes it in `OTTLA_REMOTE_*`.
+    /// Tier all topics. `OTTLA_REMOTE_*` names the store, as in `chaos-tests/system/tiering`.
     #[arg(long, requires = "loopback")]
     tiered: bool,
 

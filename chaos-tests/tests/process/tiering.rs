@@ -1,4 +1,4 @@
-//! Tiered storage with a directory as the bucket. `chaos-tests/s3` runs the nemesis against a server.
+//! Tiered storage with a directory as the bucket. `chaos-tests/system/tiering` uses a server.
 
 mod combinations;
 mod deleted;

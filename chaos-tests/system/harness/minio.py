@@ -1,13 +1,13 @@
 """A MinIO server on loopback, with TLS, one bucket and static keys."""
 
-import os
 import secrets
 import ssl
-import subprocess
 import urllib.request
 from pathlib import Path
 
-from servers import HERE, free_ports, until
+from .ports import reserve_ports
+from .process import Process, run
+from .tools import conda
 
 BUCKET, PREFIX, USER = "records", "cluster", "ottla"
 
@@ -15,8 +15,8 @@ BUCKET, PREFIX, USER = "records", "cluster", "ottla"
 class Minio:
     def __init__(self, folder: Path) -> None:
         self.folder, self.secret = folder, secrets.token_hex(16)
-        (self.port,) = free_ports(1)
-        self.process: subprocess.Popen[bytes] | None = None
+        (self.port,) = reserve_ports(1)
+        self.process: Process | None = None
         self.objects = folder / "data" / BUCKET / PREFIX
         self.objects.parent.mkdir(parents=True)
         self.certificate = folder / "public.crt"
@@ -24,22 +24,18 @@ class Minio:
         command += ["-pkeyopt", "ec_paramgen_curve:P-256", "-addext", "subjectAltName=IP:127.0.0.1"]
         command += ["-addext", "basicConstraints=critical,CA:FALSE"]
         command += ["-keyout", str(folder / "private.key"), "-out", str(self.certificate)]
-        subprocess.run(command, check=True, capture_output=True)
+        run(*command)
 
     def start(self) -> None:
-        command: list[str | Path] = [HERE.parent / ".ci/conda-run", "minio", "server"]
+        command: list[str | Path] = [conda("minio"), "server"]
         command += [self.folder / "data", "--certs-dir", self.folder]
         command += ["--address", f"127.0.0.1:{self.port}"]
         settings = {"MINIO_ROOT_USER": USER, "MINIO_ROOT_PASSWORD": self.secret}
         settings |= {f"MINIO_{name}": "off" for name in ("UPDATE", "CALLHOME_ENABLE", "BROWSER")}
-        with (self.folder / "minio.log").open("ab") as log:
-            environment = os.environ | settings
-            self.process = subprocess.Popen(command, env=environment, stdout=log, stderr=log)
-        until("response from MinIO", self.is_ready)
+        self.process = Process(command, self.folder / "minio.log", settings)
+        self.process.wait_ready(self.is_ready)
 
     def is_ready(self) -> bool:
-        if not self.process or self.process.poll() is not None:
-            raise RuntimeError(f"MinIO exited:\n{(self.folder / 'minio.log').read_text()}")
         context = ssl.create_default_context(cafile=self.certificate)
         direct = urllib.request.ProxyHandler({})
         opener = urllib.request.build_opener(direct, urllib.request.HTTPSHandler(context=context))
@@ -52,7 +48,6 @@ class Minio:
     def close(self) -> None:
         if self.process:
             self.process.kill()
-            self.process.wait()
 
     def node_environment(self, port: int | None = None) -> dict[str, str]:
         """The variables with which nodes use this server, directly or through a proxy's port."""
