@@ -2,11 +2,14 @@
 
 import os
 import signal
+import sys
+import tempfile
 from collections.abc import Generator, Iterator
 from contextlib import ExitStack
 from pathlib import Path
 
 import pytest
+from generate import generate
 
 from system.harness.dev import DevCluster
 
@@ -30,6 +33,11 @@ def pytest_configure(config: pytest.Config) -> None:
     signal.signal(signal.SIGTERM, signal.default_int_handler)
     direct = os.environ.get("no_proxy", os.environ.get("NO_PROXY", ""))
     os.environ["no_proxy"] = os.environ["NO_PROXY"] = f"127.0.0.1,localhost,{direct}".strip(",")
+    # Test modules import the gRPC stubs, so a fixture would be too late.
+    stubs = tempfile.TemporaryDirectory()
+    config.add_cleanup(stubs.cleanup)
+    generate(stubs.name)
+    sys.path.append(stubs.name)
 
 
 @pytest.hookimpl(tryfirst=True)

@@ -3,7 +3,7 @@
 #   docker build -f deploy/docker/Dockerfile -t ottla .
 #
 # Stages: `runtime` is all but the program; `prebuilt` puts a program into it that was
-# built already (deploy/test does, where no registry is reached); the last one builds it.
+# built already (the tests do, where no registry is reached); the last one builds it.
 
 ARG RUST=rust:1.95-bookworm
 # The C library of the builder's Debian, and nothing else.

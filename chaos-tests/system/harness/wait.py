@@ -1,7 +1,7 @@
-"""Polling with a deadline."""
+"""Polling with a deadline, and pacing."""
 
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Iterable, Iterator
 from typing import TypeVar
 
 T = TypeVar("T")
@@ -28,3 +28,11 @@ def wait_until(
             detail = "" if expected is ... else f": expected {expected!r}, found {found!r}"
             raise TimeoutError(f"{what}: timed out after {timeout:.0f} s{detail}")
         time.sleep(interval)
+
+
+def paced(items: Iterable[T], per_second: float) -> Iterator[T]:
+    """Yields the items at a fixed rate, for a load that must outlast a fault."""
+    started = time.monotonic()
+    for index, item in enumerate(items):
+        time.sleep(max(0.0, started + index / per_second - time.monotonic()))
+        yield item

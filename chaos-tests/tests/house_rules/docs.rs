@@ -90,7 +90,7 @@ fn the_client_guide_cites_existing_tests() {
     let mut known: Vec<String> = functions().into_iter().collect();
     known.extend(rust_files().iter().map(|path| path.to_string_lossy().into_owned()));
     known.extend(crates().iter().map(|krate| krate.name.clone()));
-    let python = root().join("examples/python/run_in_ci.py");
+    let python = root().join("chaos-tests/system/examples/test_records.py");
     known.push(read(&python));
     known.push(python.to_string_lossy().into_owned());
     assert_eq!(shown_by("True. Shown by `cargo test -p x a_b`,\n`c`.\n\n`d`"), ["a_b", "c"]);

@@ -1,4 +1,4 @@
-//! Incremental fetch sessions (KIP-227). `beside_kafka.py` compares their responses with Kafka's.
+//! Incremental fetch sessions (KIP-227). `test_responses.py` compares the responses with Kafka's.
 
 use crate::kafka_calls::{TOPIC, call, connect, produce};
 use ottla_chaos::kafka::Connection;

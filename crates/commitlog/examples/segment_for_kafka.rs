@@ -1,5 +1,5 @@
 //! Writes a log into the directory given, with everything that a batch can have,
-//! and prints what it holds as JSON: for `tests/kafka_reads_us.py`.
+//! and prints what it holds as JSON: for `chaos-tests/system/kafka/test_segments.py`.
 #![allow(clippy::print_stdout, reason = "its output is its purpose")]
 
 use bytes::Bytes;

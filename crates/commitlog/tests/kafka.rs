@@ -1,5 +1,5 @@
 //! The batches are Kafka's: what others write is read here, and the other way
-//! round. `kafka_reads_us.py` beside this file does the latter with a Python
+//! round. `chaos-tests/system/kafka/test_segments.py` does the latter with a Python
 //! client on a whole segment.
 
 use bytes::{Bytes, BytesMut};

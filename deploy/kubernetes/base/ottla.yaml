@@ -1,4 +1,4 @@
-# Rendered from deploy/helm/ottla by `deploy/test/run_in_ci.py --write`: change that.
+# Rendered from deploy/helm/ottla by `chaos-tests/system/run -k plain_manifests --write`.
 ---
 # Source: ottla/templates/pdb.yaml
 # Evictions take one node at a time, as a rolling update does: three replicas bear one loss.
