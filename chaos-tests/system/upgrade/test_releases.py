@@ -1,0 +1,108 @@
+"""Upgrades a released cluster under load, rolls it back, upgrades it again and raises its level."""
+
+from pathlib import Path
+
+import pytest
+
+from system.harness import tools
+from system.harness.cluster import Cluster
+from system.harness.ports import reserve_ports
+from system.harness.process import run
+
+from .load import Load
+from .states import KINDS, User
+
+# Each release's commit and feature level.
+RELEASES = {"ebea149": 5, "8fab3b9": 4}
+JOURNAL_LEVEL = TIERING_LEVEL = 5
+
+
+def feature_level(cluster):
+    return cluster.cli.json("cluster", "features")["feature_level"]
+
+
+def roll(cluster, load, binary, victim, options=None):
+    """Restarts each node with `binary`. The victim is killed, so it leaves a journal to replay."""
+    has_journal = feature_level(cluster) >= JOURNAL_LEVEL
+    for node in cluster.nodes.values():
+        cluster.cli.restart_check(node.id)
+        if node.id == victim:
+            node.kill()
+            journals = (file.read_bytes() for file in node.data.glob("journal-*"))
+            assert any(map(any, journals)) == has_journal
+        else:
+            node.stop()
+        load.wait_for_progress()
+        node.binary = binary
+        node.options |= options or {}
+        node.start()
+        cluster.cli.restart_check(node.id, "--after")
+        load.wait_for_progress()
+    cluster.cli.wait_healthy()
+
+
+def enable_logins(node):
+    """Adds a listener with access control, and returns its address."""
+    address = f"127.0.0.1:{reserve_ports(1)[0]}"
+    node.stop()
+    node.options |= {
+        "access_control": "on",
+        "authentication": ["node"],
+        "kafka_listen": None,
+        "listeners.users.kafka_listen": address,
+        "listeners.users.authentication": ["scram"],
+    }
+    node.start()
+    return address
+
+
+@pytest.mark.upgrade
+@pytest.mark.timeout(1800)
+@pytest.mark.parametrize(("release", "level"), RELEASES.items())
+def test_upgrade_and_rollback(release, level, tmp_path, stack):
+    built = run(tools.ROOT / "chaos-tests/release-before", release, timeout=None)
+    old, new = Path(built.stdout.strip()), tools.binary()
+    (tmp_path / "bucket").mkdir()
+    tiering = {
+        "remote_storage_url": f"file://{tmp_path}/bucket",
+        "remote_upload_interval_ms": 500,
+        "log_retention_check_ms": 300,
+    }
+    options = tiering if level >= TIERING_LEVEL else {}
+    cluster = stack.enter_context(Cluster(tmp_path, options=options, binary=old))
+    cluster.cli.binary = new
+    load, states = Load(cluster, stack), []
+
+    def add_states(writer):
+        for kind in KINDS:
+            if kind.level <= feature_level(cluster):
+                name = f"{kind.__name__.lower()}-{writer}"
+                states.append(kind(cluster, name, stack, tmp_path))
+
+    def check_states():
+        for state in states:
+            state.check()
+
+    for victim, (writer, next_binary) in enumerate({"old": new, "new": old}.items(), start=1):
+        add_states(writer)
+        check_states()
+        roll(cluster, load, next_binary, victim)
+    check_states()
+    roll(cluster, load, new, victim=3, options=tiering)
+    assert feature_level(cluster) == level
+
+    cluster.cli("cluster", "features", "--upgrade")
+    assert feature_level(cluster) > level
+    add_states("raised")
+    check_states()
+    roll(cluster, load, new, victim=1)
+    check_states()
+    for state in states:
+        state.finish()
+    cluster.cli.binary = old
+    load.finish()
+
+    address = enable_logins(cluster.nodes[1])
+    for user in states:
+        if isinstance(user, User):
+            user.log_in(address)
