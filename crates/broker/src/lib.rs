@@ -35,7 +35,7 @@ pub use broker::Broker;
 pub use catalog::{Catalog, CatalogWatch, NodeInfo, Partition, Topic};
 pub use context::RequestContext;
 pub use forward::Routing;
-pub use operation::{MAX_TIMEOUT, Operation};
+pub use operation::{Dispatch, MAX_TIMEOUT, Operation};
 pub use ottla_host::wall_clock_ms as now_ms;
 pub use ottla_mirror::lag_records as mirror_lag_records;
 pub use peers::{PeerResponse, Peers};

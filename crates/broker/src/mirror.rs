@@ -3,7 +3,6 @@
 use crate::group::{CommittedBy, Committer, check_group};
 use crate::operation::{Call, Operation};
 use crate::{Broker, internal_topics};
-use async_trait::async_trait;
 use futures::FutureExt as _;
 use futures::future::BoxFuture;
 use ottla_coordinator::group::GroupCoordinator;
@@ -24,7 +23,6 @@ const COMMIT_TIMEOUT: Duration = Duration::from_secs(5);
 
 type Result<T> = std::result::Result<T, ApiError>;
 
-#[async_trait]
 impl Operation for v1::CreateMirrorRequest {
     type Response = v1::CreateMirrorResponse;
 
@@ -34,7 +32,6 @@ impl Operation for v1::CreateMirrorRequest {
     }
 }
 
-#[async_trait]
 impl Operation for v1::AlterMirrorRequest {
     type Response = v1::AlterMirrorResponse;
 
@@ -44,7 +41,6 @@ impl Operation for v1::AlterMirrorRequest {
     }
 }
 
-#[async_trait]
 impl Operation for v1::DescribeMirrorsRequest {
     type Response = v1::DescribeMirrorsResponse;
 
@@ -54,7 +50,6 @@ impl Operation for v1::DescribeMirrorsRequest {
     }
 }
 
-#[async_trait]
 impl Operation for v1::PromoteMirrorRequest {
     type Response = v1::PromoteMirrorResponse;
 
@@ -66,7 +61,6 @@ impl Operation for v1::PromoteMirrorRequest {
     }
 }
 
-#[async_trait]
 impl Operation for v1::DeleteMirrorRequest {
     type Response = v1::DeleteMirrorResponse;
 
@@ -76,7 +70,6 @@ impl Operation for v1::DeleteMirrorRequest {
     }
 }
 
-#[async_trait]
 impl Operation for internal::MirrorRequest {
     type Response = internal::MirrorResponse;
 

@@ -2,8 +2,9 @@
 
 use crate::auth::Permission;
 use crate::{Broker, RequestContext};
-use async_trait::async_trait;
+use futures::future::BoxFuture;
 use ottla_proto::ApiError;
+use std::marker::PhantomData;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::Instant;
@@ -20,14 +21,23 @@ pub trait Policy {
 }
 
 /// A request to the broker that fails with an `E`.
-///
-/// Its future is boxed, because every adapter would otherwise compile the operation again.
-#[async_trait]
 pub trait Operation<E = ApiError>: Policy + Send {
     type Response;
 
     /// Executes the authorized request.
-    async fn execute(self, call: Call<'_>) -> Result<Self::Response, E>;
+    fn execute(self, call: Call<'_>) -> impl Future<Output = Result<Self::Response, E>> + Send;
+}
+
+/// Boxes an operation's future, so that it is compiled here instead of in every adapter. The
+/// `policy` table implements it.
+pub trait Dispatch<E = ApiError>: Operation<E> {
+    /// The marker implies `Self: 'a`. With a `where` clause, which `async_trait` also adds, rustc
+    /// proves `Broker: Sync` again for every operation, and takes minutes.
+    fn dispatch<'a>(
+        self,
+        call: Call<'a>,
+        outlives: PhantomData<fn(&'a Self)>,
+    ) -> BoxFuture<'a, Result<Self::Response, E>>;
 }
 
 /// An authorized request. Only [`Broker::call`] creates one, so an adapter cannot execute an
@@ -41,7 +51,7 @@ pub struct Call<'a> {
 
 impl Call<'_> {
     /// Runs another operation as part of this one, under its own policy.
-    pub(crate) async fn run<O: Operation>(self, operation: O) -> Result<O::Response, ApiError> {
+    pub(crate) async fn run<O: Dispatch>(self, operation: O) -> Result<O::Response, ApiError> {
         self.broker.call(self.context, operation, self.deadline).await
     }
 }
@@ -51,7 +61,7 @@ impl Broker {
     ///
     /// # Errors
     /// `ACCESS_DENIED`, `AUTHENTICATION_FAILED`, or the operation's own error.
-    pub async fn call<O: Operation<E>, E: From<ApiError> + Into<ApiError> + Clone>(
+    pub async fn call<O: Dispatch<E>, E: From<ApiError> + Into<ApiError> + Clone>(
         self: &Arc<Self>,
         context: &RequestContext,
         operation: O,
@@ -59,7 +69,8 @@ impl Broker {
     ) -> Result<O::Response, E> {
         context.authorize(&operation.permission())?;
         let entry = operation.audit();
-        let result = operation.execute(Call { broker: self, context, deadline }).await;
+        let result =
+            operation.dispatch(Call { broker: self, context, deadline }, PhantomData).await;
         if let Some(entry) = entry {
             let error: Option<ApiError> = result.as_ref().err().cloned().map(Into::into);
             // The client only fetched a fencing token, and will repeat the request with it.

@@ -8,19 +8,21 @@ use crate::group::*;
 use crate::group_config::*;
 use crate::log::*;
 use crate::mirror::describe_source;
-use crate::operation::Policy;
+use crate::operation::{Call, Dispatch, Operation as _, Policy};
 use crate::share::*;
 use crate::transaction::*;
+use futures::future::BoxFuture;
 use ottla_access::Operation::{self, Alter, Delete, Describe, DescribeConfigs, Read, Write};
 use ottla_proto::internal::v1 as internal;
-use ottla_proto::{is_internal_topic, v1};
+use ottla_proto::{ApiError, is_internal_topic, v1};
+use std::marker::PhantomData;
 use std::slice;
 
 /// A row is `operation: permission, audit;`, where `op` is the operation. The audit rule is
 /// `audited` (with its `Debug` text), `audited(format, ...)`, `not_audited`, or `audited_inside` for
-/// an operation that makes its change through an audited one.
+/// an operation that makes its change through an audited one. `as` gives another error type.
 macro_rules! policies {
-    ($op:ident => $($operation:ty: $permission:expr, $audit:ident $(($($text:tt)*))?;)*) => {
+    ($op:ident => $($operation:ty $(as $error:ty)?: $permission:expr, $audit:ident $(($($text:tt)*))?;)*) => {
         $(#[allow(unused_variables)]
         impl Policy for $operation {
             fn permission(&self) -> P<'_> {
@@ -32,8 +34,20 @@ macro_rules! policies {
                 let $op = self;
                 policies!(@$audit $op $($($text)*)?)
             }
+        }
+
+        impl Dispatch<policies!(@error $($error)?)> for $operation {
+            fn dispatch<'a>(
+                self,
+                call: Call<'a>,
+                _: PhantomData<fn(&'a Self)>,
+            ) -> BoxFuture<'a, Result<Self::Response, policies!(@error $($error)?)>> {
+                Box::pin(self.execute(call))
+            }
         })*
     };
+    (@error) => { ApiError };
+    (@error $error:ty) => { $error };
     (@audited $op:ident) => { Some(format!("{:?}", $op)) };
     (@audited $op:ident $($text:tt)+) => { Some(format!($($text)+)) };
     (@audited_inside $op:ident) => { None };
@@ -126,26 +140,26 @@ policies! { op =>
     ConsumerHeartbeat: P::group(Read, &op.request.group)
         .and_topics(Describe, op.request.subscription.iter().flat_map(|one| &one.topics)),
         not_audited;
-    JoinGroup: P::group(Read, &op.0), not_audited;
-    SyncGroup: P::group(Read, &op.0), not_audited;
-    ClassicHeartbeat: P::group(Read, &op.0), not_audited;
-    LeaveGroup: P::group(Read, &op.0), not_audited;
+    JoinGroup as CoordinatorError: P::group(Read, &op.0), not_audited;
+    SyncGroup as CoordinatorError: P::group(Read, &op.0), not_audited;
+    ClassicHeartbeat as CoordinatorError: P::group(Read, &op.0), not_audited;
+    LeaveGroup as CoordinatorError: P::group(Read, &op.0), not_audited;
     // Each offset also needs Read on its topic. It audits commits from outside the group itself.
-    CommitOffsets: match &op.transaction {
+    CommitOffsets as CoordinatorError: match &op.transaction {
         Some((_, of)) => P::transactional_id(Write, &of.id).and(P::group(Read, &op.group)),
         None => P::group(Read, &op.group),
     }, not_audited;
     FetchOffsets: P::group(Describe, &op.0.group), not_audited;
     // Each partition also needs Read on its topic.
-    DeleteOffsets: P::group(Delete, &op.group),
+    DeleteOffsets as CoordinatorError: P::group(Delete, &op.group),
         audited("DeleteOffsets {{ group: {:?}, partitions: {:?} }}", op.group, op.partitions);
     ListGroups: P::PerResource, not_audited;
-    DescribeGroup: P::group(Describe, &op.0), not_audited;
+    DescribeGroup as CoordinatorError: P::group(Describe, &op.0), not_audited;
     v1::DescribeLagRequest: match &*op.group {
         "" => P::PerResource,
         group => P::group(Describe, group),
     }, not_audited;
-    v1::DeleteGroupRequest: P::group(Delete, &op.group), audited;
+    v1::DeleteGroupRequest as CoordinatorError: P::group(Delete, &op.group), audited;
 
     // Producers and transactions
     v1::InitProducerIdRequest: P::Idempotence, not_audited;

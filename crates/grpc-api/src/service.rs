@@ -2,7 +2,7 @@
 
 use crate::deadline;
 use ottla_broker::auth::{Principal, Session};
-use ottla_broker::{Broker, Operation, RequestContext};
+use ottla_broker::{Broker, Dispatch, RequestContext};
 use ottla_proto::v1::ErrorReason;
 use ottla_proto::{ApiError, CLIENT_ID_HEADER};
 use std::sync::Arc;
@@ -44,7 +44,7 @@ impl Api {
         translate: impl FnOnce(T) -> Result<O, ApiError>,
     ) -> Result<O::Response, ApiError>
     where
-        O: Operation<E>,
+        O: Dispatch<E>,
         E: From<ApiError> + Into<ApiError> + Clone,
     {
         let deadline = deadline::of(request.metadata(), 0);
@@ -58,7 +58,7 @@ impl Api {
         translate: impl FnOnce(T) -> Result<O, ApiError>,
     ) -> Result<O::Response, ApiError>
     where
-        O: Operation<E>,
+        O: Dispatch<E>,
         E: From<ApiError> + Into<ApiError> + Clone,
     {
         let (context, operation) = (self.context(&request), translate(request.into_inner())?);

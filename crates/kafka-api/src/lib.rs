@@ -37,7 +37,7 @@ pub use connection::serve;
 
 use ottla_access::Resource;
 use ottla_broker::log::Isolation;
-use ottla_broker::{Broker, MAX_TIMEOUT, NodeInfo, Operation, RequestContext};
+use ottla_broker::{Broker, Dispatch, MAX_TIMEOUT, NodeInfo, RequestContext};
 use ottla_kafka::messages::NO_OPERATIONS;
 use ottla_proto::{ApiError, LeaderEpoch, NodeId};
 use std::collections::{BTreeMap, BTreeSet};
@@ -61,14 +61,14 @@ struct Handler {
 }
 
 impl Handler {
-    async fn call<O: Operation<E>, E: From<ApiError> + Into<ApiError> + Clone>(
+    async fn call<O: Dispatch<E>, E: From<ApiError> + Into<ApiError> + Clone>(
         &self,
         operation: O,
     ) -> Result<O::Response, E> {
         self.call_until(operation, Instant::now() + DEFAULT_TIMEOUT).await
     }
 
-    async fn call_until<O: Operation<E>, E: From<ApiError> + Into<ApiError> + Clone>(
+    async fn call_until<O: Dispatch<E>, E: From<ApiError> + Into<ApiError> + Clone>(
         &self,
         operation: O,
         deadline: Instant,

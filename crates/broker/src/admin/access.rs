@@ -1,7 +1,6 @@
 //! Reads users and ACLs, and deletes ACLs by filter.
 
 use crate::operation::{Call, Operation};
-use async_trait::async_trait;
 use ottla_access::{Acl, Ask, Because, MAX_ACLS_AT_ONCE, Permission, Resource};
 use ottla_metadata::access_wire::{acl, acl_to_wire, operation, resource_kind, user};
 use ottla_proto::{ApiError, v1};
@@ -12,7 +11,6 @@ pub struct ListUsers {
     pub local: bool,
 }
 
-#[async_trait]
 impl Operation for ListUsers {
     type Response = Vec<v1::User>;
 
@@ -27,7 +25,6 @@ pub struct ListAcls {
     pub local: bool,
 }
 
-#[async_trait]
 impl Operation for ListAcls {
     type Response = Vec<Arc<Acl>>;
 
@@ -40,7 +37,6 @@ impl Operation for ListAcls {
 /// Deletes and returns the ACLs that match. An invalid filter is rejected only after authorization.
 pub struct DeleteAcls<'a>(pub Result<&'a (dyn Fn(&Acl) -> bool + Sync), ApiError>);
 
-#[async_trait]
 impl Operation for DeleteAcls<'_> {
     type Response = Vec<Arc<Acl>>;
 
@@ -74,7 +70,6 @@ pub(crate) fn describe_change(request: &v1::AlterAclsRequest) -> String {
     )
 }
 
-#[async_trait]
 impl Operation for v1::CheckAccessRequest {
     type Response = v1::CheckAccessResponse;
 

@@ -4,7 +4,6 @@ use super::metadata::describe;
 use super::{addresses, redundancy};
 use crate::operation::{Call, Operation};
 use crate::{Broker, RequestContext};
-use async_trait::async_trait;
 use futures::future::join_all;
 use ottla_commitlog::data_dir::DirectoryState;
 use ottla_metadata::controller::MAX_MEMBER_LAG;
@@ -21,7 +20,6 @@ use tokio::time::{Instant, timeout};
 /// shorter than the timeout of a health check.
 pub(super) const QUORUM_TIMEOUT: Duration = Duration::from_millis(800);
 
-#[async_trait]
 impl Operation for v1::GetClusterInfoRequest {
     type Response = v1::GetClusterInfoResponse;
 
@@ -57,7 +55,6 @@ impl Operation for v1::GetClusterInfoRequest {
     }
 }
 
-#[async_trait]
 impl Operation for v1::CheckRestartRequest {
     type Response = v1::CheckRestartResponse;
 
@@ -77,7 +74,6 @@ impl Operation for v1::CheckRestartRequest {
     }
 }
 
-#[async_trait]
 impl Operation for v1::GetClusterHealthRequest {
     type Response = v1::GetClusterHealthResponse;
 
@@ -198,7 +194,6 @@ async fn local_problems(broker: &Broker, image: &Image) -> (Vec<String>, Vec<v1:
 /// Returns the data directories of this node, and its logs.
 pub struct DescribeLogDirs;
 
-#[async_trait]
 impl Operation for DescribeLogDirs {
     type Response = (Vec<v1::DataDirectory>, Vec<LocalLog>);
 

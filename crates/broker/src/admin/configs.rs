@@ -5,7 +5,6 @@ use super::{check_topic_name, settings, unknown_topic};
 use crate::operation::{Call, Operation};
 use crate::quotas::{ClientQuotas, Quota};
 use crate::{Broker, Topic};
-use async_trait::async_trait;
 use ottla_metadata::controller::Precondition;
 use ottla_metadata::image::Image;
 use ottla_metadata::records::{
@@ -24,7 +23,6 @@ pub struct DescribeNodeConfig {
     pub local: bool,
 }
 
-#[async_trait]
 impl Operation for DescribeNodeConfig {
     type Response = Vec<v1::ConfigOption>;
 
@@ -52,7 +50,6 @@ pub struct DescribeTopicConfig {
     pub with_defaults: bool,
 }
 
-#[async_trait]
 impl Operation for DescribeTopicConfig {
     type Response = (Vec<OptionEntry>, Vec<v1::ConfigOption>);
 
@@ -63,7 +60,6 @@ impl Operation for DescribeTopicConfig {
     }
 }
 
-#[async_trait]
 impl Operation for v1::AlterTopicConfigRequest {
     type Response = v1::AlterTopicConfigResponse;
 
@@ -74,7 +70,6 @@ impl Operation for v1::AlterTopicConfigRequest {
     }
 }
 
-#[async_trait]
 impl Operation for v1::AlterConfigRequest {
     type Response = v1::AlterConfigResponse;
 
@@ -141,7 +136,6 @@ pub struct AlterConfigs {
     pub validate_only: bool,
 }
 
-#[async_trait]
 impl Operation for AlterConfigs {
     type Response = ();
 
@@ -241,7 +235,6 @@ fn find_topic<'a>(image: &'a Image, name: &str) -> Result<&'a Arc<Topic>, ApiErr
 
 pub struct DescribeQuotas;
 
-#[async_trait]
 impl Operation for DescribeQuotas {
     type Response = ClientQuotas;
 
@@ -259,7 +252,6 @@ pub struct AlterQuota {
     pub validate_only: bool,
 }
 
-#[async_trait]
 impl Operation for AlterQuota {
     type Response = ();
 

@@ -2,7 +2,6 @@
 
 use crate::Broker;
 use crate::operation::{Call, Operation};
-use async_trait::async_trait;
 use ottla_metadata::controller::{DeletionEvent, UpdateDeletedTopic};
 use ottla_metadata::records::DeletionState;
 use ottla_proto::{ApiError, MetadataOffset, TopicId, v1};
@@ -12,7 +11,6 @@ use tokio::time::{Instant, sleep};
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 const UPDATE_TIMEOUT: Duration = Duration::from_secs(5);
 
-#[async_trait]
 impl Operation for v1::ListDeletedTopicsRequest {
     type Response = v1::ListDeletedTopicsResponse;
 

@@ -4,7 +4,6 @@ use crate::auth::Permission;
 use crate::connection::Reservation;
 use crate::operation::{Call, Operation};
 use crate::{Broker, RequestContext};
-use async_trait::async_trait;
 use ottla_access::Resource;
 use ottla_metadata::image::{Image, Topic};
 use ottla_metadata::topic_metadata;
@@ -13,7 +12,6 @@ use prost::Message as _;
 use std::sync::Arc;
 use tokio::sync::mpsc;
 
-#[async_trait]
 impl Operation for v1::GetMetadataRequest {
     type Response = (v1::GetMetadataResponse, Option<Reservation>);
 
@@ -48,7 +46,6 @@ pub struct MetadataWatch {
     topics: Vec<String>,
 }
 
-#[async_trait]
 impl Operation for v1::WatchMetadataRequest {
     type Response = MetadataWatch;
 

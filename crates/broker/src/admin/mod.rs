@@ -31,7 +31,6 @@ pub use settings::NodeSettings;
 pub use topics::{DeleteTopicById, FindTopic, ListVisibleTopics, TopicRef};
 
 use crate::operation::{Call, Operation};
-use async_trait::async_trait;
 use ottla_metadata::AdminCall;
 use ottla_metadata::controller::unknown_topic;
 use ottla_proto::{ApiError, v1};
@@ -39,8 +38,7 @@ use ottla_proto::{ApiError, v1};
 /// Implements the operations that the active controller executes unchanged.
 macro_rules! controller_operations {
     ($($request:ident)*) => {
-        $(#[async_trait]
-        impl Operation for v1::$request {
+        $(impl Operation for v1::$request {
             type Response = <Self as AdminCall>::Response;
 
             async fn execute(self, call: Call<'_>) -> Result<Self::Response, ApiError> {

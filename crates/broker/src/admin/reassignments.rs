@@ -4,7 +4,6 @@
 use super::unknown_topic;
 use crate::operation::{Call, Operation};
 use crate::{Broker, Catalog, Partition, Topic};
-use async_trait::async_trait;
 use ottla_proto::v1::ErrorReason as R;
 use ottla_proto::{ApiError, NodeId, PartitionId, v1};
 use std::sync::Arc;
@@ -12,7 +11,6 @@ use std::sync::Arc;
 /// Returns all topics, whose replicas and leaders are in the catalog.
 pub struct ListAssignments;
 
-#[async_trait]
 impl Operation for ListAssignments {
     type Response = (Catalog, Vec<Arc<Topic>>);
 
@@ -27,7 +25,6 @@ impl Operation for ListAssignments {
 #[derive(Debug)]
 pub struct MoveReplicas(pub v1::ReassignPartitionsRequest);
 
-#[async_trait]
 impl Operation for MoveReplicas {
     type Response = v1::ReassignPartitionsResponse;
 
@@ -47,7 +44,6 @@ impl Operation for MoveReplicas {
     }
 }
 
-#[async_trait]
 impl Operation for v1::ListReassignmentsRequest {
     type Response = v1::ListReassignmentsResponse;
 

@@ -4,7 +4,6 @@ use crate::group::ListGroups;
 use crate::operation::{Call, Operation};
 use crate::share::ListShareGroups;
 use crate::{Catalog, NodeInfo};
-use async_trait::async_trait;
 use futures::future::try_join_all;
 use ottla_proto::v1::{self, ErrorReason};
 use ottla_proto::{ApiError, Leader, LeaderEpoch};
@@ -24,7 +23,6 @@ pub struct ConfigResources {
     pub groups: BTreeSet<String>,
 }
 
-#[async_trait]
 impl Operation for ListConfigResources {
     type Response = ConfigResources;
 

@@ -6,7 +6,6 @@ use super::unknown_topic;
 use crate::auth::Permission;
 use crate::operation::{Call, Operation};
 use crate::{Catalog, Topic};
-use async_trait::async_trait;
 use ottla_access::{Operation::Describe, Resource};
 use ottla_metadata::controller::Precondition;
 use ottla_metadata::image::Image;
@@ -20,7 +19,6 @@ use tokio::time::timeout;
 /// How long to wait for the leaders of an auto-created topic.
 const LEADERS_TIMEOUT: Duration = Duration::from_secs(5);
 
-#[async_trait]
 impl Operation for v1::CreateTopicRequest {
     type Response = v1::CreateTopicResponse;
 
@@ -43,7 +41,6 @@ pub struct DeleteTopicById {
     pub id: Option<TopicId>,
 }
 
-#[async_trait]
 impl Operation for DeleteTopicById {
     type Response = ();
 
@@ -54,7 +51,6 @@ impl Operation for DeleteTopicById {
     }
 }
 
-#[async_trait]
 impl Operation for v1::ListTopicsRequest {
     type Response = v1::ListTopicsResponse;
 
@@ -79,7 +75,6 @@ impl Operation for v1::ListTopicsRequest {
     }
 }
 
-#[async_trait]
 impl Operation for v1::DescribeTopicRequest {
     type Response = v1::DescribeTopicResponse;
 
@@ -113,7 +108,6 @@ impl Operation for v1::DescribeTopicRequest {
 /// Returns the topics that the caller may describe, from this node's metadata.
 pub struct ListVisibleTopics;
 
-#[async_trait]
 impl Operation for ListVisibleTopics {
     type Response = (Catalog, Vec<Arc<Topic>>);
 
@@ -141,7 +135,6 @@ pub struct FindTopic {
     pub create: bool,
 }
 
-#[async_trait]
 impl Operation for FindTopic {
     type Response = Option<(Catalog, Arc<Topic>)>;
 

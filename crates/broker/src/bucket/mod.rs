@@ -5,7 +5,6 @@ mod restore;
 
 use crate::Broker;
 use crate::operation::{Call, Operation};
-use async_trait::async_trait;
 use futures::FutureExt as _;
 use ottla_metadata::records::enables_tiering;
 use ottla_proto::v1::{self, ErrorReason as R};
@@ -36,7 +35,6 @@ impl Broker {
     }
 }
 
-#[async_trait]
 impl Operation for v1::VerifyBucketRequest {
     type Response = v1::VerifyBucketResponse;
 

@@ -1,7 +1,6 @@
 //! Restores a lost cluster from its bucket: the metadata, and then the positions of groups and queues.
 
 use crate::operation::{Call, Operation};
-use async_trait::async_trait;
 use futures::{FutureExt as _, StreamExt as _, stream};
 use ottla_mirror::Cluster as _;
 use ottla_proto::internal::v1::{MirroredOffsets, StoredPositions, StoredQueue};
@@ -29,7 +28,6 @@ struct Positions {
     queues: BTreeMap<String, QueueExport>,
 }
 
-#[async_trait]
 impl Operation for v1::RestoreClusterRequest {
     type Response = v1::RestoreClusterResponse;
 

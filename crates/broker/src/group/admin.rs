@@ -2,7 +2,6 @@
 
 use super::{CoordinatorError, Lag, classic, coordinate, messages};
 use crate::operation::{Call, Operation};
-use async_trait::async_trait;
 use ottla_access::Resource;
 use ottla_coordinator::group::consumer::{GroupError, GroupId};
 use ottla_proto::{ApiError, v1};
@@ -19,7 +18,6 @@ pub enum GroupSummary {
     Classic(classic::Described),
 }
 
-#[async_trait]
 impl Operation for ListGroups {
     type Response = BTreeMap<GroupId, GroupSummary>;
 
@@ -50,7 +48,6 @@ pub struct GroupDescription {
     pub hides_assignments: bool,
 }
 
-#[async_trait]
 impl Operation<CoordinatorError> for DescribeGroup {
     type Response = GroupDescription;
 
@@ -82,7 +79,6 @@ impl Operation<CoordinatorError> for DescribeGroup {
     }
 }
 
-#[async_trait]
 impl Operation<CoordinatorError> for v1::DeleteGroupRequest {
     type Response = v1::DeleteGroupResponse;
 
@@ -92,7 +88,6 @@ impl Operation<CoordinatorError> for v1::DeleteGroupRequest {
     }
 }
 
-#[async_trait]
 impl Operation for v1::DescribeLagRequest {
     type Response = v1::DescribeLagResponse;
 

@@ -6,7 +6,6 @@ use super::{
 use crate::auth::Permission;
 use crate::operation::{Call, Operation};
 use crate::transaction::{Producer, TransactionRef, add_partitions};
-use async_trait::async_trait;
 use futures::stream::{self, StreamExt as _, TryStreamExt as _};
 use ottla_access::Operation::Read;
 use ottla_coordinator::group::TransactionalCommit;
@@ -38,7 +37,6 @@ pub struct CommitOffsets {
     pub strict: bool,
 }
 
-#[async_trait]
 impl Operation<CoordinatorError> for CommitOffsets {
     /// The error of each offset that was not committed.
     type Response = Vec<Option<ApiError>>;
@@ -118,7 +116,6 @@ pub struct AddOffsets {
     pub group: String,
 }
 
-#[async_trait]
 impl Operation for AddOffsets {
     type Response = ();
 

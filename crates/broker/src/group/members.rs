@@ -4,7 +4,6 @@ use super::classic::{self, ClassicError};
 use super::{CoordinatorError, coordinate, messages, offsets_partition};
 use crate::operation::{Call, Operation};
 use crate::{NodeInfo, internal_topics};
-use async_trait::async_trait;
 use ottla_coordinator::Coordinator as _;
 use ottla_coordinator::group::consumer::{GroupOptions, Heartbeat};
 use ottla_coordinator::transaction::TransactionCoordinator;
@@ -19,7 +18,6 @@ pub enum CoordinatorKey {
 
 pub struct FindCoordinator(pub CoordinatorKey);
 
-#[async_trait]
 impl Operation for FindCoordinator {
     type Response = (Arc<NodeInfo>, LeaderEpoch);
 
@@ -51,7 +49,6 @@ pub struct ConsumerHeartbeat {
     pub default_session_ms: Option<u32>,
 }
 
-#[async_trait]
 impl Operation for ConsumerHeartbeat {
     type Response = v1::HeartbeatResponse;
 
@@ -102,8 +99,7 @@ macro_rules! classic_operations {
         $(/// A request to a classic group: its name and the parameters.
         pub struct $name(pub String, pub $request);
 
-        #[async_trait]
-impl Operation<CoordinatorError> for $name {
+        impl Operation<CoordinatorError> for $name {
             type Response = $response;
 
             async fn execute(self, call: Call<'_>) -> Result<$response, CoordinatorError> {

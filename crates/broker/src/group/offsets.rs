@@ -4,7 +4,6 @@ use super::{CoordinatorError, coordinate, messages};
 use crate::Routing;
 use crate::auth::Permission;
 use crate::operation::{Call, Operation};
-use async_trait::async_trait;
 use bytes::Bytes;
 use ottla_access::Operation::Read;
 use ottla_coordinator::group::consumer::{Group, GroupError};
@@ -25,7 +24,6 @@ const RETRY_BACKOFF: Duration = Duration::from_millis(50);
 /// Returns the offsets of the topics that the caller may describe.
 pub struct FetchOffsets(pub v1::FetchOffsetsRequest, pub Routing);
 
-#[async_trait]
 impl Operation for FetchOffsets {
     type Response = v1::FetchOffsetsResponse;
 
@@ -97,7 +95,6 @@ pub struct DeleteOffsets {
     pub subscription: fn(&Bytes) -> Option<Vec<String>>,
 }
 
-#[async_trait]
 impl Operation<CoordinatorError> for DeleteOffsets {
     /// The error of each partition: `GROUP_NOT_EMPTY` if a member subscribes to its topic.
     type Response = Vec<Option<ApiError>>;

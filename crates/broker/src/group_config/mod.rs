@@ -6,7 +6,6 @@ mod options;
 use crate::group::{check_group, default_session_ms};
 use crate::operation::{Call, Operation};
 use crate::share::send;
-use async_trait::async_trait;
 use options::{DEAD_LETTER_TOPIC, OPTIONS, Options, Target};
 use ottla_coordinator::Coordinator as _;
 use ottla_coordinator::share::{Describe, GroupOptions as QueueConfig, ShareCoordinator};
@@ -32,7 +31,6 @@ pub struct GroupOption {
     pub default: Option<String>,
 }
 
-#[async_trait]
 impl Operation for DescribeGroupConfig {
     type Response = Vec<GroupOption>;
 
@@ -73,7 +71,6 @@ impl AlterGroupConfig {
     }
 }
 
-#[async_trait]
 impl Operation for AlterGroupConfig {
     type Response = ();
 
@@ -112,7 +109,7 @@ impl Operation for AlterGroupConfig {
                 ..Default::default()
             };
             // Kafka's permission for this is AlterConfigs, so that request's own does not apply.
-            request.execute(call).await?;
+            Box::pin(request.execute(call)).await?;
         }
         if old != new {
             call.broker.metadata.administer(consumer(validate_only), call.deadline).await?;

@@ -2,7 +2,6 @@
 
 use super::{Isolation, OffsetPosition};
 use crate::operation::{Call, Operation};
-use async_trait::async_trait;
 use futures::stream::{self, StreamExt as _};
 use ottla_proto::{ApiError, v1};
 use std::collections::HashSet;
@@ -14,7 +13,6 @@ const CONCURRENT_LOOKUPS: usize = 64;
 /// Lookups need the quorum. Offsets and sizes are returned without it.
 const LOOKUPS_TIMEOUT: Duration = Duration::from_secs(2);
 
-#[async_trait]
 impl Operation for v1::DescribeLogsRequest {
     type Response = v1::DescribeLogsResponse;
 

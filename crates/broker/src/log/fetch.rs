@@ -7,7 +7,6 @@ use crate::metrics::RequestKind;
 use crate::operation::{Call, Operation};
 use crate::quotas::Quota;
 use crate::{Broker, RequestContext};
-use async_trait::async_trait;
 use ottla_access::Operation::Read;
 use ottla_commitlog::AbortedTxn;
 use ottla_filter::Filter;
@@ -47,7 +46,6 @@ pub struct FetchResult {
     pub reservation: Option<Reservation>,
 }
 
-#[async_trait]
 impl Operation for Fetch {
     type Response = FetchResult;
 
@@ -67,7 +65,6 @@ pub struct Consumer {
     selection: Selection,
 }
 
-#[async_trait]
 impl Operation for Consume {
     type Response = Consumer;
 

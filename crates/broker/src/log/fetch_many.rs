@@ -15,7 +15,6 @@ use crate::connection::Reservation;
 use crate::metrics::RequestKind;
 use crate::operation::{Call, Operation};
 use crate::quotas::Quota;
-use async_trait::async_trait;
 use bytes::Bytes;
 use futures::future::OptionFuture;
 use ottla_access::Operation::Read;
@@ -102,7 +101,6 @@ impl FetchedPartition {
 
 type Results = BTreeMap<Slot, Result<FetchedPartition, ApiError>>;
 
-#[async_trait]
 impl Operation for FetchMany<'_> {
     type Response = FetchManyResponse;
 

@@ -2,7 +2,6 @@
 
 use super::{Isolation, ListedOffset, OffsetPosition, check_epoch, check_not_internal};
 use crate::operation::{Call, Operation};
-use async_trait::async_trait;
 use ottla_proto::{ApiError, LeaderEpoch, Offset, TopicId, v1};
 
 pub struct ListOffset {
@@ -15,7 +14,6 @@ pub struct ListOffset {
     pub leader_epoch: Option<LeaderEpoch>,
 }
 
-#[async_trait]
 impl Operation for ListOffset {
     type Response = ListedOffset;
 
@@ -37,7 +35,6 @@ pub struct EndOfEpoch {
     pub leader_epoch: Option<LeaderEpoch>,
 }
 
-#[async_trait]
 impl Operation for EndOfEpoch {
     /// The latest epoch up to the requested one, and its end. `None` for a future epoch.
     type Response = Option<(LeaderEpoch, Offset)>;
@@ -51,7 +48,6 @@ impl Operation for EndOfEpoch {
     }
 }
 
-#[async_trait]
 impl Operation for v1::DeleteRecordsRequest {
     type Response = v1::DeleteRecordsResponse;
 

@@ -5,7 +5,6 @@ use crate::Broker;
 use crate::operation::{Call, Operation};
 use crate::quotas::{Quota, Throttle};
 use crate::transaction::TransactionRef;
-use async_trait::async_trait;
 use ottla_commitlog::format::{FormatError, STANDARD_INFLATED_BYTES, ValidBatch};
 use ottla_metadata::records::FeatureLevel;
 use ottla_proto::v1::{self, ErrorReason};
@@ -47,7 +46,6 @@ pub struct PendingAppend {
     pub immediate: Option<v1::ProduceResponse>,
 }
 
-#[async_trait]
 impl Operation for Produce {
     type Response = PendingAppend;
 
@@ -127,7 +125,6 @@ impl Operation for Produce {
 /// Writes to a partition whichever node leads it, and waits for what `acks` promises.
 pub struct ProduceAnywhere(pub v1::ProduceRequest);
 
-#[async_trait]
 impl Operation for ProduceAnywhere {
     type Response = v1::ProduceResponse;
 

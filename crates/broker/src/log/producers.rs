@@ -2,7 +2,6 @@
 
 use super::ActiveProducer;
 use crate::operation::{Call, Operation};
-use async_trait::async_trait;
 use ottla_proto::ApiError;
 
 /// Served by the leader, and by in-sync followers.
@@ -11,7 +10,6 @@ pub struct DescribeProducers<'a> {
     pub partition: u32,
 }
 
-#[async_trait]
 impl Operation for DescribeProducers<'_> {
     type Response = Vec<ActiveProducer>;
 

@@ -7,7 +7,6 @@ use crate::connection::LARGE_MESSAGE_BYTES;
 use crate::operation::{Call, Operation};
 use crate::quotas::Quota;
 use crate::{Broker, RequestContext};
-use async_trait::async_trait;
 use ottla_access::Operation::Read;
 use ottla_proto::ApiError;
 use ottla_proto::v1::{self, ConsumedRecord, ErrorReason, SearchRequest, SearchResponse};
@@ -35,7 +34,6 @@ pub struct Search {
     request: SearchRequest,
 }
 
-#[async_trait]
 impl Operation for SearchRequest {
     type Response = Search;
 

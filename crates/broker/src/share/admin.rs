@@ -5,7 +5,6 @@ use crate::auth::Permission;
 use crate::group::check_group;
 use crate::operation::{Call, Operation};
 use crate::{Broker, RequestContext};
-use async_trait::async_trait;
 use futures::future::{join_all, try_join_all};
 use ottla_access::Operation::{self as Acl, Read};
 use ottla_access::Resource;
@@ -29,7 +28,6 @@ pub struct ListShareGroups {
     pub measure: bool,
 }
 
-#[async_trait]
 impl Operation for ListShareGroups {
     type Response = Vec<v1::DescribeShareGroupResponse>;
 
@@ -52,7 +50,6 @@ pub(crate) async fn list_measured(broker: &Broker) -> Vec<v1::DescribeShareGroup
     all
 }
 
-#[async_trait]
 impl Operation for v1::DescribeShareGroupRequest {
     type Response = v1::DescribeShareGroupResponse;
 
@@ -63,7 +60,6 @@ impl Operation for v1::DescribeShareGroupRequest {
 
 pub struct DescribeShareGroup(pub String);
 
-#[async_trait]
 impl Operation for DescribeShareGroup {
     /// Also whether workers have topics that the caller may not describe.
     type Response = (v1::DescribeShareGroupResponse, bool);
@@ -111,7 +107,6 @@ fn hide_topics(context: &RequestContext, group: &mut v1::DescribeShareGroupRespo
     hidden.count() > 0
 }
 
-#[async_trait]
 impl Operation for v1::AlterShareGroupRequest {
     type Response = v1::AlterShareGroupResponse;
 
@@ -201,7 +196,6 @@ pub(super) fn authorize_topics(
     })
 }
 
-#[async_trait]
 impl Operation for v1::CancelJobsRequest {
     type Response = v1::CancelJobsResponse;
 
@@ -251,7 +245,6 @@ impl Operation for v1::CancelJobsRequest {
     }
 }
 
-#[async_trait]
 impl Operation for v1::DeleteShareGroupRequest {
     type Response = v1::DeleteShareGroupResponse;
 
@@ -261,7 +254,6 @@ impl Operation for v1::DeleteShareGroupRequest {
     }
 }
 
-#[async_trait]
 impl Operation for internal::ShareRequest {
     type Response = internal::ShareResponse;
 

@@ -7,7 +7,6 @@ use crate::auth::Permission;
 use crate::log::{self, FetchParams, Isolation, ReadFrom};
 use crate::operation::{Call, Operation};
 use crate::quotas::Quota;
-use async_trait::async_trait;
 use bytes::Bytes;
 use ottla_access::Operation::Read;
 use ottla_coordinator::share::Take;
@@ -49,7 +48,6 @@ pub struct AcquiredBatches {
     pub leases: BTreeMap<Offset, Leased>,
 }
 
-#[async_trait]
 impl Operation for AcquireBatches {
     type Response = Acquisition;
 

@@ -6,7 +6,6 @@ use crate::RequestContext;
 use crate::auth::Permission;
 use crate::group::check_group;
 use crate::operation::{Call, Operation};
-use async_trait::async_trait;
 use ottla_access::Operation::Read;
 use ottla_coordinator::share::{Acknowledge, Join, Leave, Member};
 use ottla_metadata::image::Image;
@@ -27,7 +26,6 @@ pub(super) type PartitionErrors = BTreeMap<PartitionId, ApiError>;
 /// Validates a group and its partitions before they enter a session.
 pub struct CheckShareGroup(pub Arc<str>, pub BTreeSet<PartitionId>);
 
-#[async_trait]
 impl Operation for CheckShareGroup {
     type Response = PartitionErrors;
 
@@ -48,7 +46,6 @@ impl Operation for CheckShareGroup {
 /// Joins a group with these topics, or stays in it.
 pub struct JoinShareGroup(pub MemberKey, pub BTreeSet<String>);
 
-#[async_trait]
 impl Operation for JoinShareGroup {
     /// The member's assignment.
     type Response = BTreeSet<PartitionId>;
@@ -70,7 +67,6 @@ impl Operation for JoinShareGroup {
 /// request would otherwise release the jobs of its next session.
 pub struct LeaveShareGroup(pub MemberKey);
 
-#[async_trait]
 impl Operation for LeaveShareGroup {
     type Response = ();
 
@@ -81,7 +77,6 @@ impl Operation for LeaveShareGroup {
 
 pub struct AcknowledgeJobs(pub MemberKey, pub Vec<Acknowledgement>);
 
-#[async_trait]
 impl Operation for AcknowledgeJobs {
     type Response = PartitionErrors;
 
@@ -98,7 +93,6 @@ impl Operation for AcknowledgeJobs {
 /// Releases the jobs of a session that has ended.
 pub struct ReleaseJobs(pub MemberKey, pub Vec<AcquiredRecord>);
 
-#[async_trait]
 impl Operation for ReleaseJobs {
     type Response = ();
 

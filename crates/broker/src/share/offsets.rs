@@ -4,7 +4,6 @@ use super::admin::send;
 use super::partition_of;
 use crate::auth::Permission;
 use crate::operation::{Call, Operation};
-use async_trait::async_trait;
 use ottla_access::Operation::Read;
 use ottla_commitlog::MAX_OFFSET;
 use ottla_coordinator::share::{SetStart, Unsubscribe};
@@ -19,7 +18,6 @@ pub struct AlterShareOffsets {
     pub topics: Vec<(String, Vec<(u32, Offset)>)>,
 }
 
-#[async_trait]
 impl Operation for AlterShareOffsets {
     /// For each topic, its error or the errors of its partitions.
     type Response = Vec<Result<Vec<Option<ApiError>>, ApiError>>;
@@ -54,7 +52,6 @@ pub struct DeleteShareOffsets {
     pub topics: BTreeSet<String>,
 }
 
-#[async_trait]
 impl Operation for DeleteShareOffsets {
     /// Each topic, with its error.
     type Response = Vec<(String, Option<ApiError>)>;

@@ -15,7 +15,6 @@ use crate::auth::Permission;
 use crate::group::{CommitOffsets, CommittedBy, Committer, FetchOffsets, offsets_partition};
 use crate::log::{Fetch, FetchParams, Format, ProduceAnywhere, Selection};
 use crate::operation::{Call, Operation};
-use async_trait::async_trait;
 use ottla_access::Operation::Read;
 use ottla_coordinator::group::consumer::{GroupError, MAX_OFFSET_METADATA_BYTES};
 use ottla_coordinator::share::Describe;
@@ -43,7 +42,6 @@ const MAX_SKIPPED: usize = 100;
 /// Serializes the redrives of a queue, and limits how many redrives hold records in memory.
 pub(crate) type RedriveLocks = [Mutex<()>; 8];
 
-#[async_trait]
 impl Operation for v1::RedriveDeadLettersRequest {
     type Response = v1::RedriveDeadLettersResponse;
 

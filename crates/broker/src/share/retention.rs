@@ -3,7 +3,6 @@
 
 use crate::Broker;
 use crate::operation::{Call, Operation};
-use async_trait::async_trait;
 use futures::TryFutureExt as _;
 use futures::future::join_all;
 use ottla_commitlog::Held;
@@ -90,7 +89,6 @@ fn request(needs: &Needs) -> wire::HoldRequest {
     wire::HoldRequest { coordinators: needs.iter().map(convert).collect(), full: None }
 }
 
-#[async_trait]
 impl Operation for wire::HoldRequest {
     type Response = wire::HoldResponse;
 

@@ -6,7 +6,6 @@ use super::{Worker, partition_of};
 use crate::auth::Principal;
 use crate::operation::{Call, Operation};
 use crate::{Broker, Routing};
-use async_trait::async_trait;
 use ottla_coordinator::share::{self, Describe, Notices, Restore};
 use ottla_proto::internal::v1 as wire;
 use ottla_proto::v1::ErrorReason as R;
@@ -19,7 +18,6 @@ use tokio::time::Instant;
 /// Validates the fields of push settings that are set, and this node's permission to push there.
 pub type PushCheck = Box<dyn Fn(&v1::Push) -> Result<(), String> + Send + Sync>;
 
-#[async_trait]
 impl Operation for v1::BindShareGroupRequest {
     type Response = v1::BindShareGroupResponse;
 
@@ -40,7 +38,6 @@ impl Operation for v1::BindShareGroupRequest {
     }
 }
 
-#[async_trait]
 impl Operation for v1::AlterPushRequest {
     type Response = v1::AlterPushResponse;
 
@@ -59,7 +56,6 @@ impl Operation for v1::AlterPushRequest {
     }
 }
 
-#[async_trait]
 impl Operation for v1::ListJobsRequest {
     type Response = v1::ListJobsResponse;
 
@@ -72,7 +68,6 @@ impl Operation for v1::ListJobsRequest {
     }
 }
 
-#[async_trait]
 impl Operation for v1::RestoreShareGroupRequest {
     type Response = v1::RestoreShareGroupResponse;
 

@@ -87,7 +87,7 @@ pub(super) async fn ensure_temporary(
                 add,
                 ..Default::default()
             };
-            bind.execute(call).await?;
+            Box::pin(bind.execute(call)).await?;
         }
     }
     Ok(())

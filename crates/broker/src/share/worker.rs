@@ -10,8 +10,6 @@ use crate::group::check_group;
 use crate::operation::{Call, Operation, Policy as _};
 use crate::quotas::Quota;
 use crate::{Broker, Catalog, RequestContext, Routing};
-use async_trait::async_trait;
-use futures::future::BoxFuture;
 use futures::stream::{FuturesOrdered, TryStreamExt as _};
 use ottla_access::Operation::Read;
 use ottla_coordinator::share::{
@@ -66,7 +64,6 @@ pub struct Settled {
     pub next: Option<Leases>,
 }
 
-#[async_trait]
 impl Operation for v1::WorkStart {
     type Response = Worker;
 
@@ -132,33 +129,31 @@ impl Worker {
     }
 
     /// Joins the group with the current partitions of its topics.
-    pub fn join(&self) -> BoxFuture<'_, Result<(), ApiError>> {
-        Box::pin(async move {
-            let call = Call {
-                broker: &self.broker,
-                context: &self.context,
-                deadline: Instant::now() + REQUEST_TIMEOUT,
-            };
-            if !self.start.temporary.is_empty() {
-                Box::pin(subscription::ensure_temporary(call, &self.start)).await?;
+    pub async fn join(&self) -> Result<(), ApiError> {
+        let call = Call {
+            broker: &self.broker,
+            context: &self.context,
+            deadline: Instant::now() + REQUEST_TIMEOUT,
+        };
+        if !self.start.temporary.is_empty() {
+            Box::pin(subscription::ensure_temporary(call, &self.start)).await?;
+        }
+        loop {
+            self.send_join().await?;
+            if !self.start.topics.is_empty() {
+                return Ok(());
             }
-            loop {
-                self.send_join().await?;
-                if !self.start.topics.is_empty() {
-                    return Ok(());
-                }
-                // After the join, because the coordinator tells only members of a change.
-                let topics = Box::pin(subscription::topics(call, &self.group)).await?;
-                if topics == *self.followed.lock() {
-                    return Ok(());
-                }
-                for topic in &topics {
-                    let authorized = self.context.authorize(&Permission::topic(Read, topic));
-                    authorized.map_err(|error| self.context.hide_topic(topic, error))?;
-                }
-                *self.followed.lock() = topics;
+            // After the join, because the coordinator tells only members of a change.
+            let topics = Box::pin(subscription::topics(call, &self.group)).await?;
+            if topics == *self.followed.lock() {
+                return Ok(());
             }
-        })
+            for topic in &topics {
+                let authorized = self.context.authorize(&Permission::topic(Read, topic));
+                authorized.map_err(|error| self.context.hide_topic(topic, error))?;
+            }
+            *self.followed.lock() = topics;
+        }
     }
 
     async fn send_join(&self) -> Result<(), ApiError> {
@@ -179,22 +174,19 @@ impl Worker {
 
     /// Returns undelivered jobs and leaves. Delivered ones go to other workers unless it keeps
     /// their leases for its next stream.
-    pub fn leave(&self, keep_leases: bool) -> BoxFuture<'_, ()> {
-        Box::pin(async move {
-            self.return_undelivered(0).await;
-            let held = if keep_leases { Vec::new() } else { self.leases.lock().drain() };
-            // A new coordinator does not know whose leases these are.
-            if !held.is_empty() && self.send_join().await.is_ok() {
-                let renew = |record| acknowledgement(record, Verdict::Renew);
-                self.acknowledge(held.into_iter().map(renew).collect(), 0).await;
-            }
-            if let Err(error) = self
-                .send(Leave { member: Arc::clone(&self.id), keep_leases }, REQUEST_TIMEOUT)
-                .await
-            {
-                tracing::debug!(group = %self.group, %error, "cannot leave; the worker's leases will expire");
-            }
-        })
+    pub async fn leave(&self, keep_leases: bool) {
+        self.return_undelivered(0).await;
+        let held = if keep_leases { Vec::new() } else { self.leases.lock().drain() };
+        // A new coordinator does not know whose leases these are.
+        if !held.is_empty() && self.send_join().await.is_ok() {
+            let renew = |record| acknowledgement(record, Verdict::Renew);
+            self.acknowledge(held.into_iter().map(renew).collect(), 0).await;
+        }
+        if let Err(error) =
+            self.send(Leave { member: Arc::clone(&self.id), keep_leases }, REQUEST_TIMEOUT).await
+        {
+            tracing::debug!(group = %self.group, %error, "cannot leave; the worker's leases will expire");
+        }
     }
 
     /// Waits for at least one job, and takes at most `most`.
@@ -208,43 +200,36 @@ impl Worker {
     }
 
     /// Like [`take`](Self::take), but returns no jobs at the deadline.
-    pub fn poll(
+    pub async fn poll(
         &self,
         most: usize,
         deadline: Instant,
-    ) -> BoxFuture<'_, Result<Vec<v1::SharedJob>, ApiError>> {
-        Box::pin(async move {
-            // Wait before leasing jobs, so that other workers can take them in the meantime.
-            while Instant::now() < deadline
-                && timeout_at(deadline, self.context.quota.wait_to_read()).await.is_ok()
-            {
-                let member = Arc::clone(&self.id);
-                let request = Take {
-                    member,
-                    most,
-                    only: None,
-                    has_none_of: BTreeSet::new(),
-                    metadata_offset: 0,
-                };
-                match self.send(request, deadline - Instant::now()).await {
-                    Ok(acquired) => {
-                        self.track(&acquired);
-                        let jobs = self.read_jobs(Leases(acquired.deliveries)).await?;
-                        // A remote coordinator rounds the wait down.
-                        if !jobs.is_empty() || Instant::now() + RETRY_BACKOFF >= deadline {
-                            return Ok(jobs);
-                        }
+    ) -> Result<Vec<v1::SharedJob>, ApiError> {
+        // Wait before leasing jobs, so that other workers can take them in the meantime.
+        while Instant::now() < deadline
+            && timeout_at(deadline, self.context.quota.wait_to_read()).await.is_ok()
+        {
+            let member = Arc::clone(&self.id);
+            let request =
+                Take { member, most, only: None, has_none_of: BTreeSet::new(), metadata_offset: 0 };
+            match self.send(request, deadline - Instant::now()).await {
+                Ok(acquired) => {
+                    self.track(&acquired);
+                    let jobs = self.read_jobs(Leases(acquired.deliveries)).await?;
+                    // A remote coordinator rounds the wait down.
+                    if !jobs.is_empty() || Instant::now() + RETRY_BACKOFF >= deadline {
+                        return Ok(jobs);
                     }
-                    // Another node coordinates the group now.
-                    Err(error) if error.reason == R::UnknownMember => self.join().await?,
-                    Err(error) if error.is_retriable() || error.is_indefinite() => {
-                        sleep(RETRY_BACKOFF).await
-                    }
-                    Err(error) => return Err(error),
                 }
+                // Another node coordinates the group now.
+                Err(error) if error.reason == R::UnknownMember => self.join().await?,
+                Err(error) if error.is_retriable() || error.is_indefinite() => {
+                    sleep(RETRY_BACKOFF).await
+                }
+                Err(error) => return Err(error),
             }
-            Ok(Vec::new())
-        })
+        }
+        Ok(Vec::new())
     }
 
     /// Reads the records of as many jobs as the quota and memory allow, and returns the other leases.
@@ -299,27 +284,25 @@ impl Worker {
     }
 
     /// Applies a client's settlements, and leases up to `take` jobs that are ready.
-    pub fn settle(&self, settlements: Vec<v1::Settlement>, take: usize) -> BoxFuture<'_, Settled> {
-        Box::pin(async move {
-            let (mut ids, mut valid, mut outcomes) = (Vec::new(), Vec::new(), Vec::new());
-            let outcome = |correlation_id, error: Option<ApiError>| v1::Settled {
-                correlation_id,
-                error: error.map(|error| self.context.redirect(error).into()),
-            };
-            for settlement in settlements {
-                let id = settlement.correlation_id;
-                match self.resolve(settlement) {
-                    Ok(acknowledgement) => {
-                        ids.push(id);
-                        valid.push(acknowledgement);
-                    }
-                    Err(error) => outcomes.push(outcome(id, Some(error))),
+    pub async fn settle(&self, settlements: Vec<v1::Settlement>, take: usize) -> Settled {
+        let (mut ids, mut valid, mut outcomes) = (Vec::new(), Vec::new(), Vec::new());
+        let outcome = |correlation_id, error: Option<ApiError>| v1::Settled {
+            correlation_id,
+            error: error.map(|error| self.context.redirect(error).into()),
+        };
+        for settlement in settlements {
+            let id = settlement.correlation_id;
+            match self.resolve(settlement) {
+                Ok(acknowledgement) => {
+                    ids.push(id);
+                    valid.push(acknowledgement);
                 }
+                Err(error) => outcomes.push(outcome(id, Some(error))),
             }
-            let (errors, deliveries) = self.acknowledge(valid, take).await;
-            outcomes.extend(ids.into_iter().zip(errors).map(|(id, error)| outcome(id, error)));
-            Settled { outcomes, next: (take > 0).then_some(Leases(deliveries)) }
-        })
+        }
+        let (errors, deliveries) = self.acknowledge(valid, take).await;
+        outcomes.extend(ids.into_iter().zip(errors).map(|(id, error)| outcome(id, error)));
+        Settled { outcomes, next: (take > 0).then_some(Leases(deliveries)) }
     }
 
     /// Ties a settlement to the lease that the client received.

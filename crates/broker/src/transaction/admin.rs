@@ -2,7 +2,6 @@
 
 use crate::operation::{Call, Operation};
 use crate::{Broker, Routing};
-use async_trait::async_trait;
 use ottla_access::Resource;
 use ottla_coordinator::Coordinator as _;
 use ottla_coordinator::transaction::{
@@ -28,7 +27,6 @@ const LIST_RETRY_BACKOFF: Duration = Duration::from_millis(50);
 /// Largest compiled pattern. Usual ones are hundreds of times smaller.
 const MAX_PATTERN_BYTES: usize = 256 * 1024;
 
-#[async_trait]
 impl Operation for v1::ListTransactionsRequest {
     type Response = v1::ListTransactionsResponse;
 
@@ -44,7 +42,6 @@ pub struct ListTransactions {
     pub pattern: Option<String>,
 }
 
-#[async_trait]
 impl Operation for ListTransactions {
     type Response = Vec<v1::ListedTransaction>;
 
@@ -107,7 +104,6 @@ pub struct DescribeTransaction {
     pub routing: Routing,
 }
 
-#[async_trait]
 impl Operation for DescribeTransaction {
     type Response = v1::DescribeTransactionResponse;
 
@@ -142,7 +138,6 @@ impl Operation for DescribeTransaction {
     }
 }
 
-#[async_trait]
 impl Operation for v1::AbortTransactionRequest {
     type Response = v1::AbortTransactionResponse;
 
@@ -152,7 +147,6 @@ impl Operation for v1::AbortTransactionRequest {
     }
 }
 
-#[async_trait]
 impl Operation for v1::PauseCommitsRequest {
     type Response = v1::PauseCommitsResponse;
 

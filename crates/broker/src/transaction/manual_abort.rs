@@ -7,7 +7,6 @@
 use super::admin::{coordinators, list_local};
 use crate::Broker;
 use crate::operation::{Call, Operation};
-use async_trait::async_trait;
 use ottla_coordinator::transaction::{
     Abort, Describe, Marker, Producer, State, Transaction, TransactionalId,
 };
@@ -26,7 +25,6 @@ pub struct WriteTxnMarker<'a> {
     pub commit: bool,
 }
 
-#[async_trait]
 impl Operation for WriteTxnMarker<'_> {
     type Response = ();
 

@@ -2,7 +2,6 @@
 
 use crate::Peers;
 use crate::operation::{Call, Operation};
-use async_trait::async_trait;
 use bytes::Bytes;
 use futures::FutureExt as _;
 use futures::future::{BoxFuture, join_all};
@@ -51,7 +50,6 @@ impl MarkerWriter for Markers {
     }
 }
 
-#[async_trait]
 impl Operation for internal::WriteMarkerRequest {
     type Response = internal::WriteMarkerResponse;
 

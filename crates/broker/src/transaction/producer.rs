@@ -3,7 +3,6 @@
 use crate::Routing;
 use crate::auth::Permission;
 use crate::operation::{Call, Operation};
-use async_trait::async_trait;
 use ottla_access::Operation::Write;
 use ottla_coordinator::Coordinator as _;
 use ottla_coordinator::transaction::{self, End, EndRequest, Init, Producer, TransactionalId};
@@ -12,7 +11,6 @@ use ottla_proto::v1::{self, ErrorReason};
 use ottla_proto::{ApiError, PartitionId};
 use std::collections::BTreeSet;
 
-#[async_trait]
 impl Operation for v1::InitProducerIdRequest {
     type Response = v1::InitProducerIdResponse;
 
@@ -33,7 +31,6 @@ pub struct InitTransactions {
     pub routing: Routing,
 }
 
-#[async_trait]
 impl Operation for InitTransactions {
     type Response = Producer;
 
@@ -56,7 +53,6 @@ pub struct EndTransaction {
     pub routing: Routing,
 }
 
-#[async_trait]
 impl Operation for EndTransaction {
     type Response = Producer;
 
@@ -74,7 +70,6 @@ pub struct AddPartitions {
     pub partitions: Vec<(String, u32)>,
 }
 
-#[async_trait]
 impl Operation for AddPartitions {
     /// The error of each partition. Nothing was added if there is any.
     type Response = Vec<Option<ApiError>>;
@@ -109,7 +104,6 @@ pub(crate) async fn add_partitions(
     broker.transactions.router.route(Routing::Local, id, request, deadline).await.map(drop)
 }
 
-#[async_trait]
 impl Operation for internal::CoordinateRequest {
     type Response = internal::CoordinateResponse;
 
