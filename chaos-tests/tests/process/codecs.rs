@@ -15,7 +15,6 @@ const LINES: usize = 8_000;
 /// Lines produced with each codec are consumed unchanged, and are compressed in the files of
 /// every replica.
 #[tokio::test]
-#[ignore = "minutes: .ci/long faults"]
 async fn each_codec_goes_through() -> anyhow::Result<()> {
     let mut cluster = Cluster::start_patient(3).await?;
     cluster.create_topic("t", 1, &[]).await?;

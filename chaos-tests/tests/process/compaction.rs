@@ -42,7 +42,6 @@ struct Told {
 type AllTold = BTreeMap<String, Told>;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "minutes: .ci/long faults"]
 async fn the_latest_of_each_key_survives_kills_and_cleaners() -> anyhow::Result<()> {
     let mut cluster = Cluster::start_patient_with(3, OPTIONS).await?;
     let topic = cluster.create_topic(TOPIC, 1, &CONFIGS).await?;

@@ -14,7 +14,6 @@ use std::process::{Child, Command};
 /// it: both find the new ones by themselves. Then the leader of a new partition is killed.
 /// Every replica has everything acknowledged, and the consumer has printed all of it.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "minutes: .ci/long faults"]
 async fn a_topic_grows_under_load() -> anyhow::Result<()> {
     let mut cluster = Cluster::start(3).await?;
     let mut load = Load::start(&cluster).await?;

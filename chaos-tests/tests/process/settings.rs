@@ -42,7 +42,6 @@ async fn write_past_a_frozen_follower(cluster: &mut Cluster) -> anyhow::Result<u
 }
 
 #[tokio::test]
-#[ignore = "minutes: .ci/long faults"]
 async fn options_are_followed_at_once_and_after_a_restart() -> anyhow::Result<()> {
     let mut cluster = Cluster::start_patient_with(3, FILE).await?;
     cluster.create_topic("t", 1, &[]).await?;
