@@ -1,8 +1,8 @@
 """Each class creates one kind of state. `check` verifies and uses it; `finish` ends it."""
 
-import os
-
-from confluent_kafka import Consumer, Producer, TopicPartition
+from cluster import Cluster as GrpcClient
+from confluent_kafka import Consumer, KafkaError, KafkaException, Producer, TopicPartition
+from worker import Worker
 
 from system.harness.cluster import Cluster
 from system.harness.wait import TIMEOUT, wait_until
@@ -70,8 +70,17 @@ class Transactions(State):
             producer.produce(self.name, value)
             assert producer.flush(TIMEOUT) == 0
         assert len(self.read("--isolation=read-uncommitted")) == 2 * len(self.written)
-        partition = TopicPartition(self.name, 0)
-        assert self.group.get_watermark_offsets(partition, TIMEOUT) == (0, 0), "the stable offset"
+        assert wait_until("the leader", self.stable_offsets) == (0, 0)
+
+    def stable_offsets(self):
+        try:
+            return self.group.get_watermark_offsets(TopicPartition(self.name, 0), TIMEOUT)
+        except KafkaException as error:
+            # librdkafka sends this request to the cached leader, and does not retry it.
+            if error.args[0].code() != KafkaError.NOT_LEADER_FOR_PARTITION:
+                raise
+            print(f"retrying after {error}")
+            return None
 
     def finish(self):
         self.committed.commit_transaction(TIMEOUT)
@@ -81,8 +90,14 @@ class Transactions(State):
 
 
 class Queue(State):
+    def join(self):
+        return Worker(GrpcClient(self.cluster.bootstrap), self.name)
+
     def work(self):
-        return self.cli("queue", "work", self.name, "--max=1", "--", "cat").split()
+        with self.join() as worker:
+            job = worker.take(TIMEOUT)
+            assert worker.accept(job)
+            return job.record.value.decode()
 
     def counts(self):
         queue = self.cli.json("queue", "describe", self.name)
@@ -96,22 +111,16 @@ class Lease(Queue):
         super().create()
         self.cli("queue", "set", self.name, "--max-deliveries=1")
         self.write()
-        self.gate = self.directory / "gate"
-        os.mkfifo(self.gate)
-        # The worker's command ends when this file is closed.
-        holder = self.gate.open("r+b", buffering=0)
-        worker = self.cli.spawn("queue", "work", self.name, "--max=1", "--", "cat", self.gate)
-        self.worker, self.holder = map(self.stack.enter_context, (worker, holder))
-        wait_until("the lease", self.counts, (0, 1, 0))
+        self.worker = self.stack.enter_context(self.join())
+        self.job = self.worker.take(TIMEOUT)
 
     def check(self):
         self.write()
-        assert self.work() == self.written[-1:]
+        assert self.work() == self.written[-1]
         assert self.counts() == (0, 1, 0)
 
     def finish(self):
-        self.holder.close()
-        assert self.worker.wait(TIMEOUT) == 0
+        assert self.worker.accept(self.job)
         assert self.counts() == (0, 0, 0)
 
 
@@ -125,7 +134,7 @@ class Binding(Queue):
     def check(self):
         self.write("--header=kind=other")
         self.write("--header=kind=job")
-        assert self.work() == self.written[-1:]
+        assert self.work() == self.written[-1]
 
 
 class User(State):

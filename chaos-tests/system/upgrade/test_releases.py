@@ -57,7 +57,8 @@ def enable_logins(node):
 
 
 @pytest.mark.upgrade
-@pytest.mark.timeout(1800)
+# A signal cannot interrupt librdkafka while it waits for nodes that have exited.
+@pytest.mark.timeout(1800, method="thread")
 @pytest.mark.parametrize(("release", "level"), RELEASES.items())
 def test_upgrade_and_rollback(release, level, tmp_path, stack):
     built = run(tools.ROOT / "chaos-tests/release-before", release, timeout=None)
