@@ -66,7 +66,7 @@ pub(crate) fn run(args: &ProcessArgs) -> anyhow::Result<ExitCode> {
         println!("logs, data, histories and reports: {}", dir.display());
     }
     let command = match args.tiered {
-        true => "chaos-tests/s3 target/release/ottla-chaos",
+        true => "chaos-tests/system/run -m tiering",
         false => "cargo run --release -p ottla-chaos -- process",
     };
     let loopback = if loopback && !args.tiered { " --loopback" } else { "" };

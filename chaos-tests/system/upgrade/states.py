@@ -1,7 +1,13 @@
 """Each class creates one kind of state. `check` verifies and uses it; `finish` ends it."""
 
 from cluster import Cluster as GrpcClient
-from confluent_kafka import Consumer, KafkaError, KafkaException, Producer, TopicPartition
+from confluent_kafka import (
+    Consumer,
+    KafkaError,
+    KafkaException,
+    Producer,
+    TopicPartition,
+)
 from worker import Worker
 
 from system.harness.cluster import Cluster
