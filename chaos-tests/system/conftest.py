@@ -17,6 +17,11 @@ Report = pytest.TestReport | pytest.CollectReport
 
 PARTS = pytest.StashKey[set[str]]()
 
+# Other conftest.py files import the gRPC stubs, possibly before any hook has run.
+STUBS = tempfile.TemporaryDirectory()
+generate(STUBS.name)
+sys.path.append(STUBS.name)
+
 
 def pytest_addoption(parser: pytest.Parser) -> None:
     parser.addoption("--seed", type=int, help="of the randomized tests (default: random)")
@@ -33,11 +38,7 @@ def pytest_configure(config: pytest.Config) -> None:
     signal.signal(signal.SIGTERM, signal.default_int_handler)
     direct = os.environ.get("no_proxy", os.environ.get("NO_PROXY", ""))
     os.environ["no_proxy"] = os.environ["NO_PROXY"] = f"127.0.0.1,localhost,{direct}".strip(",")
-    # Test modules import the gRPC stubs, so a fixture would be too late.
-    stubs = tempfile.TemporaryDirectory()
-    config.add_cleanup(stubs.cleanup)
-    generate(stubs.name)
-    sys.path.append(stubs.name)
+    config.add_cleanup(STUBS.cleanup)
 
 
 @pytest.hookimpl(tryfirst=True)

@@ -2,8 +2,8 @@
 
 suite_exceptions.toml lists the tests that are skipped or expected to fail, with the reasons. The
 run fails if any other test fails, if an expected failure passes, or if a suite cannot be fetched
-or built. Once built, they take about 7
-minutes on two 2 GHz cores, and librdkafka-share another 9; it needs a release build.
+or built. Once built, they take about 7 minutes on two 2 GHz cores, and librdkafka-share another 9;
+it needs a release build.
 """
 
 from __future__ import annotations

@@ -41,7 +41,7 @@ DETAILS = "some answers have fewer details"
 CLEARER = "some errors have a clearer number"
 LENIENT = "what is clear is taken, though a field is missing or superfluous"
 ONCE = "who asks for the same twice is answered once"
-TOPIC_OPTIONS = "topics also have `durability` and a lower size limit, and unknown options fail"
+TOPIC_OPTIONS = "topics have additional options and a lower size limit, and unknown options fail"
 BROKER_OPTIONS = "brokers have options and defaults of their own"
 REPLICAS = "two replicas have an acknowledged record, if there are two"
 NAMES = "names of topics that differ in `.` and `_` alone are different names"
@@ -93,6 +93,7 @@ ALL = [
     Accepted("members refused", "partitions at the start.*", LENIENT),
     Accepted("members refused", "no id.*", LENIENT),
     Accepted("describe topic options", "all.*.Configs.durability", TOPIC_OPTIONS, ABSENT),
+    Accepted("describe topic options", "all.*.Configs.deletion.protection", TOPIC_OPTIONS, ABSENT),
     Accepted("* options", "*.Configs.max.message.bytes.Value", TOPIC_OPTIONS, "1048588"),
     Accepted("describe broker options", "*.min.insync.replicas.Value", REPLICAS, "1", "2"),
     Accepted("* options", "*.Configs.min.insync.replicas.ConfigSource", REPLICAS, 3),
