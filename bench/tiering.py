@@ -24,7 +24,6 @@ import time
 from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing, contextmanager, suppress
-from functools import partial
 from pathlib import Path
 from typing import Any
 
@@ -81,11 +80,11 @@ class Proxy:
 
 class Cluster:
     def __init__(self, nodes: DevCluster) -> None:
-        self.ottla, self.kafka, self.pids = (
-            partial(nodes.cli.json, timeout=LIMIT),
-            nodes.kafka.split(","),
-            nodes.pids,
-        )
+        self.nodes, self.kafka, self.pids = nodes, nodes.kafka.split(","), nodes.pids
+
+    def ottla(self, *arguments: object) -> Any:
+        # `ottla bench` ignores OTTLA_BOOTSTRAP.
+        return self.nodes.cli.json(*arguments, "--bootstrap", self.nodes.bootstrap, timeout=LIMIT)
 
     def create(
         self, topic: str, options: list[str], partitions: int = 3, replicas: int = 3
