@@ -327,15 +327,23 @@ impl Cluster {
         found.with_context(|| format!("no node knows topic {topic} ({silent:?})"))
     }
 
-    /// Waits until the partition has a running leader, and returns its id.
+    /// Waits until the partition has a running leader that knows of its election, and returns its id.
     pub async fn leader(&self, topic: &str, partition: u32) -> anyhow::Result<u64> {
         let mut found = 0;
         wait_until("the partition has a running leader", async || {
-            let topic = self.describe(topic).await?;
-            let partition = &topic.partitions[partition as usize];
-            let leader = partition.leader_id.context("no leader")?;
-            if !self.nodes[leader as usize - 1].is_running() {
+            let leader_of =
+                |topic: &v1::TopicMetadata| topic.partitions.get(partition as usize)?.leader_id;
+            let leader = leader_of(&self.describe(topic).await?).context("no leader")?;
+            let node = &self.nodes[leader as usize - 1];
+            if !node.is_running() {
                 bail!("leader {leader} is dead and not replaced yet");
+            }
+            // A leader that the test has made unreachable still counts.
+            if let Ok(view) = metadata_of(node, topic).await
+                && view.metadata.unwrap_or_default().topics.first().and_then(leader_of)
+                    != Some(leader)
+            {
+                bail!("node {leader} has not applied its election yet");
             }
             found = leader;
             Ok(())

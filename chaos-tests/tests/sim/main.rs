@@ -64,8 +64,13 @@ fn a_run_leaves_a_page_and_the_same_as_json() {
     let dir = tempfile::tempdir().expect("a temporary directory");
     let report = |name: &str| {
         let file = dir.path().join(name);
-        let (good, said) =
-            sim(&["--seed", "4", "--windows", "2", "--report", file.to_str().expect("UTF-8")]);
+        let (good, said) = sim(&[
+            "--seed=4",
+            "--nodes=3",
+            "--windows=1",
+            "--report",
+            file.to_str().expect("UTF-8"),
+        ]);
         assert!(good, "{said}");
         std::fs::read_to_string(file).expect("a report")
     };

@@ -51,9 +51,12 @@ async fn a_shorter_pause_begins_at_once() {
     }
     assert_eq!(leader.partition(id).log().expect("open").bounds().start, 0);
     let quick = Limits { retention_check: Duration::from_millis(20), ..limits };
+    leader.replicas.set_limits(quick);
+    // The first check would run after 30 s anyway.
+    let deadline = Instant::now() + Duration::from_secs(20);
     for node in [1, 2, 3].map(NodeId) {
-        three.node(node).replicas.set_limits(quick);
-        three.node(node).until(id, "the oldest go", |status| status.log_start == 2).await;
+        let deleted = three.node(node).until(id, "the oldest go", |status| status.log_start == 2);
+        tokio::time::timeout_at(deadline, deleted).await.expect("the new interval applies");
     }
     three.end().await;
 }
