@@ -64,6 +64,7 @@ impl Copied {
         command
             .current_dir(&self.dir)
             .env("CARGO_TARGET_DIR", self.dir.join("target"))
+            .env("CARGO_PROFILE_DEV_INCREMENTAL", "true")
             .env("RUST_BACKTRACE", "0");
         command
     }
