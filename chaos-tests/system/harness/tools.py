@@ -22,8 +22,9 @@ def binary(package: str = "ottla", *, example: str = "", release: bool = False) 
     """Builds a program, unless its variable (OTTLA, OTTLA_CHAOS and so on) holds a path."""
     if path := os.environ.get((example or package).upper().replace("-", "_")):
         return Path(path).resolve()
-    flags = ["--release"] * release + (["--example", example] if example else [])
-    run("cargo", "build", "--locked", "-p", package, *flags, cwd=ROOT, timeout=BUILD_TIMEOUT)
+    flags = ["--release"] * release + (["--example", example] if example else ["--bins"])
+    # With -p, each package would build its dependencies again with other features.
+    run("cargo", "build", "--locked", "--workspace", *flags, cwd=ROOT, timeout=BUILD_TIMEOUT)
     directory = TARGET / ("release" if release else "debug")
     return directory / "examples" / example if example else directory / package
 

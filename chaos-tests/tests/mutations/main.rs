@@ -7,7 +7,7 @@
 //! in the sources exactly once, so whoever rewrites a check has to rewrite its mutation. To
 //! carry them out builds and runs the cores' tests some forty times:
 //!
-//! `cargo test -p ottla-chaos --test mutations -- --ignored --nocapture`, and with
+//! `cargo test --workspace --test mutations -- --ignored --nocapture`, and with
 //! `MUTATION=05` only those whose names begin so.
 //!
 //! Mutations are made in a copy of the sources, not by a switch in the cores. A switch would

@@ -9,7 +9,7 @@
 //! scenario must fail. With `caught by seeds` a random seed must fail; a mode such as `--queues`
 //! may follow.
 //!
-//! `cargo test -p ottla-chaos --test mutations simulated -- --ignored --nocapture`; with
+//! `cargo test --workspace --test mutations simulated -- --ignored --nocapture`; with
 //! `MUTATION=05` only the bugs whose names begin so, with `SEEDS=100` at most so many seeds of
 //! each.
 

@@ -8,8 +8,9 @@ mod scenarios;
 
 use std::process::Command;
 
-/// The seeds of a test run. They were not selected, and each has another plan.
-const SEEDS: &str = "0..2";
+/// The seeds of a test run. They were not selected, and each has another plan. Seed 0
+/// would run twice, which `one_seed_is_one_trace` covers.
+const SEEDS: &str = "1..3";
 
 fn sim(options: &[&str]) -> (bool, String) {
     let mut command = Command::new(env!("CARGO_BIN_EXE_ottla-chaos"));
