@@ -13,7 +13,7 @@ import shutil
 import subprocess
 from pathlib import Path
 
-from harness.ports import reserve_ports
+from harness.ports import is_listening, reserve_ports
 from harness.process import stop
 from harness.wait import wait_until
 from servers import build_load, load
@@ -52,6 +52,8 @@ class RabbitMq:
                 server = subprocess.Popen([SERVER], env=place, stdout=log, stderr=log)
                 servers.append(server)
             wait_until("three RabbitMQ nodes", lambda: are_online(places[0], servers))
+            # A node is online before it accepts clients.
+            wait_until("AMQP listeners", lambda: all(map(is_listening, ports[:3])))
             addresses = [f"127.0.0.1:{port}" for port in ports[:3]]
             pids = [int(Path(place["RABBITMQ_PID_FILE"]).read_text()) for place in places]
             return self.measure(addresses, pids)
