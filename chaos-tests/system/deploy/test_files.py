@@ -78,7 +78,8 @@ def test_chart():
 
 def test_plain_manifests(pytestconfig):
     if pytestconfig.getoption("write"):
-        PLAIN.write_text(HEADER + template().stdout)
+        # Helm ends some documents with an empty line.
+        PLAIN.write_text(HEADER + template().stdout.replace("\n\n---\n", "\n---\n"))
     rendered = documents(template().stdout)
     if documents(PLAIN.read_text()) != rendered:
         raise Failed(f"{PLAIN} is not what the chart renders: run with --write")
