@@ -20,7 +20,10 @@ BUILD_TIMEOUT = 3600
 @functools.cache
 def binary(package: str = "ottla", *, example: str = "", release: bool = False) -> Path:
     """Builds a program, unless its variable (OTTLA, OTTLA_CHAOS and so on) holds a path."""
-    if path := os.environ.get((example or package).upper().replace("-", "_")):
+    variable = (example or package).upper().replace("-", "_")
+    if path := os.environ.get(variable):
+        if not (os.path.isfile(path) and os.access(path, os.X_OK)):
+            raise RuntimeError(f"{variable}={path} is not an executable file")
         return Path(path).resolve()
     flags = ["--release"] * release + (["--example", example] if example else ["--bins"])
     # With -p, each package would build its dependencies again with other features.
