@@ -36,6 +36,9 @@ def pytest_configure(config: pytest.Config) -> None:
     config.stash[PARTS] = {line.partition(":")[0] for line in config.getini("markers")}
     # An interrupt runs the fixtures' teardown, which stops the servers.
     signal.signal(signal.SIGTERM, signal.default_int_handler)
+    # nohup ignores this one.
+    if signal.getsignal(signal.SIGHUP) == signal.SIG_DFL:
+        signal.signal(signal.SIGHUP, signal.default_int_handler)
     direct = os.environ.get("no_proxy", os.environ.get("NO_PROXY", ""))
     os.environ["no_proxy"] = os.environ["NO_PROXY"] = f"127.0.0.1,localhost,{direct}".strip(",")
     config.add_cleanup(STUBS.cleanup)
