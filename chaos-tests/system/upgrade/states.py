@@ -79,6 +79,8 @@ class Transactions(State):
         assert wait_until("the leader", self.stable_offsets) == (0, 0)
 
     def stable_offsets(self):
+        # librdkafka forgets a broker while it restarts, but keeps it as the cached leader.
+        self.group.list_topics(self.name, TIMEOUT)
         try:
             return self.group.get_watermark_offsets(TopicPartition(self.name, 0), TIMEOUT)
         except KafkaException as error:
