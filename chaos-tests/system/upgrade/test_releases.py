@@ -1,6 +1,8 @@
 """Upgrades a released cluster under load, rolls it back, upgrades it again and raises its level."""
 
 from pathlib import Path
+from threading import Timer
+from time import monotonic
 
 import pytest
 
@@ -15,6 +17,7 @@ from .states import KINDS, User
 # Each release's commit and feature level.
 RELEASES = {"ebea149": 5, "8fab3b9": 4}
 JOURNAL_LEVEL = TIERING_LEVEL = 5
+TIMEOUT = 1800
 
 
 def feature_level(cluster):
@@ -58,9 +61,10 @@ def enable_logins(node):
 
 @pytest.mark.upgrade
 # A signal cannot interrupt librdkafka while it waits for nodes that have exited.
-@pytest.mark.timeout(1800, method="thread")
+@pytest.mark.timeout(TIMEOUT, method="thread")
 @pytest.mark.parametrize(("release", "level"), RELEASES.items())
 def test_upgrade_and_rollback(release, level, tmp_path, stack):
+    deadline = monotonic() + TIMEOUT
     built = run(tools.ROOT / "chaos-tests/release-before", release, timeout=None)
     old, new = Path(built.stdout.strip()), tools.binary()
     (tmp_path / "bucket").mkdir()
@@ -71,6 +75,10 @@ def test_upgrade_and_rollback(release, level, tmp_path, stack):
     }
     options = tiering if level >= TIERING_LEVEL else {}
     cluster = stack.enter_context(Cluster(tmp_path, options=options, binary=old))
+    # That timeout exits without any teardown.
+    reaper = Timer(deadline - monotonic() - 10, cluster.__exit__)
+    reaper.start()
+    stack.callback(reaper.cancel)
     cluster.cli.binary = new
     load, states = Load(cluster, stack), []
 

@@ -8,8 +8,9 @@ use std::process::{Command, Output, Stdio};
 use std::sync::mpsc;
 use std::time::Duration;
 
-/// Limit for building and testing one change, which may make a test run for ever.
-const PATIENCE: Duration = Duration::from_mins(15);
+/// Limit for building and testing one change, which may make a test run for ever. The first build of
+/// the simulation takes a third of it on two CPUs.
+const PATIENCE: Duration = Duration::from_mins(35);
 
 /// Files that the build needs, beside the crates' directories.
 const FILES: [&str; 3] = ["Cargo.toml", "Cargo.lock", "docs/runbooks.md"];
