@@ -58,7 +58,8 @@ impl Connection {
 
     /// Sends bytes, whatever they are.
     pub async fn send_bytes(&mut self, bytes: &[u8]) -> anyhow::Result<()> {
-        timeout(PATIENCE, self.0.write_all(bytes)).await??;
+        timeout(PATIENCE + ottla_host::transfer_time(bytes.len()), self.0.write_all(bytes))
+            .await??;
         Ok(timeout(PATIENCE, self.0.flush()).await??)
     }
 

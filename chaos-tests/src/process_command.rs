@@ -34,6 +34,10 @@ pub(crate) struct ProcessArgs {
     #[arg(long, requires = "loopback")]
     tiered: bool,
 
+    /// Run only the lasting faults of disks and links. Each takes about a minute.
+    #[arg(long, conflicts_with = "loopback")]
+    degraded: bool,
+
     /// Where histories and their reports go; otherwise they are kept only if something is
     /// wrong.
     #[arg(long, value_name = "DIR")]
@@ -56,8 +60,14 @@ pub(crate) fn run(args: &ProcessArgs) -> anyhow::Result<ExitCode> {
     let means = if loopback { Means::Processes } else { Means::World };
     let lasts = Duration::from_secs_f64(args.minutes * 60.0);
     println!("seed {seed}");
-    let report =
-        nemesis::run(Options { nodes: args.nodes, lasts, seed, means, is_tiered: args.tiered })?;
+    let report = nemesis::run(Options {
+        nodes: args.nodes,
+        lasts,
+        seed,
+        means,
+        is_tiered: args.tiered,
+        is_degraded: args.degraded,
+    })?;
     tell(&report);
     for dir in args.histories.iter().chain(&report.kept) {
         save(&report, dir)?;
@@ -70,8 +80,9 @@ pub(crate) fn run(args: &ProcessArgs) -> anyhow::Result<ExitCode> {
         false => "cargo run --release -p ottla-chaos -- process",
     };
     let loopback = if loopback && !args.tiered { " --loopback" } else { "" };
+    let degraded = if args.degraded { " --degraded" } else { "" };
     println!(
-        "again: {command} --nodes {} --minutes {} --seed {seed}{loopback}",
+        "again: {command} --nodes {} --minutes {} --seed {seed}{loopback}{degraded}",
         args.nodes, args.minutes
     );
     Ok(if report.is_good() { ExitCode::SUCCESS } else { ExitCode::FAILURE })

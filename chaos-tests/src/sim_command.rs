@@ -68,6 +68,10 @@ pub(crate) struct SimArgs {
     #[arg(long, conflicts_with_all = ["scenario", "report", "mirror"])]
     queues: bool,
 
+    /// Run lasting faults of disks and links, and check that clients progress and health is true.
+    #[arg(long, conflicts_with_all = ["scenario", "mirror", "queues"])]
+    degraded: bool,
+
     /// Use tiered topics with every seed, not only with a quarter of them.
     #[arg(long, conflicts_with = "mirror")]
     tiered: bool,
@@ -149,6 +153,7 @@ impl SimArgs {
         if self.queues {
             command += " --queues";
         }
+        command.extend(self.degraded.then_some(" --degraded"));
         command.extend(self.level.map(|level| format!(" --level {level}")));
         if self.tiered {
             command += " --tiered";
@@ -176,6 +181,7 @@ pub(crate) fn sim(args: SimArgs) -> anyhow::Result<ExitCode> {
         scenario,
         mirror: args.mirror,
         queues: args.queues,
+        degraded: args.degraded,
         tiered: args.tiered,
         level: args.level.map_or(FeatureLevel::NEWEST, FeatureLevel),
     };
@@ -254,7 +260,7 @@ impl Report {
         }
         command.args(["--windows", &args.windows.to_string()]);
         command.args(args.mirror.then_some("--mirror")).args(args.queues.then_some("--queues"));
-        command.args(args.tiered.then_some("--tiered"));
+        command.args(args.tiered.then_some("--tiered")).args(args.degraded.then_some("--degraded"));
         command.args(args.level.map(|level| format!("--level={level}")));
         let output = command.stderr(Stdio::null()).output()?;
         Ok(serde_json::from_slice(&output.stdout).unwrap_or_else(|_| Self {

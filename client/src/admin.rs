@@ -130,6 +130,21 @@ impl Admin {
     /// Fails with an error such as `TOPIC_ALREADY_EXISTS`. An indefinite error means that the
     /// client retried until the timeout, and the topic may have been created.
     pub async fn create_topic(&self, topic: NewTopic) -> Result<v1::TopicMetadata, ClientError> {
+        self.create_assigned_topic(topic, Vec::new()).await
+    }
+
+    /// Creates a topic with the given replicas for each partition, the preferred leader first. The
+    /// topic's `partitions` and `replication_factor` must be 0.
+    ///
+    /// # Errors
+    ///
+    /// As [`create_topic`](Self::create_topic).
+    pub async fn create_assigned_topic(
+        &self,
+        topic: NewTopic,
+        replicas: Vec<Vec<u64>>,
+    ) -> Result<v1::TopicMetadata, ClientError> {
+        let assign = |(partition, replicas)| v1::PartitionReplicas { partition, replicas };
         let request = v1::CreateTopicRequest {
             name: topic.name,
             partitions: topic.partitions,
@@ -137,7 +152,7 @@ impl Admin {
             configs: topic.configs,
             validate_only: topic.validate_only,
             request_id: request_id(),
-            ..Default::default()
+            assignments: (0..).zip(replicas).map(assign).collect(),
         };
         let call = async |to: Connection, request| to.topics().create_topic(request).await;
         let answer = self.ask("creating the topic", Asked::ToChange, request, call).await?;

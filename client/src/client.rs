@@ -19,8 +19,10 @@ use std::any::Any;
 use ottla_proto::v1;
 use ottla_tls::{Plain, Tls, TlsFiles};
 use parking_lot::Mutex;
+use std::collections::BTreeSet;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
+use tokio::time::Instant;
 use tonic::{Code, Request, Status};
 
 type AnyResponse = Box<dyn Any + Send>;
@@ -252,6 +254,7 @@ impl Client {
             // Without a name the answer would contain all topics.
             let topics = vec![topic.unwrap_or_default().to_owned()];
             let asked = topics.clone();
+            let rejected = &Mutex::new(BTreeSet::new());
             self.ask_any(
                 "finding a reachable node",
                 deadline,
@@ -264,6 +267,12 @@ impl Client {
                         let answer = connection.metadata().get_metadata(call).await?.into_inner();
                         let header = answer.header.unwrap_or_default();
                         let metadata = answer.metadata.unwrap_or_default();
+                        // A stale node is the last resort: it is accepted when its turn comes again.
+                        if metadata.is_stale && rejected.lock().insert(header.node_id) {
+                            return Ok(Err(ClientError::Stale {
+                                endpoint: connection.endpoint().clone(),
+                            }));
+                        }
                         Ok(client.metadata().learn(
                             connection.endpoint(),
                             &header,
@@ -312,16 +321,20 @@ impl Client {
             let mut backoff = Backoff::default();
             let mut last = None;
             let mut in_doubt = false;
+            let mut attempt_timeout = QUESTION_TIMEOUT;
             loop {
+                let mut was_too_short = false;
                 for endpoint in self.endpoints() {
                     let patience = match asked {
                         Asked::SlowChange => deadline.remaining(),
-                        _ => deadline.remaining().min(QUESTION_TIMEOUT),
+                        _ => deadline.remaining().min(attempt_timeout),
                     };
                     if patience.is_zero() {
                         break;
                     }
+                    let started = Instant::now();
                     let attempt = self.attempt(&endpoint, patience, |c| call(c, patience)).await;
+                    was_too_short |= started.elapsed() >= attempt_timeout * 3 / 4;
                     let error = match attempt.flatten() {
                         Ok(answer) => {
                             *self.shared.preferred.lock() = Some(endpoint);
@@ -334,13 +347,23 @@ impl Client {
                     }
                     in_doubt |= asked != Asked::ToTell && error.is_indefinite();
                     tracing::debug!(%endpoint, %error, what, "trying the next node");
-                    // A node's own error is more specific than the silence of another.
-                    if last.is_none() || error.api().is_some() {
+                    // A node's own error is more specific than the silence or the redirect of another.
+                    let rank = |it: &ClientError| {
+                        it.api().map(|it| it.reason != v1::ErrorReason::NotCoordinator)
+                    };
+                    if last
+                        .as_ref()
+                        .is_none_or(|last| error.api().is_some() && rank(&error) >= rank(last))
+                    {
                         last = Some(error);
                     }
                 }
                 if deadline.is_over() {
                     return Err(timed_out(what, deadline, in_doubt, last));
+                }
+                // On a slow link or a starved cluster, every node needs longer.
+                if was_too_short {
+                    attempt_timeout = attempt_timeout.saturating_mul(2);
                 }
                 deadline.sleep(backoff.next()).await;
             }

@@ -2,11 +2,12 @@
 //! group says so, and the next one is asked.
 
 use crate::admin::missing;
+use crate::backoff::Backoff;
 use crate::channel::Connection;
 use crate::client::{Asked, with_timeout};
 use crate::{Admin, Client, ClientError, HostPort};
 use futures::future::join_all;
-use ottla_proto::v1;
+use ottla_proto::{ApiError, uncovered_partition, v1};
 use std::time::Duration;
 use tonic::{Response, Status};
 
@@ -62,6 +63,8 @@ impl Client {
 /// A node, and what it said.
 pub(crate) type Answer<T> = (HostPort, Result<T, ClientError>);
 
+type CoverageOf<T> = fn(&T) -> Option<&v1::Coverage>;
+
 /// All answers, or the first failure.
 pub(crate) fn whole<T>(answers: Vec<Answer<T>>) -> Result<Vec<T>, ClientError> {
     answers.into_iter().map(|(_, answer)| answer).collect()
@@ -82,6 +85,8 @@ pub(crate) fn reached<T>(answers: Vec<Answer<T>>) -> (Vec<T>, Vec<HostPort>) {
 fn by_name(groups: impl Iterator<Item = v1::ListedGroup>) -> Vec<v1::ListedGroup> {
     let mut groups: Vec<_> = groups.collect();
     groups.sort_by(|one, other| one.group.cmp(&other.group));
+    // Two nodes list a group whose coordinator has just moved.
+    groups.dedup_by(|one, other| one.group == other.group);
     groups
 }
 
@@ -90,11 +95,11 @@ impl Admin {
     ///
     /// # Errors
     ///
-    /// Fails if any unfenced node is unreachable, because the list would be incomplete. Fenced
-    /// nodes coordinate no groups and are not queried.
+    /// Fails if the list would be incomplete, because a coordinator is unavailable.
     pub async fn list_groups(&self) -> Result<Vec<v1::ListedGroup>, ClientError> {
-        let answers = self.groups_by_node().await?;
-        Ok(by_name(whole(answers)?.into_iter().flat_map(|answer| answer.groups)))
+        let lists =
+            self.list_completely(|| self.groups_by_node(), |it| it.coverage.as_ref()).await?;
+        Ok(by_name(lists.into_iter().flat_map(|answer| answer.groups)))
     }
 
     /// Lists the consumer groups on reachable nodes. Use this to get a partial list during an
@@ -104,7 +109,8 @@ impl Admin {
     ///
     /// Fails if no node responds.
     pub async fn reachable_groups(&self) -> Result<Reached<v1::ListedGroup>, ClientError> {
-        let (answers, silent) = reached(self.groups_by_node().await?);
+        let (answers, silent) =
+            self.list_partially(|| self.groups_by_node(), |it| it.coverage.as_ref()).await?;
         let found = by_name(answers.into_iter().flat_map(|answer| answer.groups));
         Ok(Reached { found, silent })
     }
@@ -112,6 +118,65 @@ impl Admin {
     async fn groups_by_node(&self) -> Result<Vec<Answer<v1::ListGroupsResponse>>, ClientError> {
         let call = async |to: Connection, request| to.groups().list_groups(request).await;
         self.ask_every_node(v1::ListGroupsRequest {}, call).await
+    }
+
+    /// Repeats a listing until every node responds, and their lists cover all coordinators.
+    pub(crate) async fn list_completely<
+        T,
+        F: Future<Output = Result<Vec<Answer<T>>, ClientError>>,
+    >(
+        &self,
+        list: impl Fn() -> F,
+        coverage: CoverageOf<T>,
+    ) -> Result<Vec<T>, ClientError> {
+        let is_final = |error: &ClientError| !error.is_retriable();
+        whole(self.list_until(list, coverage, is_final).await?)
+    }
+
+    /// The same, but also returns the nodes that fail instead of waiting for them.
+    pub(crate) async fn list_partially<
+        T,
+        F: Future<Output = Result<Vec<Answer<T>>, ClientError>>,
+    >(
+        &self,
+        list: impl Fn() -> F,
+        coverage: CoverageOf<T>,
+    ) -> Result<(Vec<T>, Vec<HostPort>), ClientError> {
+        let mut answers = self.list_until(list, coverage, |_| true).await?;
+        if answers.iter().any(|(_, it)| it.is_ok()) {
+            return Ok(reached(answers));
+        }
+        // A node's own error explains more than the silence of another.
+        answers.sort_by_key(|(_, it)| it.as_ref().is_err_and(|error| error.api().is_none()));
+        Ok((whole(answers)?, Vec::new()))
+    }
+
+    /// Returns responses that are either complete or contain an error.
+    async fn list_until<T, F: Future<Output = Result<Vec<Answer<T>>, ClientError>>>(
+        &self,
+        list: impl Fn() -> F,
+        coverage: CoverageOf<T>,
+        is_final: fn(&ClientError) -> bool,
+    ) -> Result<Vec<Answer<T>>, ClientError> {
+        let (deadline, mut backoff) = (self.client().deadline(), Backoff::default());
+        loop {
+            let answers = list().await?;
+            let gap = uncovered_partition(answers.iter().flat_map(|(_, it)| it).map(coverage));
+            match (answers.iter().find_map(|(_, it)| it.as_ref().err()), gap) {
+                (None, None) => return Ok(answers),
+                (Some(error), _) if is_final(error) || deadline.is_over() => return Ok(answers),
+                (None, Some(index)) if deadline.is_over() => {
+                    let message = format!("no node has listed the coordinators' partition {index}");
+                    return Err(
+                        ApiError::new(v1::ErrorReason::CoordinatorNotAvailable, message).into()
+                    );
+                }
+                _ => {}
+            }
+            deadline.sleep(backoff.next()).await;
+            // Leaves a node whose list of nodes is stale.
+            let _best_effort = self.client().refresh_metadata(None, deadline).await;
+        }
     }
 
     /// Asks every node that coordinates anything.

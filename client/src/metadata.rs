@@ -289,6 +289,7 @@ mod tests {
             ..Default::default()
         };
         v1::ClusterMetadata {
+            is_stale: false,
             nodes: vec![node(1), node(2), node(3)],
             topics: vec![topic],
             controller_id: None,

@@ -5,7 +5,7 @@ use crate::backoff::Backoff;
 use crate::channel::Connection;
 use crate::client::{Asked, with_timeout};
 use crate::error::timed_out;
-use crate::groups::{Answer, Reached, reached, whole};
+use crate::groups::{Answer, Reached};
 use crate::{Admin, ClientError, HostPort};
 use ottla_proto::redrive::progress_group;
 use ottla_proto::{ApiError, v1};
@@ -14,6 +14,7 @@ use tonic::{Request, Response, Status};
 fn by_name(groups: impl Iterator<Item = v1::ListedShareGroup>) -> Vec<v1::ListedShareGroup> {
     let mut groups: Vec<_> = groups.collect();
     groups.sort_by(|one, other| one.group.cmp(&other.group));
+    groups.dedup_by(|one, other| one.group == other.group);
     groups
 }
 
@@ -52,10 +53,11 @@ impl Admin {
     ///
     /// # Errors
     ///
-    /// Fails if any unfenced node is unreachable, because the list would be incomplete.
+    /// Fails if the list would be incomplete, because a coordinator is unavailable.
     pub async fn list_share_groups(&self) -> Result<Vec<v1::ListedShareGroup>, ClientError> {
-        let answers = self.share_groups_by_node().await?;
-        Ok(by_name(whole(answers)?.into_iter().flat_map(|answer| answer.groups)))
+        let lists =
+            self.list_completely(|| self.share_groups_by_node(), |it| it.coverage.as_ref()).await?;
+        Ok(by_name(lists.into_iter().flat_map(|answer| answer.groups)))
     }
 
     /// Lists the share groups on reachable nodes. Use this to get a partial list during an outage.
@@ -66,7 +68,8 @@ impl Admin {
     pub async fn reachable_share_groups(
         &self,
     ) -> Result<Reached<v1::ListedShareGroup>, ClientError> {
-        let (answers, silent) = reached(self.share_groups_by_node().await?);
+        let (answers, silent) =
+            self.list_partially(|| self.share_groups_by_node(), |it| it.coverage.as_ref()).await?;
         let found = by_name(answers.into_iter().flat_map(|answer| answer.groups));
         Ok(Reached { found, silent })
     }

@@ -12,13 +12,15 @@ impl Admin {
     ///
     /// # Errors
     ///
-    /// Fails if any unfenced node is unreachable, because the list would be incomplete.
+    /// Fails if the list would be incomplete, because a coordinator is unavailable.
     pub async fn list_transactions(&self) -> Result<Vec<v1::ListedTransaction>, ClientError> {
         let call =
             async |to: Connection, request| to.transactions().list_transactions(request).await;
-        let answers = whole(self.ask_every_node(v1::ListTransactionsRequest {}, call).await?)?;
+        let list = || self.ask_every_node(v1::ListTransactionsRequest {}, call);
+        let answers = self.list_completely(list, |it| it.coverage.as_ref()).await?;
         let mut all: Vec<_> = answers.into_iter().flat_map(|answer| answer.transactions).collect();
         all.sort_by(|one, other| one.transactional_id.cmp(&other.transactional_id));
+        all.dedup_by(|one, other| one.transactional_id == other.transactional_id);
         Ok(all)
     }
 

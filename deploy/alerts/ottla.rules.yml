@@ -236,3 +236,51 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} has unrepaired damage or a wrong clock"
           runbook: docs/runbooks.md#ottlaintegrityproblem
+
+      - alert: OttlaNodeNotReady
+        expr: sum by (instance) (ottla_health_conditions{alert="OttlaNodeNotReady"}) > 0
+        for: 5m
+        labels: {severity: warn}
+        annotations:
+          summary: "{{ $labels.instance }} is running but not ready"
+          runbook: docs/runbooks.md#ottlanodenotready
+
+      - alert: OttlaLinkDown
+        expr: sum by (instance) (ottla_health_conditions{alert="OttlaLinkDown"}) > 0
+        for: 1m
+        labels: {severity: warn}
+        annotations:
+          summary: "{{ $labels.instance }} reports a broken link between two nodes"
+          runbook: docs/runbooks.md#ottlalinkdown
+
+      - alert: OttlaDiskStalled
+        expr: sum by (instance) (ottla_health_conditions{alert="OttlaDiskStalled"}) > 0
+        for: 1m
+        labels: {severity: page}
+        annotations:
+          summary: "{{ $labels.instance }} has a disk that hangs or is very slow"
+          runbook: docs/runbooks.md#ottladiskstalled
+
+      - alert: OttlaCommitsStalled
+        expr: sum by (instance) (ottla_health_conditions{alert="OttlaCommitsStalled"}) > 0
+        for: 1m
+        labels: {severity: page}
+        annotations:
+          summary: "{{ $labels.instance }} leads partitions that commit nothing"
+          runbook: docs/runbooks.md#ottlacommitsstalled
+
+      - alert: OttlaCoordinatorStuck
+        expr: sum by (instance) (ottla_health_conditions{alert="OttlaCoordinatorStuck"}) > 0
+        for: 1m
+        labels: {severity: page}
+        annotations:
+          summary: "{{ $labels.instance }} has a coordinator that does not work"
+          runbook: docs/runbooks.md#ottlacoordinatorstuck
+
+      - alert: OttlaMisconfigured
+        expr: sum by (instance) (ottla_health_conditions{alert="OttlaMisconfigured"}) > 0
+        for: 15m
+        labels: {severity: warn}
+        annotations:
+          summary: "{{ $labels.instance }} has a configuration problem"
+          runbook: docs/runbooks.md#ottlamisconfigured

@@ -414,3 +414,62 @@ tests:
             exp_annotations:
               summary: "stuck has unrepaired damage or a wrong clock"
               runbook: docs/runbooks.md#ottlaintegrityproblem
+
+  - name: nodes report health conditions
+    interval: 1m
+    input_series:
+      - {series: 'ottla_health_conditions{instance="n", condition="NODE_SIDELINED", alert="OttlaNodeNotReady"}', values: '0x19 1x20'}
+      - {series: 'ottla_health_conditions{instance="n", condition="LINK_DOWN", alert="OttlaLinkDown"}', values: '0x19 1x20'}
+      - {series: 'ottla_health_conditions{instance="n", condition="DISK_STALLED", alert="OttlaDiskStalled"}', values: '0x19 1x20'}
+      - {series: 'ottla_health_conditions{instance="n", condition="COMMITS_STALLED", alert="OttlaCommitsStalled"}', values: '0x19 1x20'}
+      - {series: 'ottla_health_conditions{instance="n", condition="COORDINATOR_STUCK", alert="OttlaCoordinatorStuck"}', values: '0x19 1x20'}
+      - {series: 'ottla_health_conditions{instance="n", condition="MISCONFIGURED", alert="OttlaMisconfigured"}', values: '0x19 1x20'}
+    alert_rule_test:
+      - {eval_time: 24m, alertname: OttlaNodeNotReady, exp_alerts: []}
+      - eval_time: 26m
+        alertname: OttlaNodeNotReady
+        exp_alerts:
+          - exp_labels: {severity: warn, instance: "n"}
+            exp_annotations:
+              summary: "n is running but not ready"
+              runbook: docs/runbooks.md#ottlanodenotready
+      - {eval_time: 20m, alertname: OttlaLinkDown, exp_alerts: []}
+      - eval_time: 22m
+        alertname: OttlaLinkDown
+        exp_alerts:
+          - exp_labels: {severity: warn, instance: "n"}
+            exp_annotations:
+              summary: "n reports a broken link between two nodes"
+              runbook: docs/runbooks.md#ottlalinkdown
+      - {eval_time: 20m, alertname: OttlaDiskStalled, exp_alerts: []}
+      - eval_time: 22m
+        alertname: OttlaDiskStalled
+        exp_alerts:
+          - exp_labels: {severity: page, instance: "n"}
+            exp_annotations:
+              summary: "n has a disk that hangs or is very slow"
+              runbook: docs/runbooks.md#ottladiskstalled
+      - {eval_time: 20m, alertname: OttlaCommitsStalled, exp_alerts: []}
+      - eval_time: 22m
+        alertname: OttlaCommitsStalled
+        exp_alerts:
+          - exp_labels: {severity: page, instance: "n"}
+            exp_annotations:
+              summary: "n leads partitions that commit nothing"
+              runbook: docs/runbooks.md#ottlacommitsstalled
+      - {eval_time: 20m, alertname: OttlaCoordinatorStuck, exp_alerts: []}
+      - eval_time: 22m
+        alertname: OttlaCoordinatorStuck
+        exp_alerts:
+          - exp_labels: {severity: page, instance: "n"}
+            exp_annotations:
+              summary: "n has a coordinator that does not work"
+              runbook: docs/runbooks.md#ottlacoordinatorstuck
+      - {eval_time: 34m, alertname: OttlaMisconfigured, exp_alerts: []}
+      - eval_time: 36m
+        alertname: OttlaMisconfigured
+        exp_alerts:
+          - exp_labels: {severity: warn, instance: "n"}
+            exp_annotations:
+              summary: "n has a configuration problem"
+              runbook: docs/runbooks.md#ottlamisconfigured

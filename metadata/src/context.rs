@@ -14,9 +14,12 @@ use crate::context::heartbeat_streams::HeartbeatStreams;
 use crate::context::last_leader::LastLeader;
 use crate::context::local_controller::{LocalController, Queued};
 use crate::error::MetadataError;
+use crate::health::sidelining::{Arbiter, Roster};
+use crate::health::standing::{SelfCheck, Standing};
 use crate::image::Image;
 use crate::options::MetadataOptions;
 use crate::quorum::MetadataRaft;
+use crate::quorum::config::millis;
 use crate::quorum::identity::NodeIdentity;
 use crate::quorum::network::addresses::{Addresses, Endpoints};
 use crate::quorum::storage::disk_room::Hurry;
@@ -44,6 +47,9 @@ use tokio_util::task::TaskTracker;
 /// Silence after which a member counts as down: twenty heartbeats, and longer
 /// than an election.
 pub(crate) const SILENT_AFTER: Duration = Duration::from_secs(1);
+
+/// A call that opens its connection first takes this many.
+pub(crate) const CALL_ROUND_TRIPS: u32 = 4;
 
 /// How a blank node joins the quorum.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -81,7 +87,10 @@ pub(crate) struct Context {
     pub(crate) starting: watch::Sender<bool>,
     pub(crate) heartbeat_streams: HeartbeatStreams,
     pub(crate) last_leader: LastLeader,
-    pub(crate) graces: Graces,
+    pub(crate) graces: Arc<Graces>,
+    pub(crate) self_check: Mutex<SelfCheck>,
+    pub(crate) standing: watch::Sender<Standing>,
+    pub(crate) arbiter: Mutex<Arbiter>,
     pub(crate) clock: ottla_host::ClusterClock,
     /// Set once this node is no longer part of the cluster.
     pub(crate) evicted: watch::Sender<Option<Evicted>>,
@@ -168,7 +177,10 @@ impl Context {
             starting: watch::Sender::new(false),
             heartbeat_streams: HeartbeatStreams::default(),
             last_leader: LastLeader::default(),
-            graces: Graces::new(options.timings),
+            graces: Arc::new(Graces::new(options.timings)),
+            self_check: Mutex::default(),
+            standing: watch::Sender::default(),
+            arbiter: Mutex::default(),
             clock: ottla_host::ClusterClock::default(),
             evicted: watch::Sender::new(None),
             stop: CancellationToken::new(),
@@ -186,6 +198,20 @@ impl Context {
 
     pub(crate) fn image(&self) -> Arc<Image> {
         Arc::clone(&self.images.borrow())
+    }
+
+    /// The time that calls to other nodes need in addition, for a slow network or a lack of CPU.
+    pub(crate) fn slack(&self) -> Duration {
+        CALL_ROUND_TRIPS * self.options.network.round_trip() + self.graces.longest(&self.image())
+    }
+
+    /// The cluster as this node sees it, if it is the controller.
+    pub(crate) fn roster(&self) -> Roster {
+        // Heartbeats may be configured to be rare.
+        let slack_ms = millis(self.slack() + self.options.timings.broker_heartbeat);
+        let brokers = self.image().brokers.values().map(|it| (it.node_id, it.fenced)).collect();
+        let voters = self.quorum.borrow().voters.clone();
+        Roster { controller: self.options.node_id, voters, brokers, slack_ms }
     }
 
     pub(crate) fn abstention(&self) -> Option<Abstention> {
@@ -314,7 +340,7 @@ impl Context {
     }
 
     /// Transfers the quorum's leadership to the voter with the longest log, preferring voters
-    /// heard from recently.
+    /// that respond and are not fenced.
     pub(crate) async fn hand_over(&self, deadline: Instant) {
         let Some(raft) = self.raft.get() else { return };
         let metrics = raft.metrics().borrow_watched().clone();
@@ -324,10 +350,15 @@ impl Context {
         let voters: Vec<u64> = metrics.membership_config.membership().voter_ids().collect();
         let other = |id: &u64| *id != self.options.node_id.0 && voters.contains(id);
         let is_up = |id: &u64| {
-            heard.get(id).and_then(|at| at.as_ref()).is_some_and(|at| at.elapsed() <= SILENT_AFTER)
+            heard
+                .get(id)
+                .and_then(|at| at.as_ref())
+                .is_some_and(|at| at.elapsed() <= SILENT_AFTER + self.slack())
         };
         let others = progress.into_iter().filter(|(id, _)| other(id));
-        let best = others.max_by_key(|(id, at)| (is_up(id), *at));
+        let image = self.image();
+        let is_unfenced = |id: &u64| image.brokers.get(&NodeId(*id)).is_some_and(|it| !it.fenced);
+        let best = others.max_by_key(|(id, at)| (is_up(id), is_unfenced(id), *at));
         let Some((to, _)) = best else { return };
         if let Err(error) = raft.trigger().transfer_leader(to).await {
             tracing::warn!(%error, "could not hand over the metadata quorum");

@@ -44,6 +44,8 @@ pub use active_controller::administration::{AdminCall, Call};
 pub use active_controller::service::ControllerRpc;
 pub use active_controller::wire::{listener_to_wire, topic_metadata};
 pub use error::MetadataError;
+pub use health::sidelining::DiskState;
+pub use health::standing::Standing;
 pub use membership::raft_service::RaftRpc;
 pub use metadata::Metadata;
 pub use options::MetadataOptions;

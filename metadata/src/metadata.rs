@@ -14,6 +14,8 @@ use crate::controller::{
     ReportOffline,
 };
 use crate::error::MetadataError;
+use crate::health::sidelining::DiskState;
+use crate::health::standing::Standing;
 use crate::image::Image;
 use crate::membership::raft_service::RaftRpc;
 use crate::membership::{cluster_check, introduction};
@@ -30,7 +32,7 @@ use ottla_host::DedicatedRuntime;
 use ottla_proto::internal::v1::controller_service_server::ControllerServiceServer;
 use ottla_proto::internal::v1::raft_service_server::RaftServiceServer;
 use ottla_proto::v1::ErrorReason;
-use ottla_proto::{ApiError, BrokerEpoch, ClusterIdentity, PartitionId};
+use ottla_proto::{ApiError, BrokerEpoch, ClusterIdentity, NodeId, PartitionId};
 use std::io;
 use std::ops::Range;
 use std::sync::Arc;
@@ -188,6 +190,29 @@ impl Metadata {
         self.context.graces.own()
     }
 
+    /// The time that calls to other nodes need in addition, for a slow network or a lack of CPU.
+    #[must_use]
+    pub fn slack(&self) -> Duration {
+        self.context.slack()
+    }
+
+    /// Whether this node's metadata can be trusted, updated on every change.
+    #[must_use]
+    pub fn standing(&self) -> watch::Receiver<Standing> {
+        self.context.standing.subscribe()
+    }
+
+    /// On the controller: the pairs of running nodes of which the first cannot reach the second.
+    #[must_use]
+    pub fn broken_links(&self) -> Vec<(NodeId, NodeId)> {
+        self.context.arbiter.lock().broken_links().collect()
+    }
+
+    /// Tells the controller how this node's worst disk responds.
+    pub fn report_disks(&self, state: DiskState) {
+        self.context.self_check.lock().disks = state;
+    }
+
     /// Tells the controller whether this node is still opening logs from before its process
     /// started.
     pub fn set_starting(&self, starting: bool) {
@@ -287,7 +312,7 @@ impl Metadata {
             let broker_epoch = self.broker_epoch()?;
             let node_id = self.context.options.node_id;
             let request = AlterPartition { node_id, broker_epoch, partitions };
-            let deadline = Instant::now() + ALTER_TIMEOUT;
+            let deadline = Instant::now() + ALTER_TIMEOUT + self.slack();
             client::alter_partition(&self.context, request, deadline).await
         })
     }
@@ -307,7 +332,7 @@ impl Metadata {
             let broker_epoch = self.broker_epoch()?;
             let node_id = self.context.options.node_id;
             let request = ReportOffline { node_id, broker_epoch, partitions };
-            let deadline = Instant::now() + ALTER_TIMEOUT;
+            let deadline = Instant::now() + ALTER_TIMEOUT + self.slack();
             client::report_offline(&self.context, request, deadline).await
         })
     }
@@ -325,7 +350,12 @@ impl Metadata {
         Box::pin(async move {
             let (node_id, broker_epoch) = (self.context.options.node_id, self.broker_epoch()?);
             let request = ReportLogs { node_id, broker_epoch, logs };
-            client::report_logs(&self.context, &request, Instant::now() + ALTER_TIMEOUT).await
+            client::report_logs(
+                &self.context,
+                &request,
+                Instant::now() + ALTER_TIMEOUT + self.slack(),
+            )
+            .await
         })
     }
 

@@ -2,12 +2,12 @@
 //! status that the rest of the node watches.
 
 use crate::active_controller::run;
-use crate::broker::{health_probe, registration, vote_claim};
+use crate::broker::{health_probe, pings, registration, vote_claim};
 use crate::context::eviction::Evicted;
-use crate::context::{Context, Unjoined, Way};
+use crate::context::{CALL_ROUND_TRIPS, Context, Unjoined, Way};
 use crate::error::MetadataError;
 use crate::membership::survey::Surveyor;
-use crate::membership::{address_lookup, cluster_check, removal_check, voters};
+use crate::membership::{address_lookup, cluster_check, election, removal_check, voters};
 use crate::quorum::MetadataRaft;
 use crate::quorum::config::raft_config;
 use crate::quorum::incompatible::Incompatible;
@@ -49,7 +49,9 @@ pub(crate) async fn start(
     let node_id = context.options.node_id.0;
     let config =
         raft_config(&context.options.cluster_id, context.options.timings, context.options.limits)?;
+    let (graces, round_trip) = (Arc::clone(&context.graces), context.options.network.round_trip());
     let connections = Connections {
+        slack: Arc::new(move |node| CALL_ROUND_TRIPS * round_trip + graces.for_node(node)),
         network: Arc::clone(&context.options.network),
         cluster_id: context.options.cluster_id.clone(),
         identity: Arc::clone(&context.identity),
@@ -88,6 +90,8 @@ pub(crate) async fn start(
     context.tasks.spawn(async move { apart.raft_thread.run(observing).await });
     context.tasks.spawn(run::run(Arc::clone(context), commands));
     context.tasks.spawn(health_probe::run(Arc::clone(context)));
+    context.tasks.spawn(election::run(Arc::clone(context)));
+    context.tasks.spawn(pings::run(Arc::clone(context)));
     context.tasks.spawn(registration::run(Arc::clone(context)));
     context.tasks.spawn(removal_check::run(Arc::clone(context)));
     context.tasks.spawn(address_lookup::look_up(Arc::clone(context)));
@@ -199,10 +203,7 @@ fn patience(context: &Context, metrics: &RaftMetrics<TypeConfig>) -> Option<Dura
     let heard = metrics.last_quorum_acked.filter(|_| leads)?;
     // Stepping down restarts all sessions. If slow followers caused that regularly, no session
     // would ever expire.
-    let image = context.image();
-    let unfenced = image.brokers.values().filter(|broker| !broker.fenced);
-    let grace = unfenced.map(|broker| context.graces.for_node(broker.node_id)).max();
-    let timeout = context.options.timings.election_max * 3 / 2 + grace.unwrap_or_default();
+    let timeout = context.options.timings.election_max * 3 / 2 + context.slack();
     Some(timeout.saturating_sub(heard.into_inner().elapsed()))
 }
 

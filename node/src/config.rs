@@ -7,6 +7,7 @@
 
 mod address;
 mod check;
+mod derived;
 mod exposure;
 mod file;
 mod given;
@@ -219,6 +220,12 @@ pub struct NodeConfig {
     pub election_timeout_max_ms: u64,
     /// Interval of the Raft leader's heartbeats.
     pub raft_heartbeat_ms: u64,
+    /// The longest round trip between nodes; 0 in a local network.
+    pub network_round_trip_ms: u64,
+    /// How long a sync may take before its disk counts as hung; 0 disables the check.
+    pub disk_timeout_ms: u64,
+    /// The memory from which budgets are derived: as configured, or else as detected.
+    pub memory_limit_bytes: u64,
     /// Bytes of produce requests this node holds at once; more are throttled.
     pub max_in_flight_produce_bytes: u32,
     /// Quotas of client ids on this node.
@@ -404,11 +411,7 @@ impl NodeConfig {
         let others = variables.iter().filter(|name| split_variable(name).is_none());
         let misspelled = others.filter_map(|name| spelling::misspelled(name)).collect();
         let mut config = Self { given, named_listeners: listeners.finish()?, misspelled, ..config };
-        if matches!(origins.get("session_timeout_ms"), Some(Origin::Default)) {
-            // A longer interval alone must not make a node count as silent.
-            let least = 5 * config.heartbeat_interval_ms;
-            config.session_timeout_ms = config.session_timeout_ms.max(least);
-        }
+        config.derive_defaults();
         config.check()?;
         Ok(config)
     }

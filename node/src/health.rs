@@ -3,69 +3,53 @@
 //! Not its job: serving either.
 
 use crate::http;
-use crate::ports::Certificates;
-use ottla_commitlog::data_dir::DirectoryState;
-use ottla_metadata::{BrokerStatus, Metadata};
-use ottla_replication::{DiskStatus, OpeningProgress, Replicas, Room};
+use ottla_broker::Broker;
+use ottla_metadata::Metadata;
+use ottla_proto::health::{
+    BUCKET_FAILING, COMMITS_STALLED, COORDINATOR_STUCK, Condition, INTEGRITY, MIRROR_FAILING,
+};
+use ottla_proto::v1::HealthCondition;
+use ottla_replication::Replicas;
 use std::sync::Arc;
 use tokio_util::sync::CancellationToken;
 use tonic_health::server::HealthReporter;
 
-/// The answer of `/readyz`: whether clients should be sent here.
-pub(crate) fn readiness(
-    metadata: &Metadata,
-    replicas: &Replicas,
-    certificates: Certificates,
-    stop: &CancellationToken,
-) -> http::Readiness {
-    let (broker, opening) = (metadata.broker(), replicas.opening());
-    let (replicas, stop) = (replicas.clone(), stop.clone());
-    Arc::new(move || {
-        if stop.is_cancelled() {
-            return Err("shutting down".to_owned());
+/// Their messages name topics or other systems, and probes need no login.
+const PRIVATE: [Condition; 5] =
+    [BUCKET_FAILING, COMMITS_STALLED, COORDINATOR_STUCK, INTEGRITY, MIRROR_FAILING];
+
+/// The response of `/readyz`: whether clients should be sent here.
+pub(crate) fn readiness(broker: Arc<Broker>, stop: CancellationToken) -> http::Readiness {
+    let describe = |condition: HealthCondition| match condition.fails_readiness() {
+        true => Err(condition.message),
+        false if PRIVATE.iter().any(|it| it.name == condition.name) => {
+            Ok(format!("{}: see `ottla cluster health`", condition.name))
         }
-        judge(&broker.borrow(), *opening.borrow())?;
-        Ok(replicas.disks().iter().filter_map(trouble).chain(certificates.problems()).collect())
+        false => Ok(condition.message),
+    };
+    Arc::new(move || match stop.is_cancelled() {
+        true => Err("shutting down".to_owned()),
+        false => broker.conditions().into_iter().map(describe).collect(),
     })
 }
 
-/// Why a node that is not stopping is not ready.
-fn judge(broker: &BrokerStatus, opening: OpeningProgress) -> Result<(), String> {
-    match (broker.epoch, broker.fenced) {
-        (None, _) => Err("not registered with a controller".to_owned()),
-        (Some(_), true) => Err("fenced: not caught up with the metadata".to_owned()),
-        (Some(_), false) if opening.is_done() => Ok(()),
-        (Some(_), false) => Err(format!("opening logs: {} of {} done", opening.done, opening.logs)),
-    }
-}
-
-/// A problem with a data directory, for the operator.
-fn trouble(disk: &DiskStatus) -> Option<String> {
-    let path = disk.directory.path.display();
-    match &disk.directory.state {
-        DirectoryState::Online if disk.room == Room::Enough => None,
-        DirectoryState::Online => {
-            let free = disk.space.unwrap_or_default().free;
-            let what = if disk.room.refuses_writes() { "too little" } else { "little" };
-            Some(format!("data directory {path} has {what} free space: {free} bytes"))
-        }
-        DirectoryState::Suspect { reason } => Some(format!("data directory {path}: {reason}")),
-        DirectoryState::Offline { reason } => {
-            Some(format!("data directory {path} is offline: {reason}"))
-        }
-    }
-}
-
 /// Keeps `grpc.health.v1` equal to `/readyz`, and tells the controller when all logs are open.
-pub(crate) async fn report_health(metadata: Metadata, replicas: Replicas, health: HealthReporter) {
-    let (mut broker, mut opening) = (metadata.broker(), replicas.opening());
+pub(crate) async fn report_health(
+    broker: Arc<Broker>,
+    metadata: Metadata,
+    replicas: Replicas,
+    health: HealthReporter,
+) {
+    let (mut status, mut standing, mut opening) =
+        (metadata.broker(), metadata.standing(), replicas.opening());
     loop {
         let progress = *opening.borrow_and_update();
-        let serving = judge(&broker.borrow_and_update(), progress).is_ok();
+        let serving = broker.membership_condition().is_none_or(|it| !it.fails_readiness());
         metadata.set_starting(!progress.is_done());
         set_serving(&health, serving).await;
         let changed = tokio::select! {
-            changed = broker.changed() => changed,
+            changed = status.changed() => changed,
+            changed = standing.changed() => changed,
             // `wait_for` skips the progress of single logs, of which there may be thousands.
             changed = opening.wait_for(|now| now.is_done() != progress.is_done()) => changed.map(drop),
         };

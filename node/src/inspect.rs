@@ -12,11 +12,22 @@ pub use ottla_commitlog::inspect::{
 pub use ottla_commitlog::vfs::RealVfs;
 
 use ottla_metadata::records::MirrorSource;
+use ottla_proto::internal::v1::ShareRecordKey;
+use ottla_proto::internal::v1::share_record_key::Fact;
+use prost::Message as _;
 
-/// Whether a record is an entry of the metadata log with a mirror's credentials. It checks the
-/// content, because a segment may have been copied to any path.
+/// Names the secrets in a record's value, if it has any. It checks the content, because a segment may
+/// have been copied to any path.
 #[must_use]
-pub fn has_credentials(record: &Record) -> bool {
-    let is_entry = record.key.is_none() && record.timestamp_ms == 0;
-    is_entry && record.value.as_deref().is_some_and(MirrorSource::is_encoded_in)
+pub fn secrets_in(record: &Record) -> Option<&'static str> {
+    let value = record.value.as_deref()?;
+    let has = |variant: &str| value.windows(variant.len()).any(|it| it == variant.as_bytes());
+    match record.key.as_deref() {
+        Some(key) => matches!(ShareRecordKey::decode(key).ok()?.fact, Some(Fact::PushOf(_)))
+            .then_some("push secrets"),
+        // Not an entry of the metadata log.
+        None if record.timestamp_ms != 0 => None,
+        None if MirrorSource::is_encoded_in(value) => Some("mirror credentials"),
+        None => (has("UserChanged") || has("DecoyKeyDrawn")).then_some("password hashes"),
+    }
 }

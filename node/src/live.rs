@@ -67,6 +67,7 @@ impl InForce {
                 .disk_refuse_free_bytes
                 .unwrap_or(config.disk_refuse_free_bytes),
             journal_bytes: config.journal_bytes,
+            disk_timeout: ms(set.disk_timeout_ms, config.disk_timeout_ms),
             deletion_grace: ms(set.deletion_grace_ms, config.deletion_grace_ms),
             election_wait: ms(set.election_wait_ms, config.election_wait_ms),
             scrub_interval: ms(set.scrub_interval_ms, config.scrub_interval_ms),
@@ -139,6 +140,7 @@ mod tests {
             ("node_id", "1"),
             ("cluster_id", "east"),
             ("data_dir", "d"),
+            ("memory_limit_bytes", "4000000000"),
             ("voters", "1=127.0.0.1:7401"),
         ];
         let flags: Vec<_> = pairs.iter().map(|(k, v)| ((*k).to_owned(), (*v).to_owned())).collect();

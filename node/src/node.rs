@@ -88,10 +88,15 @@ impl Node {
         let certificates = Certificates::open(config.listeners()).await?;
         // Ports first: a second process on the same ports must not touch data.
         let ports = Ports::bind(&config, &*network, &certificates).await?;
-        let (external_network, network) = (Arc::clone(&network), certificates.to_nodes(network));
+        let (external_network, network) =
+            (Arc::clone(&network), certificates.to_nodes(&config, network));
         let bucket = tiering::open(&config, object_store)?;
         let tracing = spans::exporter(&config)?;
         storage::allow_many_files();
+        config
+            .data_dirs()
+            .iter()
+            .for_each(|dir| ottla_replication::release_reserve_if_full(&*disk, dir));
         let data_dirs = Arc::new(storage::open(&config)?);
         let previous_broker_epoch = data_dirs.clean_shutdown();
         let directory_id = data_dirs.first().identity().directory_id;
@@ -101,6 +106,7 @@ impl Node {
             directory = %directory_id,
             clean = previous_broker_epoch.is_some(),
             version = crate::VERSION,
+            memory_limit = config.memory_limit_bytes,
             "node starts"
         );
         config.open_ports().iter().for_each(|open| warn!("{open}: see docs/security.md"));
@@ -181,6 +187,7 @@ impl Node {
             groups: broker::group_options(&config),
             transactions: TransactionOptions { max_timeout_ms, ..TransactionOptions::default() },
             max_lag_partitions: config.max_lag_partitions as usize,
+            fetch_session_bytes: config.side_budget_bytes(),
         }));
         let broker = Arc::clone(&runtime.broker);
         let egress =

@@ -1,4 +1,4 @@
-//! Logs why connections to other nodes fail. Their users only retry.
+//! The network between nodes. It logs why connections fail, because their users only retry.
 
 use futures::FutureExt as _;
 use futures::future::BoxFuture;
@@ -14,12 +14,13 @@ const MIN_TIMEOUT: Duration = Duration::from_millis(250);
 
 pub(crate) struct PeerNetwork {
     network: Arc<dyn Network>,
+    round_trip: Duration,
     limiter: Arc<LogLimiter>,
 }
 
 impl PeerNetwork {
-    pub(crate) fn new(network: Arc<dyn Network>) -> Self {
-        Self { network, limiter: Arc::default() }
+    pub(crate) fn new(network: Arc<dyn Network>, round_trip: Duration) -> Self {
+        Self { network, round_trip, limiter: Arc::default() }
     }
 }
 
@@ -63,6 +64,10 @@ impl Network for PeerNetwork {
             result.inspect_err(|error| attempt.report(error))
         }
         .boxed()
+    }
+
+    fn round_trip(&self) -> Duration {
+        self.round_trip
     }
 
     fn look_up(&self, host: &str) -> BoxFuture<'static, ()> {

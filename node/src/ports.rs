@@ -9,6 +9,7 @@ use ottla_metadata::records::DEFAULT_LISTENER;
 use ottla_tls::{Plain, Protocol, Tls, TlsError};
 use std::net::SocketAddr;
 use std::sync::Arc;
+use std::time::Duration;
 
 /// A bound port, and how its clients authenticate.
 pub(crate) type Port = (Listener, ListenerPolicy);
@@ -46,12 +47,16 @@ impl Certificates {
     }
 
     /// The network through which a node reaches other nodes.
-    pub(crate) fn to_nodes(&self, network: Arc<dyn Network>) -> Arc<dyn Network> {
+    pub(crate) fn to_nodes(
+        &self,
+        config: &NodeConfig,
+        network: Arc<dyn Network>,
+    ) -> Arc<dyn Network> {
         let network = match self.of(DEFAULT_LISTENER) {
             Some((listener, tls)) => ottla_tls::outgoing(network, Arc::clone(tls), plain(listener)),
             None => network,
         };
-        Arc::new(PeerNetwork::new(network))
+        Arc::new(PeerNetwork::new(network, Duration::from_millis(config.network_round_trip_ms)))
     }
 
     fn policy(&self, listener: &ListenerConfig) -> ListenerPolicy {
@@ -146,5 +151,5 @@ pub async fn network(
     config: &NodeConfig,
     network: Arc<dyn Network>,
 ) -> Result<Arc<dyn Network>, TlsError> {
-    Ok(Certificates::open(vec![config.default_listener()]).await?.to_nodes(network))
+    Ok(Certificates::open(vec![config.default_listener()]).await?.to_nodes(config, network))
 }

@@ -13,7 +13,7 @@ use crate::{catalog, first_user, http, signals, spans};
 use anyhow::{Context as _, anyhow};
 use futures::future::BoxFuture;
 use ottla_broker::auth::Authorizer;
-use ottla_broker::connection::{ConnectionLimits, Connections, LimitedListener};
+use ottla_broker::connection::{ConnectionLimits, Connections, LimitedListener, MemoryPools};
 use ottla_commitlog::LogError;
 use ottla_console::Console;
 use ottla_metadata::Metadata;
@@ -138,7 +138,8 @@ impl Node {
             requires_certificate: self.config.console_requires_certificate(),
         });
         let console = console.map_or_else(ottla_console::disabled, Console::router);
-        let connections = Connections::new(connection_limits(&self.config));
+        let pools = MemoryPools::new(self.config.pool_bytes());
+        let connections = Connections::new(connection_limits(&self.config), pools.clone());
         let changes = Arc::new(Changes::default());
         let metrics = Metrics::new(&self, Arc::clone(&connections), Arc::clone(&changes));
         let limited = |(listener, policy): Port| {
@@ -147,15 +148,16 @@ impl Node {
         let mut serving = JoinSet::new();
         for port in self.ports.grpc {
             let (broker, routes) = (Arc::clone(broker), routes.clone());
-            serving.spawn(ottla_grpc_api::serve(broker, limited(port), routes, servers.clone()));
+            let (window, stop) = (self.config.max_window_bytes(), servers.clone());
+            serving.spawn(ottla_grpc_api::serve(broker, limited(port), routes, window, stop));
         }
         // These end as soon as the node starts to stop.
         let mut tasks = JoinSet::new();
         tasks.spawn(changes.follow(self.metadata.clone(), NodeId(self.config.node_id)));
-        let ready = readiness(&self.metadata, &self.replicas, self.certificates.clone(), stop);
+        let ready = readiness(Arc::clone(broker), stop.clone());
         let (runtime, users) = (Arc::clone(&self.runtime), self.config.metrics_users.clone());
         let ((listener, policy), http_connections) =
-            (self.ports.http, Connections::new(http::LIMITS));
+            (self.ports.http, Connections::new(http::LIMITS, pools));
         let listener = LimitedListener::new(listener, policy, Arc::clone(&http_connections));
         let probes = tokio::spawn(http::serve(
             listener,
@@ -169,7 +171,12 @@ impl Node {
         let (all, authorizer) = ([Arc::clone(&connections), http_connections], broker.authorizer());
         tasks.spawn(follow_certificates(self.certificates, all, Arc::clone(authorizer)));
         self.metadata.set_starting(true);
-        tasks.spawn(report_health(self.metadata.clone(), self.replicas.clone(), health.clone()));
+        tasks.spawn(report_health(
+            Arc::clone(broker),
+            self.metadata.clone(),
+            self.replicas.clone(),
+            health.clone(),
+        ));
 
         tokio::select! {
             joined = self.metadata.join() => joined?,
@@ -195,6 +202,7 @@ impl Node {
             let api = ottla_http_api::rest::router(
                 Arc::clone(broker),
                 requires_certificate,
+                self.config.side_budget_bytes(),
                 stop.clone(),
             );
             tokio::spawn(http::serve_rest(limited(port), api, clients.clone()));

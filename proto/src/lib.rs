@@ -14,6 +14,8 @@ mod topics;
 #[cfg(feature = "grpc")]
 mod error;
 #[cfg(feature = "grpc")]
+pub mod health;
+#[cfg(feature = "grpc")]
 pub mod queue_export;
 #[cfg(feature = "grpc")]
 pub mod redrive;
@@ -27,7 +29,10 @@ pub use error::{ApiError, ERROR_DOMAIN, Leader, reason_name};
 pub use ids::*;
 pub use partitioning::partition_for_key;
 pub use racks::nearby_follower;
-pub use topics::{AUDIT_TOPIC, GROUPS_TOPIC, SHARES_TOPIC, TRANSACTIONS_TOPIC, is_internal_topic};
+pub use topics::{
+    AUDIT_TOPIC, COORDINATOR_TOPICS, GROUPS_TOPIC, SHARES_TOPIC, TRANSACTIONS_TOPIC,
+    coordinator_partition, is_internal_topic, uncovered_partition,
+};
 
 /// The public protocol, for clients.
 #[cfg(feature = "grpc")]

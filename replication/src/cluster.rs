@@ -5,9 +5,10 @@ use futures::future::BoxFuture;
 use ottla_host::ClusterClock;
 use ottla_metadata::controller::{IsrProposal, LogSummary, PartitionOutcome, UpdateDeletedTopic};
 use ottla_metadata::image::Image;
-use ottla_metadata::{Metadata, ScrubReport};
+use ottla_metadata::{DiskState, Metadata, ScrubReport};
 use ottla_proto::{ApiError, BrokerEpoch, PartitionId};
 use std::sync::Arc;
+use std::time::Duration;
 use tokio::sync::watch;
 use tokio::time::Instant;
 
@@ -51,6 +52,14 @@ pub trait Cluster: Send + Sync + 'static {
 
     /// The time of day, checked against the other nodes' clocks.
     fn clock(&self) -> &ClusterClock;
+
+    /// Reports how this node's worst disk responds.
+    fn report_disks(&self, _state: DiskState) {}
+
+    /// The time that calls to other nodes need in addition, for a slow network or a lack of CPU.
+    fn slack(&self) -> Duration {
+        Duration::ZERO
+    }
 
     /// Verifies and repairs this node's metadata files.
     fn scrub(&self) -> BoxFuture<'_, ScrubReport>;
@@ -106,6 +115,14 @@ impl Cluster for Metadata {
 
     fn clock(&self) -> &ClusterClock {
         Metadata::clock(self)
+    }
+
+    fn report_disks(&self, state: DiskState) {
+        Metadata::report_disks(self, state);
+    }
+
+    fn slack(&self) -> Duration {
+        Metadata::slack(self)
     }
 
     fn scrub(&self) -> BoxFuture<'_, ScrubReport> {

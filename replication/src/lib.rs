@@ -92,6 +92,7 @@ pub use local::integrity::Integrity;
 pub use local::leader_in;
 pub use local::opening::OpeningProgress;
 pub use local::partition::LocalPartition;
+pub use local::reserve::release_reserve_if_full;
 pub use local::serve::ReplicationRpc;
 pub use options::{Limits, ReplicasError, ReplicasOptions};
 pub use remote::{RemoteBatches, RemoteStorage, continues};

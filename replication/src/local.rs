@@ -12,7 +12,8 @@
 //! | `opening`, `leaving` | opens logs at the start, deletes them after an assignment ends |
 //! | `small_appends`, `journals` | write and sync the logs of a data directory together |
 //! | `watermarks` | high watermarks that survive a restart |
-//! | `disks`, `maintenance`, `holds` | free space, compaction, retention and what it leaves |
+//! | `stalls` | finds hung disks and partitions that commit nothing |
+//! | `disks`, `reserve`, `maintenance`, `holds` | free space, compaction, retention and what it leaves |
 
 mod batch_queue;
 pub(crate) mod disks;
@@ -30,8 +31,10 @@ pub(crate) mod opening;
 mod outbox;
 pub(crate) mod partition;
 pub(crate) mod quiesce;
+pub(crate) mod reserve;
 pub(crate) mod serve;
 pub(crate) mod small_appends;
+pub(crate) mod stalls;
 pub(crate) mod watermarks;
 pub(crate) mod wire;
 
@@ -105,6 +108,7 @@ pub(crate) struct Context {
     /// Notified when a replica has lost its leader.
     pub(crate) leaderless: Notify,
     pub(crate) integrity: Mutex<integrity::Integrity>,
+    pub(crate) stalls: Mutex<stalls::Stalls>,
     pub(crate) opening: Opening,
     pub(crate) journals: Journals,
     pub(crate) sessions: Sessions,

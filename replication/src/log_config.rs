@@ -31,6 +31,19 @@ pub(crate) fn log_config(topic: &TopicConfig) -> LogConfig {
     }
 }
 
+/// A coordinator loads its whole log, and the active segment is never compacted.
+pub(crate) const COORDINATOR_SEGMENT_BYTES: u64 = 2 * 1024 * 1024;
+
+/// Keeps a coordinator's log short, whatever the options of its topic and the cluster's defaults.
+pub(crate) fn for_coordinator(config: LogConfig) -> LogConfig {
+    LogConfig {
+        segment_bytes: config.segment_bytes.min(COORDINATOR_SEGMENT_BYTES),
+        min_dirty_permille: config.min_dirty_permille.min(LogConfig::default().min_dirty_permille),
+        min_compaction_lag_ms: 0,
+        ..config
+    }
+}
+
 /// Kafka writes "never" as the largest number.
 fn unless_never(value: u64) -> Option<u64> {
     (value < i64::MAX.cast_unsigned()).then_some(value)

@@ -78,6 +78,8 @@ pub struct Limits {
     /// Interval of the check for free space. A second: at 500 MB/s, half of the default of
     /// `disk_refuse_free_bytes` is written in that time.
     pub disk_check: Duration,
+    /// How long a sync may take before its disk counts as hung; 0 disables the check.
+    pub disk_timeout: Duration,
     /// Size of the journal of each data directory; 0: logs sync their own segments. Read at the
     /// start.
     pub journal_bytes: u64,
@@ -110,6 +112,7 @@ impl Default for Limits {
             disk_alert_free_bytes: 20 * GIB,
             disk_refuse_free_bytes: GIB,
             disk_check: Duration::from_secs(1),
+            disk_timeout: Duration::from_secs(5),
             journal_bytes: DEFAULT_JOURNAL_BYTES,
             deletion_grace: Duration::from_hours(24),
             election_wait: Duration::from_secs(5),

@@ -29,7 +29,7 @@ use crate::local::opening::{self, Opening, OpeningProgress};
 use crate::local::partition::{Admission, LocalPartition, Message, Partition, ProduceRequest};
 use crate::local::serve::{ReplicationRpc, Sessions, Traffics};
 use crate::local::{Clock, Context, THREADS_PER_DIRECTORY, maintenance, manager, watermarks};
-use crate::local::{integrity, log_reports};
+use crate::local::{integrity, log_reports, stalls};
 use crate::options::{Limits, ReplicasError, ReplicasOptions};
 use bytes::Bytes;
 use confirm::Confirmations;
@@ -125,6 +125,7 @@ impl Replicas {
             offline: Arc::default(),
             leaderless: Default::default(),
             integrity: Default::default(),
+            stalls: Default::default(),
             stop: CancellationToken::new(),
             tasks: TaskTracker::new(),
         });
@@ -136,6 +137,7 @@ impl Replicas {
         context.tasks.spawn(opening::run(Arc::clone(&context)));
         context.tasks.spawn(log_reports::run(Arc::clone(&context)));
         context.tasks.spawn(integrity::run(Arc::clone(&context)));
+        context.tasks.spawn(stalls::run(Arc::clone(&context)));
         context.tasks.spawn(watermarks::run(Arc::clone(&context)));
         context.tasks.spawn(maintenance::run(Arc::clone(&context)));
         if watch_disks {
@@ -165,6 +167,13 @@ impl Replicas {
     #[must_use]
     pub fn integrity(&self) -> Integrity {
         integrity::report(&self.context)
+    }
+
+    /// The names of the partitions that this node leads, and in which no write has committed for long.
+    #[must_use]
+    pub fn stalled_partitions(&self) -> Vec<String> {
+        let stalled = self.context.stalls.lock().uncommitted.clone();
+        stalled.into_iter().map(|id| self.context.name(id)).collect()
     }
 
     /// The gRPC service that followers connect to; the node mounts it.

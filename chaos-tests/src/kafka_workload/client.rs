@@ -222,7 +222,13 @@ impl Client {
     async fn find_leader(&mut self, topic: &str, index: i32) -> anyhow::Result<Option<Broker>> {
         let name = MetadataTopicName { name: Some(topic.to_owned()), ..Default::default() };
         let request = MetadataRequest { topics: Some(vec![name]), ..Default::default() };
-        Ok(self.look_up(METADATA, request).await?.and_then(|metadata| {
+        let metadata = self.look_up(METADATA, request).await?;
+        // librdkafka never recovers from it.
+        anyhow::ensure!(
+            metadata.iter().all(|it| !it.brokers.is_empty()),
+            "Metadata lists no broker"
+        );
+        Ok(metadata.and_then(|metadata| {
             let partition =
                 metadata.topics.first()?.partitions.iter().find(|p| p.index == index)?;
             let leader = metadata.brokers.iter().find(|b| b.node_id == partition.leader_id)?;
@@ -298,6 +304,7 @@ impl Client {
             Ok(Err(error)) if error.is::<Malformed>() => return Err(error.context(api)),
             Ok(Err(error)) => self.disconnected(address, &format!("{api}: {error}")),
             Err(_) if is_healed => {
+                self.disconnected(address, "no response");
                 bail!("the {api} response of {address} hangs for {limit:?} without any fault")
             }
             Err(_) => {

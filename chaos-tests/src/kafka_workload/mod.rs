@@ -18,6 +18,7 @@ mod fetcher;
 mod ledger;
 mod member;
 mod offsets;
+mod probe;
 mod processor;
 mod producer;
 mod responses;
@@ -25,6 +26,7 @@ mod transaction;
 
 pub use context::Phase;
 pub(crate) use context::{Environment, Progress};
+pub(crate) use probe::KafkaProbe;
 
 use crate::checker::check;
 use crate::history::{Call, Outcome, Records};

@@ -31,7 +31,7 @@ pub(super) async fn run(mut client: Client, partition: i32) -> anyhow::Result<u6
         next = burst.end;
         let requests = burst.clone().map(|base_sequence| {
             let sequence = ProducerSequence { id, epoch, base_sequence };
-            request((INPUT, partition), sequence, None, &[value(base_sequence)])
+            request((INPUT, partition), Some(sequence), None, &[value(base_sequence)])
         });
         let mut requests = requests.collect::<anyhow::Result<Vec<_>>>()?;
         for (sequence, response) in burst.zip(client.pipeline(route, PRODUCE, &mut requests).await?)
@@ -56,7 +56,7 @@ pub(super) async fn run(mut client: Client, partition: i32) -> anyhow::Result<u6
 /// A request with one batch.
 pub(super) fn request(
     (topic, index): (&str, i32),
-    sequence: ProducerSequence,
+    producer: Option<ProducerSequence>,
     transactional_id: Option<String>,
     values: &[String],
 ) -> anyhow::Result<ProduceRequest> {
@@ -66,7 +66,7 @@ pub(super) fn request(
         timestamp_ms,
         ..NewRecord::default()
     };
-    let (producer, transactional) = (Some(sequence), transactional_id.is_some());
+    let transactional = transactional_id.is_some();
     let options = BatchOptions { producer, transactional, ..BatchOptions::default() };
     let batch = encode_batch(&values.iter().map(record).collect::<Vec<_>>(), &options)?;
     let partitions = vec![ProducePartition { index, records: Some(batch.freeze()) }];

@@ -104,7 +104,7 @@ impl TransactionalProducer {
         let next = self.sequences.entry(partition).or_default();
         let sequence = ProducerSequence { id: self.id, epoch: self.epoch, base_sequence: *next };
         *next += i32::try_from(values.len())?;
-        let request = producer::request((OUTPUT, partition), sequence, Some(name), values)?;
+        let request = producer::request((OUTPUT, partition), Some(sequence), Some(name), values)?;
         let version = self.protocol.versions().produce;
         let response = self.client.call(Route::Leader(OUTPUT, partition), version, request).await?;
         self.needs_epoch = false;

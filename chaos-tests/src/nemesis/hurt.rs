@@ -2,11 +2,12 @@
 //!
 //! Not its job: which fault comes when (`plan`), and what operators do (`operators`).
 
-use super::plan::Fault;
+use super::plan::{Fault, Who};
 use super::roles::{Roles, healthy};
 use crate::kafka_workload::{PROCESSORS, Progress};
+use crate::liveness::{Degradation, Monitor};
 use crate::process::world::{CLIENTS, Conditions, World, address};
-use crate::process::{Cluster, Node, finished_segments, flip_a_bit, wait_until};
+use crate::process::{Cluster, Degraded, Node, finished_segments, flip_a_bit, wait_until};
 use anyhow::Context as _;
 use ottla_client::Client;
 use rand::RngExt;
@@ -31,6 +32,9 @@ const COPIED_WITHIN: Duration = Duration::from_secs(15);
 
 /// How long the cluster is asked to retire a disk.
 const GIVEN_UP_WITHIN: Duration = Duration::from_secs(10);
+
+/// A node that has failed repeatedly stays sidelined for up to two minutes.
+const RECOVERY_TIMEOUT: Duration = Duration::from_secs(180);
 
 /// How a fault ends.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -124,6 +128,36 @@ impl Hand {
             }
         };
         Ok(done)
+    }
+
+    /// Runs a lasting fault under the liveness oracles, and returns the longest stall.
+    pub(super) async fn degrade(
+        &mut self,
+        fault: Degradation,
+        who: Who,
+        monitor: &Monitor,
+    ) -> anyhow::Result<Duration> {
+        self.await_recovery(monitor).await?;
+        let target =
+            Roles::now(&self.cluster).await?.node(who, &self.cluster, &mut self.progress).await?;
+        let world = self.world.as_ref().context("lasting faults need a world")?;
+        let degraded = Degraded::start(world, self.cluster.members(), fault, target)?;
+        monitor.reset();
+        tokio::time::sleep(Degradation::DURATION).await;
+        let verdict = monitor.check(fault).with_context(|| format!("node {target}"));
+        drop(degraded);
+        self.await_recovery(monitor).await.and(verdict)
+    }
+
+    async fn await_recovery(&self, monitor: &Monitor) -> anyhow::Result<()> {
+        let deadline = Instant::now() + RECOVERY_TIMEOUT;
+        monitor.reset();
+        while let Err(error) = healthy(&self.cluster).await.and_then(|()| monitor.check_recovered())
+        {
+            anyhow::ensure!(Instant::now() < deadline, error);
+            tokio::time::sleep(ASK_AGAIN).await;
+        }
+        Ok(())
     }
 
     /// Must hold before a copy is taken away, which could be the last.

@@ -27,6 +27,7 @@ use crate::checker::{self, Verdict};
 use crate::crew::{self, Crew};
 use crate::history::Recorder;
 use crate::kafka_workload::{self, Environment, KafkaWorkload};
+use crate::liveness::{Degradation, Monitor};
 use crate::members::{Habits, Members, Witness};
 use crate::process::world::{World, address};
 use crate::process::{Cluster, KAFKA_LISTEN, Node, binary};
@@ -76,6 +77,9 @@ const WORKERS: usize = 3;
 /// responses fill the node's sockets.
 const SLOW_LINK: u64 = 2 << 20;
 
+/// Short windows between two lasting faults.
+const WINDOWS_PER_DEGRADATION: usize = 15;
+
 /// What is to be run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Options {
@@ -89,6 +93,8 @@ pub struct Options {
     pub means: Means,
     /// Whether all topics are tiered. The nodes find their bucket in `OTTLA_REMOTE_*`.
     pub is_tiered: bool,
+    /// Whether there are only lasting faults.
+    pub is_degraded: bool,
 }
 
 /// What came of it.
@@ -153,12 +159,19 @@ async fn in_place(options: Options, world: Option<Arc<World>>) -> anyhow::Result
     let members = members(&connector, &histories, say).await?;
     let bank = bank(&connector).await?;
     let crew = crew(&connector).await?;
-    let kafka = kafka_clients(&cluster, &client, tls_dir, say).await?;
+    for (topic, partitions) in kafka_workload::TOPICS {
+        load::create(&client, topic, partitions).await?;
+    }
+    let kafka = KafkaWorkload::start(kafka_environment(&cluster, tls_dir, say).await?);
+    let (monitor, environment) =
+        (Monitor::default(), kafka_environment(&cluster, tls_dir, say).await?);
+    let channels = cluster.members().map(Node::channel).collect::<Result<_, _>>()?;
+    let _probes = monitor.start(&connector.connect().await?, environment, channels).await?;
     let mut rng = StdRng::seed_from_u64(options.seed);
     let operators = Operators::new(options.nodes + 1, StdRng::from_rng(&mut rng));
     let observer = client.clone();
     let hand = Hand::new(cluster, world, client, kafka.progress(), rng);
-    let mut nemesis = Nemesis { say, hand, operators, histories, failures: Vec::new() };
+    let mut nemesis = Nemesis { say, hand, operators, monitor, histories, failures: Vec::new() };
     tokio::select! {
         hurt = nemesis.hurt(options) => hurt?,
         // Stop in order, so that nothing is left behind.
@@ -193,21 +206,18 @@ fn node_config(nodes: u64, tls_dir: Option<&Path>) -> anyhow::Result<String> {
     Ok(config)
 }
 
-/// Starts the Kafka clients, which log to a file beside the nodes' directories.
-async fn kafka_clients(
+/// Kafka clients log to a file beside the nodes' directories.
+async fn kafka_environment(
     cluster: &Cluster,
-    client: &Client,
     tls_dir: Option<&Path>,
     say: Say,
-) -> anyhow::Result<KafkaWorkload> {
-    for (topic, partitions) in kafka_workload::TOPICS {
-        load::create(client, topic, partitions).await?;
-    }
+) -> anyhow::Result<Environment> {
     let mut network: Arc<dyn Network> = Arc::new(Tcp::default());
     if let Some(dir) = tls_dir {
         network = certificates::secure(dir, network).await?;
     }
-    let file = File::create(cluster.dir().join("kafka-clients.log"))?;
+    let file =
+        File::options().create(true).append(true).open(cluster.dir().join("kafka-clients.log"))?;
     let log = Box::new(move |line: &str| {
         let line = format!("{:8.3} {line}\n", say.elapsed().as_secs_f64());
         // A lost line does not change the verdict.
@@ -216,14 +226,7 @@ async fn kafka_clients(
     let bootstrap = cluster.nodes().iter().map(Node::kafka_address).collect();
     let (clock_jumps, delays_close) = (false, false);
     let login = tls_dir.map(|_| (access::USER, access::PASSWORD));
-    Ok(KafkaWorkload::start(Environment {
-        network,
-        bootstrap,
-        login,
-        clock_jumps,
-        delays_close,
-        log,
-    }))
+    Ok(Environment { network, bootstrap, login, clock_jumps, delays_close, log })
 }
 
 async fn members(
@@ -264,6 +267,7 @@ struct Nemesis {
     say: Say,
     hand: Hand,
     operators: Operators,
+    monitor: Monitor,
     histories: Histories,
     failures: Vec<String>,
 }
@@ -271,9 +275,17 @@ struct Nemesis {
 impl Nemesis {
     async fn hurt(&mut self, options: Options) -> anyhow::Result<()> {
         let until = Instant::now() + options.lasts;
-        for window in windows(options.seed, options.means, PARTITIONS) {
+        let mut degradations = plan::degradations(options.seed, PARTITIONS);
+        for (count, window) in (1..).zip(windows(options.seed, options.means, PARTITIONS)) {
             if Instant::now() >= until {
                 break;
+            }
+            let is_due = options.means == Means::World && count % WINDOWS_PER_DEGRADATION == 0;
+            if (options.is_degraded || is_due && self.operators.is_idle())
+                && let Some((fault, who)) = degradations.next()
+            {
+                self.degrade(fault, who).await;
+                continue;
             }
             let mut begun = Vec::new();
             for &fault in &window.faults {
@@ -295,6 +307,17 @@ impl Nemesis {
             }
         }
         Ok(())
+    }
+
+    async fn degrade(&mut self, fault: Degradation, who: Who) {
+        let detail = format!("{fault:?}({who:?})");
+        self.say.line(&detail);
+        let id = self.histories.strict.fault(self.say.elapsed(), "degraded", &detail);
+        let verdict =
+            self.hand.degrade(fault, who, &self.monitor).await.map_err(|it| format!("{it:#}"));
+        self.say.line(&format!("  longest stall: {verdict:.1?}"));
+        self.failures.extend(verdict.err());
+        self.histories.strict.fault_end(self.say.elapsed(), id);
     }
 
     /// Begins a fault, if that is possible, and returns its number in the history.

@@ -2,6 +2,7 @@
 //! at a time, on nodes that are chosen by their role. Pure.
 
 use crate::kafka_workload::PROCESSORS;
+use crate::liveness::Degradation;
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 use std::fmt;
@@ -168,6 +169,15 @@ pub fn windows(seed: u64, means: Means, partitions: u32) -> impl Iterator<Item =
         // First, while all copies are there.
         faults.sort_by_key(|fault| !fault.costs_a_copy());
         Some(Window { faults, lasts })
+    })
+}
+
+/// The lasting faults of a seed, without end: each kind in turn, on a random node.
+pub(super) fn degradations(seed: u64, partitions: u32) -> impl Iterator<Item = (Degradation, Who)> {
+    let mut rng = StdRng::seed_from_u64(!seed);
+    let kinds = Degradation::ALL.into_iter().cycle().skip(seed as usize % Degradation::ALL.len());
+    kinds.map(move |kind| {
+        (kind, if rng.random_ratio(1, 3) { Who::Controller } else { who(&mut rng, partitions) })
     })
 }
 

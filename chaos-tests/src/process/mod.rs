@@ -3,12 +3,14 @@
 //! Not its job: the faults (the tests), or whether the records are right afterwards
 //! (`checker`).
 
+mod degraded;
 mod files;
 mod node;
 mod place;
 mod ports;
 pub mod world;
 
+pub use degraded::Degraded;
 pub use files::{finished_segments, flip_a_bit, read_replica};
 pub use node::Node;
 

@@ -10,7 +10,7 @@ use std::process::{Child, Command};
 use std::sync::Arc;
 
 /// Ports of nodes with a host of their own.
-const GRPC_PORT: u16 = 7401;
+pub(super) const GRPC_PORT: u16 = 7401;
 const HTTP_PORT: u16 = 7501;
 const KAFKA_PORT: u16 = 9092;
 

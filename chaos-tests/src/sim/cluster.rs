@@ -23,7 +23,7 @@ use ottla_node::{Host, run_on};
 use parking_lot::Mutex;
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
-use std::cell::Cell;
+use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::path::Path;
@@ -86,6 +86,8 @@ pub(super) struct Cluster {
     pub(super) nodes: BTreeMap<u64, Node>,
     /// Most microseconds that a call to a busy disk takes.
     pub(super) busy_us: Arc<AtomicU64>,
+    /// By the time at which a host was added: how long its disk takes, and when it recovers.
+    pub(super) disk_delays: Rc<RefCell<BTreeMap<Duration, (Duration, Duration)>>>,
     /// A host whose messages are cut in one direction.
     pub(super) one_way: Option<OneWay>,
     /// The node whose connections break, and after how many ticks each time.
@@ -212,6 +214,8 @@ fn config(
         ("advertise", format!("{}:{GRPC_PORT}", name(node))),
         ("voters", voters.join(",")),
         ("replica_lag_max_ms", lag_ms.to_string()),
+        // A seed must not depend on the machine.
+        ("memory_limit_bytes", (4_u64 << 30).to_string()),
         // The throttle blocks its thread, on which simulated time would never advance.
         ("log_cleaner_bytes_per_second", "1000000000000000".to_owned()),
         // Small, so that its files take turns several times in a run.
@@ -255,7 +259,14 @@ impl Cluster {
         let mut rng = StdRng::seed_from_u64(seed);
         let busy_us = Arc::new(AtomicU64::new(BUSY_DISK_US.1));
         let most_us = Arc::clone(&busy_us);
+        let disk_delays = Rc::<RefCell<BTreeMap<_, (Duration, Duration)>>>::default();
+        let delays = Rc::clone(&disk_delays);
         delay_work(Some(Box::new(move || {
+            if let Some((delay, until)) =
+                os::current_host().and_then(|host| delays.borrow().get(&host).copied())
+            {
+                return delay.min(until.saturating_sub(os::now()));
+            }
             let (least, most) = match rng.random_range(0..BUSY_ONE_IN) {
                 0 => (BUSY_DISK_US.0, most_us.load(Relaxed)),
                 _ => DISK_US,
@@ -266,6 +277,7 @@ impl Cluster {
             sim: network(seed),
             nodes: BTreeMap::new(),
             busy_us,
+            disk_delays,
             one_way: None,
             resets: None,
             paused: None,

@@ -109,6 +109,9 @@ impl Cluster {
                 .into_iter()
                 .map(Undo::Clock)
                 .collect(),
+            Fault::Degrade { how, .. } => {
+                self.degrade(*how, node, &stage.handle.0.monitor).map(|()| vec![])?
+            }
             Fault::Upgrade => self.upgrade().map(|()| vec![])?,
             Fault::Join => self.join()?,
             Fault::Leave => self.leave(),

@@ -6,7 +6,7 @@
 //! lost, but one that was read must stay in its place. After the last fault every partition
 //! must accept a write within a simulated minute.
 
-use super::cluster::{TLS_DIR, bootstrap, kafka_bootstrap};
+use super::cluster::{GRPC_PORT, TLS_DIR, bootstrap, kafka_bootstrap, name};
 use super::network::{Links, SimNetwork};
 use super::reader::{Reader, follow};
 use super::trace;
@@ -17,7 +17,7 @@ use crate::history::{Entry, Ordered, Recorder, Run};
 use crate::kafka_workload::{self, Environment, KafkaWorkload, Progress};
 use crate::members::{Habits, Members, Witness};
 use crate::sim::os::now;
-use crate::sim::plan::{Extras, Window};
+use crate::sim::plan::{Extras, Fault, Window};
 use crate::sim::shared::{HEALED_WITHIN, Mortal, PARTITIONS, Shared, TOPIC, connect};
 use crate::tiering;
 use crate::transfers::{self, Bank};
@@ -26,7 +26,7 @@ use crate::writer::writer_of;
 use anyhow::Context;
 use futures::future::try_join_all;
 use ottla_client::{Acks, Client, HostPort, NewTopic};
-use ottla_host::Network;
+use ottla_host::{ChannelOptions, Network};
 use ottla_proto::{GROUPS_TOPIC, SHARES_TOPIC, TRANSACTIONS_TOPIC};
 use std::path::Path;
 use std::sync::Arc;
@@ -123,6 +123,7 @@ pub(super) struct Load {
     links: Links,
     /// Whether the plan skews a wall clock.
     clock_jumps: bool,
+    has_probes: bool,
 }
 
 /// The load of a run, and a handle on it for the code that carries out the faults.
@@ -140,9 +141,10 @@ pub(super) fn load(
     let run = Run { name, no_gaps: true, all_kept: true, ordered_sends, ..Run::default() };
     let shared = Arc::new(Shared::new(run));
     let clock_jumps = plan.iter().any(|window| window.fault.changes_a_clock());
+    let has_probes = plan.iter().any(|window| matches!(window.fault, Fault::Degrade { .. }));
     (
         Handle(Arc::clone(&shared)),
-        Load { shared, nodes, group_partitions, extras, links, clock_jumps },
+        Load { shared, nodes, group_partitions, extras, links, clock_jumps, has_probes },
     )
 }
 
@@ -186,19 +188,33 @@ impl Load {
         }
     }
 
-    async fn kafka_clients(&self) -> anyhow::Result<KafkaWorkload> {
+    async fn kafka_environment(&self) -> anyhow::Result<Environment> {
         let mut network: Arc<dyn Network> = Arc::new(SimNetwork::default());
         if self.links.tls {
             network = certificates::secure(Path::new(TLS_DIR), network).await?;
         }
-        let workload = KafkaWorkload::start(Environment {
+        Ok(Environment {
             network,
             bootstrap: kafka_bootstrap(self.nodes),
             login: None,
             clock_jumps: self.clock_jumps,
             delays_close: self.links.delays_close,
             log: Box::new(trace::told),
-        });
+        })
+    }
+
+    async fn probes(&self) -> anyhow::Result<JoinSet<()>> {
+        let (client, kafka) =
+            (connect(&bootstrap(self.nodes)).await?, self.kafka_environment().await?);
+        let channel = |node| {
+            ChannelOptions::new(HEALED_WITHIN).connect_lazy(&kafka.network, &name(node), GRPC_PORT)
+        };
+        let nodes = (1..=self.nodes).map(channel).collect::<Result<_, _>>()?;
+        self.shared.monitor.start(&client, kafka, nodes).await
+    }
+
+    async fn kafka_clients(&self) -> anyhow::Result<KafkaWorkload> {
+        let workload = KafkaWorkload::start(self.kafka_environment().await?);
         self.shared.kafka_progress.get_or_init(|| workload.progress());
         Ok(workload)
     }
@@ -218,6 +234,7 @@ impl Load {
             true => Some(self.kafka_clients().await?),
             false => None,
         };
+        let _probes = if self.has_probes { self.probes().await? } else { JoinSet::new() };
         let worker = crew.as_ref().map(Crew::worker);
         *shared.mortal.lock() = Some(Mortal { member: members.member(), worker });
         let (mut writers, mut readers) = (JoinSet::new(), JoinSet::new());

@@ -43,6 +43,7 @@
 //! - **Connections that break**: [`SimNetwork`] has both ends of each connection and resets
 //!   them.
 //! - **Slow links**: in some runs every socket has a small send buffer (`send_buffer`).
+//! - **Hung disks and blocked ports**: `degraded`.
 //! - **A wrong wall clock**: `os` shifts it for each host.
 //! - **Disks** that fail, fill up or are slow: `commitlog::vfs::sim` and
 //!   `ottla_host::delay_work`. A node may end by itself when its disk fails, and is started
@@ -63,6 +64,7 @@ mod application;
 mod bucket;
 mod churn;
 mod cluster;
+mod degraded;
 mod faults;
 mod interruption;
 mod load;
@@ -138,6 +140,8 @@ pub struct Options {
     pub mirror: bool,
     /// Work queues in combination with other features, on five nodes by default.
     pub queues: bool,
+    /// Lasting faults of disks and links, with the liveness oracles.
+    pub degraded: bool,
     /// Tiered topics, which otherwise a quarter of the seeds have.
     pub tiered: bool,
     /// The initial feature level. A cluster at an older one is upgraded between two faults.
@@ -152,6 +156,7 @@ impl Default for Options {
             scenario: None,
             mirror: false,
             queues: false,
+            degraded: false,
             tiered: false,
             level: FeatureLevel::NEWEST,
         }
@@ -307,6 +312,9 @@ fn simulate(seed: u64, options: Options, dir: TempDir) -> anyhow::Result<Run> {
     let nodes = options.scenario.map_or_else(drawn, |scenario| scenario.nodes);
     let (mut plan, lag_ms) = match options.scenario {
         Some(scenario) => (scenario.plan(), scenario.lag_ms),
+        None if options.degraded => {
+            (plan::degradations(seed, nodes, PARTITIONS, options.windows), plan::DEFAULT_LAG_MS)
+        }
         None => (plan(seed, nodes, PARTITIONS, options.windows), plan::lag_ms(seed)),
     };
     let name = format!("simulation of seed {seed}");
@@ -320,7 +328,8 @@ fn simulate(seed: u64, options: Options, dir: TempDir) -> anyhow::Result<Run> {
     if options.level < FeatureLevel::NEWEST {
         plan::add_upgrade(seed, &mut plan);
     }
-    if options.scenario.is_none() && options.level >= FeatureLevel::SAFE_RECOVERY {
+    let is_random = options.scenario.is_none() && !options.degraded;
+    if is_random && options.level >= FeatureLevel::SAFE_RECOVERY {
         plan::add_damage(seed, &mut plan, None, 1);
     }
     trace::told(&format!("{extras:?}, {links:?}"));
@@ -350,10 +359,7 @@ fn simulate(seed: u64, options: Options, dir: TempDir) -> anyhow::Result<Run> {
             }
         }
     });
-    let resolver = match options.scenario {
-        Some(_) => Resolver::Quick,
-        None => plan::resolver(seed),
-    };
+    let resolver = if is_random { plan::resolver(seed) } else { Resolver::Quick };
     complete(seed, cluster, &Stage { view: &view, handle: &handle, desk: &desk }, plan, resolver)
 }
 

@@ -3,6 +3,7 @@
 
 use super::send_buffer::SendBuffer;
 use super::trace::{self, Event};
+use crate::liveness::{LinkFault, SLOW_BYTES_PER_SECOND};
 use futures::FutureExt;
 use futures::future::BoxFuture;
 use ottla_host::{Accept, Listener, Lookup, Names, Network, Stream};
@@ -23,10 +24,6 @@ pub(super) const KAFKA_PORT: u16 = 9092;
 
 /// Connections that are accepted and not yet taken, like the backlog of a real listener.
 const BACKLOG: usize = 128;
-
-/// The smallest send buffer of a gRPC connection. It gives the 1 MB/s that `docs/promises.md`
-/// requires: a keepalive ping waits behind an HTTP/2 frame of up to 1 MiB.
-const MIN_GRPC_SEND_BUFFER: usize = 4_096;
 
 /// The simulated network for one process. Hosts are known by their names.
 #[derive(Clone)]
@@ -58,8 +55,7 @@ const GIVEN_UP_AFTER: Duration = Duration::from_secs(10);
 pub(super) struct Links {
     /// Whether nodes and Kafka clients connect with TLS.
     pub(super) tls: bool,
-    /// Size of each socket's send buffer in bytes, if it is bounded. gRPC connections get at least
-    /// [`MIN_GRPC_SEND_BUFFER`].
+    /// Size of each socket's send buffer in bytes, if it is bounded.
     pub(super) send_buffer: Option<usize>,
     /// Whether nodes learn late that a Kafka client has closed a connection that timed out.
     pub(super) delays_close: bool,
@@ -76,12 +72,27 @@ pub(super) fn set_links(links: Links) {
 
 thread_local! {
     static LINKS: Cell<Links> = const { Cell::new(Links::PLAIN) };
-    static RESOLVER: Cell<Resolver> = const { Cell::new(Resolver::Quick) };
+    static FAULTS: RefCell<Vec<(String, String, LinkFault)>> = const { RefCell::new(Vec::new()) };
+static RESOLVER: Cell<Resolver> = const { Cell::new(Resolver::Quick) };
 }
 
 /// Sets how names are resolved on this thread's network.
 pub(super) fn resolve(how: Resolver) {
     RESOLVER.set(how);
+}
+
+/// Replaces the faulty links, given by source and destination. What was held arrives later.
+pub(super) fn set_faults(faults: Vec<(String, String, LinkFault)>) {
+    FAULTS.set(faults);
+    LINES.with_borrow(|lines| {
+        for line in lines.iter().filter_map(Weak::upgrade) {
+            line.waiting.lock().drain(..).for_each(Waker::wake);
+        }
+    });
+}
+
+fn has_fault(from: &str, to: &str, fault: LinkFault) -> bool {
+    FAULTS.with_borrow(|faults| faults.iter().any(|it| (&*it.0, &*it.1, it.2) == (from, to, fault)))
 }
 
 struct Hosts;
@@ -110,13 +121,29 @@ struct Traced {
     name: String,
     line: Arc<Line>,
     send_buffer: Option<SendBuffer>,
+    /// Replaces it while the link is slow.
+    slow_buffer: Option<SendBuffer>,
+    is_client: bool,
 }
 
 impl Traced {
-    fn new(stream: TcpStream, name: String, line: Arc<Line>, server_port: u16) -> Self {
-        let min = if server_port == KAFKA_PORT { 0 } else { MIN_GRPC_SEND_BUFFER };
-        let send_buffer = LINKS.get().send_buffer.map(|bytes| SendBuffer::new(bytes.max(min)));
-        Self { stream, name, line, send_buffer }
+    fn new(stream: TcpStream, name: String, line: Arc<Line>, is_client: bool) -> Self {
+        let send_buffer = LINKS.get().send_buffer.map(SendBuffer::new);
+        Self { stream, name, line, send_buffer, slow_buffer: None, is_client }
+    }
+
+    /// Waits while nothing can arrive. A handshake needs both directions.
+    fn poll_link(&self, context: &Context<'_>, is_handshake: bool) -> Poll<()> {
+        let [local, remote] = &self.line.ends;
+        let (client, server) = if self.is_client { (local, remote) } else { (remote, local) };
+        if has_fault(remote, local, LinkFault::Cut)
+            || has_fault(client, server, LinkFault::Blocked)
+            || (is_handshake && has_fault(local, remote, LinkFault::Cut))
+        {
+            self.line.wait(context);
+            return Poll::Pending;
+        }
+        Poll::Ready(())
     }
 }
 
@@ -192,6 +219,7 @@ impl AsyncRead for Traced {
         buffer: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
         self.line.check()?;
+        ready!(self.poll_link(context, false));
         let before = buffer.filled().len();
         let read = Pin::new(&mut self.stream).poll_read(context, buffer);
         if read.is_ready() {
@@ -210,7 +238,14 @@ impl AsyncWrite for Traced {
         bytes: &[u8],
     ) -> Poll<io::Result<usize>> {
         self.line.check()?;
-        let bytes = match &mut self.send_buffer {
+        let buffer = match has_fault(&self.line.ends[0], &self.line.ends[1], LinkFault::Slow) {
+            true => Some(
+                self.slow_buffer
+                    .get_or_insert_with(|| SendBuffer::with_rate(SLOW_BYTES_PER_SECOND)),
+            ),
+            false => self.send_buffer.as_mut(),
+        };
+        let bytes = match buffer {
             Some(buffer) => &bytes[..ready!(buffer.poll_reserve(context, bytes.len()))],
             None => bytes,
         };
@@ -248,7 +283,9 @@ impl Network for SimNetwork {
                     let name = format!("{}:{} > {to}", host_of(from), from.port());
                     trace::note(&Event::Connected(&name));
                     let line = Line::new([host_of(from), host]);
-                    Ok(Stream::new(Traced::new(stream, name, line, port)))
+                    let traced = Traced::new(stream, name, line, true);
+                    std::future::poll_fn(|context| traced.poll_link(context, true)).await;
+                    Ok(Stream::new(traced))
                 }
                 Err(error) => {
                     trace::note(&Event::Refused(&to, &error.to_string()));
@@ -295,7 +332,7 @@ impl Accept for Accepted {
                 );
                 trace::note(&Event::Accepted(&name));
                 let line = Line::new([host_of(local), host_of(from)]);
-                Ok((Stream::new(Traced::new(stream, name, line, local.port())), from))
+                Ok((Stream::new(Traced::new(stream, name, line, false)), from))
             }
             Some(Err(error)) => Err(error),
             None => Err(io::Error::other("nobody accepts any more")),

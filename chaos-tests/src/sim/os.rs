@@ -113,6 +113,12 @@ pub(super) fn now() -> Duration {
     SIMULATED.get().map_or(Duration::ZERO, |simulated| simulated.now)
 }
 
+/// When the running host was added to the simulation.
+pub(super) fn current_host() -> Option<Duration> {
+    // `sim_elapsed` returns `None` where the next call would panic, as no host is running.
+    Some(turmoil::sim_elapsed()?.saturating_sub(turmoil::elapsed()))
+}
+
 fn update(change: impl FnOnce(&mut Simulated)) {
     SIMULATED.set(SIMULATED.get().map(|mut simulated| {
         change(&mut simulated);
@@ -192,9 +198,7 @@ impl Simulated {
         if self.skews_ms.iter().all(|(_, ahead_ms)| *ahead_ms == 0) {
             return 0;
         }
-        // `sim_elapsed` returns `None` where the next call would panic, as no host is running.
-        let Some(simulated) = turmoil::sim_elapsed() else { return 0 };
-        let added = simulated.saturating_sub(turmoil::elapsed());
+        let Some(added) = current_host() else { return 0 };
         self.skews_ms.iter().find(|(host, _)| *host == added).map_or(0, |(_, ahead)| *ahead)
     }
 

@@ -5,6 +5,7 @@ use super::interruption::Interruption;
 use super::network::{Links, Resolver};
 use super::story::{self, Story};
 use crate::damage::Damage;
+use crate::liveness::Degradation;
 use ottla_metadata::records::FeatureLevel;
 use rand::rngs::StdRng;
 use rand::seq::IndexedRandom;
@@ -22,7 +23,8 @@ const SKEW_MS: i64 = 3_600_000;
 /// How long a follower may lag before it leaves the ISR (`replica_lag_max_ms`): less than a
 /// session, so that it leaves while it still counts as alive; within a window; longer than any
 /// window.
-const LAG_MS: [u64; 3] = [400, 1_500, 10_000];
+const LAG_MS: [u64; 3] = [400, 1_500, DEFAULT_LAG_MS];
+pub(super) const DEFAULT_LAG_MS: u64 = 10_000;
 
 /// Partitions of the topic with the groups' offsets, in most runs.
 const FEW_GROUP_PARTITIONS: u32 = 3;
@@ -130,6 +132,8 @@ pub enum Fault {
     /// All nodes go down, and start in a random order. The files of `victims` nodes are damaged, and
     /// their clocks are `ahead_days` wrong until the window ends.
     Damage { who: Target, victims: usize, damage: Damage, ahead_days: i64, seed: u64 },
+    /// A lasting fault under the liveness oracles. It is over when its window starts.
+    Degrade { who: Target, how: Degradation },
     /// A rolling upgrade to the newest feature level.
     Upgrade,
     /// A node joins, for good.
@@ -158,6 +162,7 @@ impl Fault {
             | Self::DiskErrors { who, .. }
             | Self::FullDisk { who }
             | Self::Damage { who, .. }
+            | Self::Degrade { who, .. }
             | Self::Clock { who, .. } => Some(*who),
             _ => None,
         }
@@ -194,6 +199,7 @@ impl Fault {
             Self::FullDisk { .. } => "full disk",
             Self::Clock { .. } => "clock skew",
             Self::Damage { .. } => "damaged files",
+            Self::Degrade { .. } => "degraded",
             Self::Upgrade => "upgrade",
             Self::Join => "node joins",
             Self::Leave => "node leaves",
@@ -340,6 +346,22 @@ pub(super) fn add_upgrade(seed: u64, plan: &mut Vec<Window>) {
     let mut rng = StdRng::seed_from_u64(!seed.rotate_left(44));
     let lasts = Duration::from_millis(rng.random_range(10..WINDOW_MS.0));
     plan.insert(rng.random_range(0..=plan.len()), Window { fault: Fault::Upgrade, lasts });
+}
+
+/// One [`Fault::Degrade`] for every three windows. Consecutive seeds start with each kind in turn.
+pub(super) fn degradations(seed: u64, nodes: u64, partitions: u32, windows: usize) -> Vec<Window> {
+    let (mut rng, mut kind) = (StdRng::seed_from_u64(seed), seed);
+    let window = |_| {
+        let how = Degradation::ALL
+            [std::mem::replace(&mut kind, rng.random()) as usize % Degradation::ALL.len()];
+        let who = if rng.random_ratio(1, 3) {
+            Target::Controller
+        } else {
+            target(&mut rng, nodes, partitions)
+        };
+        Window { fault: Fault::Degrade { who, how }, lasts: Duration::from_millis(WINDOW_MS.0) }
+    };
+    (0..windows.div_ceil(3)).map(window).collect()
 }
 
 /// The windows of a seed.

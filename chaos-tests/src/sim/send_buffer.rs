@@ -20,6 +20,10 @@ impl SendBuffer {
         Self { capacity, used: 0, drained: Box::pin(sleep(DRAIN_TIME)) }
     }
 
+    pub(super) fn with_rate(bytes_per_second: u64) -> Self {
+        Self::new((bytes_per_second as f64 * DRAIN_TIME.as_secs_f64()) as usize)
+    }
+
     /// Waits for free space, and takes up to `wanted` bytes of it.
     pub(super) fn poll_reserve(&mut self, context: &mut Context<'_>, wanted: usize) -> Poll<usize> {
         let is_full = self.used == self.capacity;

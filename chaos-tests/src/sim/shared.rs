@@ -3,6 +3,7 @@
 use crate::crew::Worker;
 use crate::history::{Recorder, Run};
 use crate::kafka_workload::{PROCESSORS, Progress};
+use crate::liveness::Monitor;
 use crate::members::Member;
 use crate::sim::network::SimNetwork;
 use ottla_client::Client;
@@ -44,6 +45,7 @@ pub(crate) struct Shared {
     pub(crate) failed: Mutex<Option<String>>,
     /// What runs on a host of its own.
     pub(crate) mortal: Mutex<Option<Mortal>>,
+    pub(crate) monitor: Monitor,
     /// Set when the Kafka clients start.
     pub(crate) kafka_progress: OnceLock<watch::Receiver<[Progress; PROCESSORS]>>,
 }
@@ -66,6 +68,7 @@ impl Shared {
             recorder: Recorder::new(run),
             failed: Mutex::new(None),
             mortal: Mutex::new(None),
+            monitor: Monitor::default(),
             kafka_progress: OnceLock::new(),
         }
     }

@@ -3,10 +3,12 @@
 import json
 
 from system.harness.dev import DevCluster
+from system.harness.ports import port_of
 
 
 def at(cluster: DevCluster, path: str = "", node: int = 1) -> str:
-    return f"http://{cluster.nodes[node].http}/console/#/{path}"
+    origin = "https://localhost" if hasattr(cluster, "ca") else "http://127.0.0.1"
+    return f"{origin}:{port_of(cluster.nodes[node].http)}/console/#/{path}"
 
 
 def produce_json(cluster: DevCluster, topic: str, records: list[dict]) -> None:

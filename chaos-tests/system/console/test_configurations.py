@@ -65,7 +65,7 @@ def test_decodes_with_schemas(browser, start_node, schemas):
 
 def test_decodes_only_for_readers(browser, start_node, schemas):
     cluster = start_node("--secure", env=schemas)
-    browser.open(at(cluster).replace("http:", "https:").replace("127.0.0.1", "localhost"))
+    browser.open(at(cluster))
     call = """
         const [headers, done] = arguments;
         const body = JSON.stringify({ topic: "avro", items: [{ data: "AAAAAAECeA==" }] });
@@ -135,7 +135,7 @@ def test_only_looks(browser, start_node):
 
 def test_logs_in(browser, start_node):
     cluster = start_node("--secure")
-    browser.open(at(cluster, "topics").replace("http:", "https:").replace("127.0.0.1", "localhost"))
+    browser.open(at(cluster, "topics"))
     browser.fill("User", "admin")
     browser.fill("Password", "wrong")
     browser.press("Log in")

@@ -3,20 +3,18 @@
 from __future__ import annotations
 
 import base64
+import functools
 import json
 import random
 import re
 import time
-from contextlib import closing
+from contextlib import ExitStack
 
 import pytest
-from cluster import Cluster
 from selenium.webdriver import ActionChains
 from selenium.webdriver.common.keys import Keys
-from worker import Worker
 
 from system.harness.dev import DevCluster
-from system.harness.wait import TIMEOUT
 
 from .browser import Browser
 from .pages import at, produce_json
@@ -29,12 +27,37 @@ SCRIPT = "<script>document.title='taken over'</script><img src=x onerror=alert(1
 
 MANY = 60
 
+AS_ADMINISTRATOR = pytest.mark.parametrize("cluster", ["administrator"], indirect=True)
+AS_TENANT = pytest.mark.parametrize("cluster", ["tenant"], indirect=True)
+
 
 @pytest.fixture(scope="module")
-def cluster(tmp_path_factory):
-    with DevCluster(tmp_path_factory.mktemp("console"), "--restart") as cluster:
+def clusters(tmp_path_factory, browser):
+    """Starts each user's cluster on demand. The tenant may use only names that start with `a.`."""
+
+    @functools.cache
+    def start(user):
+        flags = ["--restart", *(["--secure"] if user == "tenant" else [])]
+        cluster = stack.enter_context(DevCluster(tmp_path_factory.mktemp(user), *flags))
         prepare(cluster)
-        yield cluster
+        if user == "tenant":
+            cluster.cli("user", "create", user, "--new-password-file=-", stdin="correct horse")
+            kinds = ["topic", "group", "transactional-id"]
+            cluster.cli("acl", "add", user, "all", *(f"--{kind}-prefix=a." for kind in kinds))
+            browser.open(at(cluster))
+            browser.fill("User", user)
+            browser.fill("Password", "correct horse")
+            browser.press("Log in")
+            browser.see("a.mails")
+        return cluster
+
+    with ExitStack() as stack:
+        yield start
+
+
+@pytest.fixture(params=["administrator", "tenant"])
+def cluster(clusters, request):
+    return clusters(request.param)
 
 
 @pytest.fixture(autouse=True)
@@ -54,15 +77,14 @@ def prepare(cluster: DevCluster) -> None:
         }
         for number in range(120)
     ]
-    cluster.cli("topic", "create", "orders", "--partitions", "3")
+    cluster.cli("topic", "create", "a.orders", "--partitions", "3")
     lines = "\n".join(json.dumps(order) for order in orders)
-    cluster.cli("produce", "orders", "--input", "json", stdin=lines)
-    cluster.cli("topic", "create", "mails", "--partitions", "2")
-    cluster.cli("produce", "mails", stdin="".join(f"hello {number}\n" for number in range(12)))
-    with closing(Cluster(cluster.bootstrap)) as client, Worker(client, "mails", "mails") as worker:
-        for _ in range(12):
-            assert worker.reject(worker.take(TIMEOUT), "the mailbox is <b>full</b>")
-    many = [f"many-{number:02}" for number in range(MANY)]
+    cluster.cli("produce", "a.orders", "--input", "json", stdin=lines)
+    cluster.cli("topic", "create", "a.mails", "--partitions", "2")
+    cluster.cli("produce", "a.mails", stdin="".join(f"hello {number}\n" for number in range(12)))
+    reject = ["sh", "-c", "echo 'the mailbox is <b>full</b>' >&2; exit 65"]
+    cluster.cli("queue", "work", "a.mails", "--max=12", "--", *reject)
+    many = [f"a.many-{number:02}" for number in range(MANY)]
     cluster.cli("topic", "create", *many, "--replication-factor", "1")
 
 
@@ -95,7 +117,7 @@ def test_looks_at_records(browser: Browser, cluster: DevCluster) -> None:
     browser.open(at(cluster))
     browser.press("Topics")
     browser.fill("Filter topics", "ord")
-    browser.press("orders")
+    browser.press("a.orders")
     browser.see("Partition/offset", "customer-", '"order": 119')
     browser.until("the newest first", lambda: '"order": 0,' not in browser.text())
     while '"order": 0,' not in browser.text():
@@ -125,9 +147,9 @@ def test_looks_at_records(browser: Browser, cluster: DevCluster) -> None:
 
 
 def test_sees_bytes_as_they_are(browser: Browser, cluster: DevCluster) -> None:
-    cluster.cli("topic", "create", "binary", "--partitions", "1")
-    cluster.cli("produce", "binary", stdin="\u202etxt.exe\n".encode() + b"\xff\x00\x01 ab\n")
-    browser.open(at(cluster, "topics/binary"))
+    cluster.cli("topic", "create", "a.binary", "--partitions", "1")
+    cluster.cli("produce", "a.binary", stdin="\u202etxt.exe\n".encode() + b"\xff\x00\x01 ab\n")
+    browser.open(at(cluster, "topics/a.binary"))
     # Letters that turn others round are told, not followed.
     browser.see("\\u{202e}txt.exe")
     browser.find('//div[@class="records"]/details[1]/summary', "bytes").click()
@@ -135,20 +157,20 @@ def test_sees_bytes_as_they_are(browser: Browser, cluster: DevCluster) -> None:
 
 
 def test_watches_live(browser: Browser, cluster: DevCluster) -> None:
-    browser.open(at(cluster, "topics/orders?from=live"))
+    browser.open(at(cluster, "topics/a.orders?from=live"))
     browser.see("Waiting for new records")
-    cluster.cli("produce", "orders", stdin="just now\n")
+    cluster.cli("produce", "a.orders", stdin="just now\n")
     browser.see("just now")
-    cluster.cli("produce", "orders", stdin="and then\n")
+    cluster.cli("produce", "a.orders", stdin="and then\n")
     browser.see("and then", "just now")
 
 
 def test_searches(browser: Browser, cluster: DevCluster) -> None:
-    cluster.cli("topic", "create", "long", "--partitions", "1")
+    cluster.cli("topic", "create", "a.long", "--partitions", "1")
     lines = [f"line {number} {'.' * 200}" for number in range(60_000)]
     lines[7] += " NEEDLE"
-    cluster.cli("produce", "long", stdin="\n".join(lines))
-    browser.open(at(cluster, "topics/long"))
+    cluster.cli("produce", "a.long", stdin="\n".join(lines))
+    browser.open(at(cluster, "topics/a.long"))
     browser.fill("Contains", "needle")
     browser.field("Ignore case").click()
     browser.press("Show records")
@@ -160,13 +182,13 @@ def test_searches(browser: Browser, cluster: DevCluster) -> None:
 
 
 def test_stops_a_search(browser: Browser, cluster: DevCluster) -> None:
-    cluster.cli("topic", "create", "slow", "--partitions", "1")
+    cluster.cli("topic", "create", "a.slow", "--partitions", "1")
     lines = [f"line {number} {'.' * 1000}" for number in range(8_000)]
-    cluster.cli("produce", "slow", stdin="\n".join(lines))
+    cluster.cli("produce", "a.slow", stdin="\n".join(lines))
     # A second for each of its megabytes.
     cluster.cli("cluster", "config", "--set", "client_quotas=console:consumer_byte_rate=1000000")
     try:
-        browser.open(at(cluster, "topics/slow"))
+        browser.open(at(cluster, "topics/a.slow"))
         browser.fill("Contains", "nowhere")
         browser.press("Show records")
         browser.see("0 records found, ", "% searched")
@@ -180,12 +202,12 @@ def test_stops_a_search(browser: Browser, cluster: DevCluster) -> None:
 
 
 def test_follows_a_group(browser: Browser, cluster: DevCluster) -> None:
-    member = cluster.cli.spawn("consume", "orders", "--group", "billing", "--from", "start")
+    member = cluster.cli.spawn("consume", "a.orders", "--group", "a.billing", "--from", "start")
     try:
         browser.open(at(cluster, "groups"))
-        browser.until("the group", lambda: "stable 1 0" in browser.row("billing"))
-        browser.press("billing")
-        browser.see("Lag: 0 records", "orders/0", "has 1 active member")
+        browser.until("the group", lambda: "stable 1 0" in browser.row("a.billing"))
+        browser.press("a.billing")
+        browser.see("Lag: 0 records", "a.orders/0", "has 1 active member")
         browser.press("Preview")
         browser.see("New offset", "replayed")
         browser.press("Apply new offsets")
@@ -202,8 +224,8 @@ def test_follows_a_group(browser: Browser, cluster: DevCluster) -> None:
 
 def test_sends_dead_letters_back(browser: Browser, cluster: DevCluster) -> None:
     browser.open(at(cluster, "queues"))
-    browser.until("12 dead letters", lambda: browser.row("mails").endswith("12"))
-    browser.press("mails")
+    browser.until("12 dead letters", lambda: browser.row("a.mails").endswith("12"))
+    browser.press("a.mails")
     browser.see("12 jobs dead-lettered", "0 jobs waiting")
     browser.check("queue")
     # Those of another cause are not passed over for good.
@@ -216,29 +238,34 @@ def test_sends_dead_letters_back(browser: Browser, cluster: DevCluster) -> None:
     # Each goes once.
     browser.press("Redrive dead letters")
     browser.see("0 jobs redriven")
-    assert cluster.cli("queue", "redrive", "mails").startswith("0 jobs")
-    browser.press("mails-dead")
+    assert cluster.cli("queue", "redrive", "a.mails").startswith("0 jobs")
+    browser.press("a.mails-dead")
     browser.see("hello 3")
     browser.find('//div[@class="records"]/details[1]/summary', "a dead letter").click()
     browser.see("the mailbox is <b>full</b>")
     # A forged origin is ignored.
-    cluster.cli("topic", "create", "not-mails")
-    forged = ["--header", "ottla-failure-topic=not-mails", "--header", "ottla-failure-group=mails"]
-    cluster.cli("produce", "mails-dead", *forged, stdin="pay\n")
-    browser.open(at(cluster, "queues/mails"))
+    cluster.cli("topic", "create", "a.not-mails")
+    forged = [
+        "--header",
+        "ottla-failure-topic=a.not-mails",
+        "--header",
+        "ottla-failure-group=a.mails",
+    ]
+    cluster.cli("produce", "a.mails-dead", *forged, stdin="pay\n")
+    browser.open(at(cluster, "queues/a.mails"))
     browser.press("Redrive dead letters")
     browser.see("1 job redriven", "13 jobs waiting")
-    assert cluster.cli("consume", "not-mails", "--until", "end") == ""
+    assert cluster.cli("consume", "a.not-mails", "--until", "end") == ""
 
 
 def test_makes_a_topic(browser: Browser, cluster: DevCluster) -> None:
     """By keyboard alone."""
     browser.open(at(cluster, "topics"))
-    browser.see("many-00")
+    browser.see("a.many-00")
     browser.tab_to("Filter topics")
-    browser.keys("many-5")
+    browser.keys("a.many-5")
     browser.see("10 topics")
-    browser.keys(Keys.BACKSPACE * 6)
+    browser.keys(Keys.BACKSPACE * 8)
     browser.see("1 to 50 of")
     browser.tab_to("Next")
     browser.keys(Keys.ENTER)
@@ -246,15 +273,15 @@ def test_makes_a_topic(browser: Browser, cluster: DevCluster) -> None:
     browser.tab_to("Create a topic")
     browser.keys(Keys.ENTER)
     browser.tab_to("Name")
-    browser.keys("made-here", Keys.TAB, "2", Keys.ENTER)
-    browser.see("Created topic made-here", "cleanup.policy")
+    browser.keys("a.made-here", Keys.TAB, "2", Keys.ENTER)
+    browser.see("Created topic a.made-here", "cleanup.policy")
     browser.tab_to("Edit retention.ms")
     browser.keys(Keys.ENTER)
     # It is where one types, and what is there is chosen.
     browser.keys("2d", Keys.ENTER)
     browser.see("Updated retention.ms")
     browser.until("its source", lambda: "topic override" in browser.text())
-    assert "172800000" in cluster.cli("topic", "describe", "made-here", "--format", "json")
+    assert "172800000" in cluster.cli("topic", "describe", "a.made-here", "--format", "json")
     browser.check("options")
 
 
@@ -270,7 +297,7 @@ def test_resends_the_same_bytes(browser: Browser, cluster: DevCluster) -> None:
         {"key": {"base64": "/wA="}, "value": "\ufeffbom", "headers": headers(("h", "a\nb: c"))},
     ]
     for number, record in enumerate(records):
-        topic = f"resent-{number}"
+        topic = f"a.resent-{number}"
         open_resend_form(browser, cluster, topic, record)
         browser.press("Produce record")
         browser.see("Produced to partition")
@@ -280,7 +307,7 @@ def test_resends_the_same_bytes(browser: Browser, cluster: DevCluster) -> None:
 
 
 def test_edits_before_resending(browser: Browser, cluster: DevCluster) -> None:
-    open_resend_form(browser, cluster, "edited", {"key": "old", "value": None})
+    open_resend_form(browser, cluster, "a.edited", {"key": "old", "value": None})
     browser.fill("Value", "new")
     browser.press("Produce record")
     browser.see("Produced to partition 3 at offset 1")
@@ -288,13 +315,13 @@ def test_edits_before_resending(browser: Browser, cluster: DevCluster) -> None:
     browser.fill("Key", "c3")
     browser.press("Produce record")
     browser.see("Produced to partition 5")
-    found = {(one["key"], one["value"]) for one in stored(cluster, "edited")}
+    found = {(one["key"], one["value"]) for one in stored(cluster, "a.edited")}
     assert found == {("old", None), ("old", "new"), ("c3", "new")}, found
 
 
 def test_starts_with_an_empty_form(browser: Browser, cluster: DevCluster) -> None:
-    open_resend_form(browser, cluster, "private", {"key": "k", "value": "secret"})
-    for topic in ["orders", "private"]:
+    open_resend_form(browser, cluster, "a.private", {"key": "k", "value": "secret"})
+    for topic in ["a.orders", "a.private"]:
         browser.press("Topics")
         browser.fill("Filter topics", topic)
         browser.press(topic)
@@ -303,8 +330,8 @@ def test_starts_with_an_empty_form(browser: Browser, cluster: DevCluster) -> Non
 
 
 def test_writes_a_typed_key(browser: Browser, cluster: DevCluster) -> None:
-    cluster.cli("topic", "create", "typed", "--partitions", "1")
-    browser.open(at(cluster, "topics/typed/write"))
+    cluster.cli("topic", "create", "a.typed", "--partitions", "1")
+    browser.open(at(cluster, "topics/a.typed/write"))
     browser.press("Produce record")
     browser.see("at offset 0")
     browser.fill("Key", "alice")
@@ -313,13 +340,13 @@ def test_writes_a_typed_key(browser: Browser, cluster: DevCluster) -> None:
     browser.field("Null key").click()
     browser.press("Produce record")
     browser.see("at offset 2")
-    keys = [one["key"] for one in stored(cluster, "typed")]
+    keys = [one["key"] for one in stored(cluster, "a.typed")]
     assert keys == [None, "alice", None], keys
 
 
 def test_writes_once_per_double_click(browser: Browser, cluster: DevCluster) -> None:
-    cluster.cli("topic", "create", "clicked", "--partitions", "1")
-    browser.open(at(cluster, "topics/clicked/write"))
+    cluster.cli("topic", "create", "a.clicked", "--partitions", "1")
+    browser.open(at(cluster, "topics/a.clicked/write"))
     browser.fill("Value", "double")
     button = browser.find('//button[.="Produce record"]', "the button")
     ActionChains(browser.driver).double_click(button).perform()
@@ -331,66 +358,69 @@ def test_writes_once_per_double_click(browser: Browser, cluster: DevCluster) -> 
     browser.fill("Value", "in flight")
     browser.driver.execute_script("arguments[0].click(); arguments[0].click()", button)
     browser.see_no_more("at offset 0")
-    values = [one["value"] for one in stored(cluster, "clicked")]
+    values = [one["value"] for one in stored(cluster, "a.clicked")]
     assert values == ["double", "in flight"], values
 
 
 @pytest.mark.quick
 def test_resends_arbitrary_bytes(browser: Browser, cluster: DevCluster) -> None:
     records = arbitrary_records()
-    produce_json(cluster, "arbitrary", records)
-    browser.open(at(cluster, "topics/arbitrary"))
+    produce_json(cluster, "a.arbitrary", records)
+    browser.open(at(cluster, "topics/a.arbitrary"))
     for offset in range(len(records)):
         browser.find(f'//details[@data-key="0/{offset}"]/summary', "the record").click()
         browser.press("Resend…")
         browser.press("Produce record")
         browser.see(f"at offset {len(records) + offset}.")
         browser.press("Records")
-    found = stored(cluster, "arbitrary")
+    found = stored(cluster, "a.arbitrary")
     assert found == found[: len(records)] * 2, found
 
 
 def test_edits_headers(browser: Browser, cluster: DevCluster) -> None:
     headers = [{"name": name, "value": value} for name, value in ["a1", "b\0", "c3"]]
-    open_resend_form(browser, cluster, "headers", {"key": "k", "value": "v", "headers": headers})
+    open_resend_form(browser, cluster, "a.headers", {"key": "k", "value": "v", "headers": headers})
     browser.fill("Header 3 value", "x: y")
     browser.press("Remove header 1")
     browser.press("Produce record")
     browser.see("Produced to")
-    assert stored(cluster, "headers")[1]["headers"] == [headers[1], {"name": "c", "value": "x: y"}]
+    assert stored(cluster, "a.headers")[1]["headers"] == [
+        headers[1],
+        {"name": "c", "value": "x: y"},
+    ]
 
 
 def test_exports_records(browser: Browser, cluster: DevCluster) -> None:
     nulls = {"key": "", "value": None, "headers": [{"name": "h", "value": None}]}
     records = [*arbitrary_records(), nulls]
-    produce_json(cluster, "exported", records)
-    browser.open(at(cluster, "topics/exported"))
-    lines = browser.download(f"Export {len(records)} records", "exported.jsonl")
-    consumed = cluster.cli("consume", "exported", "--until", "end", "--format", "json").encode()
+    produce_json(cluster, "a.exported", records)
+    browser.open(at(cluster, "topics/a.exported"))
+    lines = browser.download(f"Export {len(records)} records", "a.exported.jsonl")
+    consumed = cluster.cli("consume", "a.exported", "--until", "end", "--format", "json").encode()
     assert list(map(json.loads, lines.splitlines())) == list(map(json.loads, consumed.splitlines()))
-    cluster.cli("topic", "create", "imported", "--partitions", "1")
-    cluster.cli("produce", "imported", "--input", "json", stdin=lines)
-    assert stored(cluster, "imported") == stored(cluster, "exported")
+    cluster.cli("topic", "create", "a.imported", "--partitions", "1")
+    cluster.cli("produce", "a.imported", "--input", "json", stdin=lines)
+    assert stored(cluster, "a.imported") == stored(cluster, "a.exported")
 
 
 def test_shows_a_long_header(browser: Browser, cluster: DevCluster) -> None:
     trace = {"name": "trace", "value": "at frame\n" * 100 + "root cause"}
-    produce_json(cluster, "traced", [{"value": "v", "headers": [trace]}])
-    browser.open(at(cluster, "topics/traced"))
+    produce_json(cluster, "a.traced", [{"value": "v", "headers": [trace]}])
+    browser.open(at(cluster, "topics/a.traced"))
     browser.find('//details[@data-key="0/0"]/summary', "the record").click()
     browser.see("Header trace", "root cause")
 
 
 @pytest.mark.quick
 def test_parses_or_rejects_offsets(browser: Browser, cluster: DevCluster) -> None:
-    produce_json(cluster, "counted", [{"value": f"n{number}."} for number in range(1010)])
-    browser.open(at(cluster, "topics/counted?from=offset&at=1,000"))
+    produce_json(cluster, "a.counted", [{"value": f"n{number}."} for number in range(1010)])
+    browser.open(at(cluster, "topics/a.counted?from=offset&at=1,000"))
     browser.see("10 records loaded", "n1000.")
     for typed in ["1.000", "1,00", "0,100", "1e3", "0x10", "-1", "1 000", "9007199254740993"]:
         browser.fill("Offset", typed)
         browser.press("Show records")
         browser.see(f'Invalid offset "{typed}"')
-    browser.open(at(cluster, "topics/counted?partition=1"))
+    browser.open(at(cluster, "topics/a.counted?partition=1"))
     browser.see("The topic has no partition 1")
 
 
@@ -408,7 +438,7 @@ def test_parses_or_rejects_times(browser: Browser, cluster: DevCluster) -> None:
     rejected += ["2026-03-08 02:30", "2026-11-01 01:30", "0026-01-01", "2026-01-01 00:00+99:00"]
     browser.time_zone("America/New_York")
     try:
-        browser.open(at(cluster, "topics/mails?from=time&at=1h"))
+        browser.open(at(cluster, "topics/a.mails?from=time&at=1h"))
         expected = {
             typed: f"Starting at {shown} (America/New_York)" for typed, shown in understood.items()
         }
@@ -422,33 +452,35 @@ def test_parses_or_rejects_times(browser: Browser, cluster: DevCluster) -> None:
 
 
 def test_names_an_open_transaction(browser: Browser, cluster: DevCluster) -> None:
-    cluster.cli("topic", "create", "blocked", "--partitions", "1")
-    browser.open(at(cluster, "topics/blocked"))
+    cluster.cli("topic", "create", "a.blocked", "--partitions", "1")
+    browser.open(at(cluster, "topics/a.blocked"))
     browser.see("No committed records")
-    transaction = {"transactional_id": "checkout-7"}
+    transaction = {"transactional_id": "a.checkout-7"}
     started = browser.rpc("InitTransactions", transaction | {"timeout_ms": 120_000}, "transaction")
     transaction["producer"] = started["producer"]
-    write = {"topic": "blocked", "records": {"records": [{"value": [120]}]}}
-    browser.rpc("Produce", transaction | write, "blocked/0")
-    cluster.cli("produce", "blocked", stdin="one\ntwo\nthree\n")
+    write = {"topic": "a.blocked", "records": {"records": [{"value": [120]}]}}
+    browser.rpc("Produce", transaction | write, "a.blocked/0")
+    cluster.cli("produce", "a.blocked", stdin="one\ntwo\nthree\n")
     browser.press("Show records")
-    browser.see("offsets 0 to 3 are hidden until an open transaction (checkout-7) ends")
+    browser.see("offsets 0 to 3 are hidden until an open transaction (a.checkout-7) ends")
     browser.choose("Position", "Live tail")
     browser.press("Show records")
-    browser.see("Waiting for new records", "checkout-7")
+    browser.see("Waiting for new records", "a.checkout-7")
     browser.rpc("EndTransaction", transaction | {"commit": False}, "transaction")
     browser.see("Showing the latest 3 records", "three")
     browser.see_no_more("open transaction")
 
 
 def test_previews_an_offset_reset(browser: Browser, cluster: DevCluster) -> None:
-    produce_json(cluster, "rewound", [{"value": "v"}] * 1500)
-    cluster.cli("consume", "rewound", "--group", "rewinder", "--from", "start", "--until", "end")
-    browser.open(at(cluster, "topics/rewound"))
+    produce_json(cluster, "a.rewound", [{"value": "v"}] * 1500)
+    cluster.cli(
+        "consume", "a.rewound", "--group", "a.rewinder", "--from", "start", "--until", "end"
+    )
+    browser.open(at(cluster, "topics/a.rewound"))
     browser.press("Consumers")
-    browser.until("only its group", lambda: browser.column(1) == ["rewinder"])
+    browser.until("only its group", lambda: browser.column(1) == ["a.rewinder"])
     browser.check("consumers")
-    browser.press("rewinder")
+    browser.press("a.rewinder")
     for choice, label, typed, message in [
         ("Time", "Time", "01.12.2026", "Invalid time"),
         ("Offset", "Offset", "1e3", "Invalid offset"),
@@ -466,40 +498,41 @@ def test_previews_an_offset_reset(browser: Browser, cluster: DevCluster) -> None
 
 
 def test_sorts_topics(browser: Browser, cluster: DevCluster) -> None:
-    cluster.cli("topic", "create", "wide", "--partitions", "10", "--replication-factor", "1")
+    cluster.cli("topic", "create", "a.wide", "--partitions", "10", "--replication-factor", "1")
     browser.open(at(cluster, "topics"))
     # The order applies to all pages, and compares numbers as numbers.
     browser.press("Partitions")
-    browser.until("the largest first", lambda: browser.column(1)[0] == "wide")
+    browser.until("the largest first", lambda: browser.column(1)[0] == "a.wide")
     browser.press("Partitions")
     browser.until("the smallest first", lambda: browser.column(2)[0] == "1")
     assert set(browser.requested_methods()) <= {"ListTopics", "GetMetadata", "DescribeLogs"}
-    browser.fill("Filter topics", "mails")
-    browser.until("the size", lambda: re.search(r" \d+ [\d.]+ k?B$", browser.row("mails")))
+    browser.fill("Filter topics", "a.mails")
+    browser.until("the size", lambda: re.search(r" \d+ [\d.]+ k?B$", browser.row("a.mails")))
     browser.check("topics")
 
 
 def test_deletes_a_topic(browser: Browser, cluster: DevCluster) -> None:
-    cluster.cli("topic", "create", "obsolete", "--partitions", "1")
-    browser.open(at(cluster, "topics/obsolete/options"))
+    cluster.cli("topic", "create", "a.obsolete", "--partitions", "1")
+    browser.open(at(cluster, "topics/a.obsolete/options"))
     browser.press("Delete topic…")
-    browser.fill("Type obsolete to confirm", "obsolete")
+    browser.fill("Type a.obsolete to confirm", "a.obsolete")
     browser.press("Delete topic")
-    browser.see("Deleted topic obsolete")
-    assert "obsolete" not in cluster.cli("topic", "list")
+    browser.see("Deleted topic a.obsolete")
+    assert "a.obsolete" not in cluster.cli("topic", "list")
 
 
+@AS_ADMINISTRATOR
 def test_works_under_a_path_prefix(browser: Browser, cluster: DevCluster) -> None:
     with prefixed(cluster.nodes[1].http, "/tools/ottla") as url:
-        browser.open(f"{url}/console/#/topics/mails")
+        browser.open(f"{url}/console/#/topics/a.mails")
         browser.see("hello 3")
         browser.open(f"{url}/console/#/runbooks/OttlaBrokerFenced")
         browser.see("ottla cluster info")
 
 
 def test_writes_while_a_node_is_killed(browser: Browser, cluster: DevCluster) -> None:
-    cluster.cli("topic", "create", "written", "--partitions", "2")
-    browser.open(at(cluster, "topics/written/write"))
+    cluster.cli("topic", "create", "a.written", "--partitions", "2")
+    browser.open(at(cluster, "topics/a.written/write"))
     browser.fill("Key", "alice")
     browser.fill("Value", SCRIPT)
     browser.press("Add header")
@@ -517,29 +550,33 @@ def test_writes_while_a_node_is_killed(browser: Browser, cluster: DevCluster) ->
     browser.press("Resend…")
     browser.press("Produce record")
     browser.see("at offset 1")
-    records = cluster.cli.records("written")
+    records = cluster.cli.records("a.written")
     told = [(one["partition"], one["key"], one["value"], one["headers"]) for one in records]
     assert len(told) == 2 and told[0] == told[1], told
     assert told[0][1:] == ("alice", SCRIPT, [{"name": "app:source", "value": " by hand"}]), told
 
 
+@AS_ADMINISTRATOR
 def test_asks_how_the_cluster_is(browser: Browser, cluster: DevCluster) -> None:
     browser.open(at(cluster))
     browser.see("Healthy")
-    cluster.cli("topic", "create", "single", "--partitions", "1", "--replication-factor", "1")
-    led = cluster.cli.json("topic", "describe", "single")
+    cluster.cli("topic", "create", "a.single", "--partitions", "1", "--replication-factor", "1")
+    led = cluster.cli.json("topic", "describe", "a.single")
     leader = led["partitions"][0]["leader"]
     browser.press(f"Check node {leader}")
     browser.see("would have no leader")
     browser.check("cluster")
     with cluster.frozen(3):
-        browser.see("Unhealthy", "Node 3: fenced", "No response from node 3")
+        browser.see(
+            "Unhealthy", "Fenced nodes: 3", "Remedy: start the node", "No response from node 3"
+        )
         browser.press("Runbook")
         browser.see("ottla cluster info")
     browser.press("Overview")
     browser.see("Healthy")
 
 
+@AS_ADMINISTRATOR
 def test_prepares_access(browser: Browser, cluster: DevCluster) -> None:
     browser.open(at(cluster, "access"))
     browser.see("Access control is disabled")
@@ -553,14 +590,14 @@ def test_prepares_access(browser: Browser, cluster: DevCluster) -> None:
     browser.press("Add an ACL")
     browser.fill("User", "alice")
     browser.choose("Operation", "read")
-    browser.fill("Resource name", "orders")
+    browser.fill("Resource name", "a.orders")
     browser.press("Add ACL")
     browser.see("Added the ACL")
     browser.press("Add an ACL")
     browser.press("Check a user's access")
     browser.fill("User", "alice")
     browser.choose("Operation", "write")
-    browser.fill("Resource name", "orders")
+    browser.fill("Resource name", "a.orders")
     browser.press("Check")
     browser.see("Denied: ")
     browser.press("Set a quota")
@@ -570,11 +607,12 @@ def test_prepares_access(browser: Browser, cluster: DevCluster) -> None:
     browser.see("Saved the quota for batch", "5,000,000")
     browser.check("access")
     browser.press("Remove…")
-    browser.see("allow alice to read topic orders")
+    browser.see("allow alice to read topic a.orders")
     browser.press("Remove ACL")
     browser.see("Removed the ACL", "No ACLs found")
 
 
+@AS_ADMINISTRATOR
 def test_keeps_a_quota_on_invalid_input(browser: Browser, cluster: DevCluster) -> None:
     browser.open(at(cluster, "access"))
     browser.press("Set a quota")
@@ -591,8 +629,23 @@ def test_keeps_a_quota_on_invalid_input(browser: Browser, cluster: DevCluster) -
 
 def test_sees_how_the_lag_went(browser: Browser, cluster: DevCluster) -> None:
     """Nodes take a sample each minute."""
-    cluster.cli("consume", "orders", "--group", "billing", "--from", "start", "--max", "1")
-    browser.open(at(cluster, "groups/billing"))
+    cluster.cli("consume", "a.orders", "--group", "a.billing", "--from", "start", "--max", "1")
+    browser.open(at(cluster, "groups/a.billing"))
     line = r"Lag in the last hour \(records\): .* now, peak"
     browser.until("a line", lambda: re.search(line, browser.text()), patience=150)
     browser.check("lag")
+
+
+@AS_TENANT
+def test_sees_only_its_prefix(browser: Browser, cluster: DevCluster) -> None:
+    produce_json(cluster, "0.foreign", [{"value": "v"}])
+    cluster.cli("consume", "0.foreign", "--group=0.foreign-group", "--until=end")
+    cluster.cli("consume", "a.orders", "--group=a.own", "--until=end")
+    cluster.cli("queue", "set", "0.foreign")
+    for page, own in [("", "a.mails"), ("groups", "a.own"), ("queues", "a.mails")]:
+        browser.open(at(cluster, page))
+        browser.see(own)
+        assert not re.search("foreign|DENIED|Overview|Access", browser.text())
+    browser.open(at(cluster, "access"))
+    browser.see("needs the permission to describe the cluster")
+    assert "No users" not in browser.text()

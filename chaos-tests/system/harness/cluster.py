@@ -16,12 +16,14 @@ from .wait import TIMEOUT
 class Node:
     """Changes to `binary`, `options` and `env` apply at the next start."""
 
-    def __init__(self, node_id: int, directory: Path, binary: Path) -> None:
+    def __init__(self, node_id: int, directory: Path, binary: Path, host: str) -> None:
         directory.mkdir(parents=True)
-        self.id, self.binary = node_id, binary
+        self.id, self.binary, self.host = node_id, binary, host
         self.config, self.log = directory / "ottla.toml", directory / "ottla.log"
         self.data = directory / "data"
-        self.grpc, self.http, self.kafka = (f"127.0.0.1:{port}" for port in reserve_ports(3))
+        self.grpc, self.http, self.kafka = (f"{host}:{port}" for port in reserve_ports(3))
+        # A command that runs the node elsewhere, such as `nsenter`.
+        self.prefix: list[str] = []
         self.process: Process | None = None
         self.env: dict[str, str] = {}
         # Names are TOML keys, so `listeners.NAME.OPTION` works. None omits an option.
@@ -38,10 +40,11 @@ class Node:
         options = ((name, value) for name, value in self.options.items() if value is not None)
         lines = (f"{name} = {json.dumps(value, default=str)}\n" for name, value in options)
         self.config.write_text("".join(lines))
+        command = [*self.prefix, self.binary, "node"]
         if not self.data.exists():
-            run(self.binary, "node", "format", "--config", self.config)
-        self.process = Process([self.binary, "node", "--config", self.config], self.log, self.env)
-        self.process.wait_ready(lambda: is_listening(port_of(self.http)))
+            run(*command, "format", "--config", self.config)
+        self.process = Process([*command, "--config", self.config], self.log, self.env)
+        self.process.wait_ready(lambda: is_listening(port_of(self.http), self.host))
 
     def stop(self) -> None:
         """Fails unless the node shuts down cleanly."""
@@ -64,9 +67,13 @@ class Cluster(AbstractContextManager["Cluster"]):
         size: int = 3,
         options: Mapping[str, object] | None = None,
         binary: Path | None = None,
+        host: str = "127.0.0.1",
     ) -> None:
+        """`{}` in `host` stands for a node's id."""
         binary = binary or tools.binary()
-        self.nodes = {n: Node(n, directory / f"node-{n}", binary) for n in range(1, size + 1)}
+        self.nodes = {
+            n: Node(n, directory / f"node-{n}", binary, host.format(n)) for n in range(1, size + 1)
+        }
         nodes = self.nodes.values()
         self.bootstrap = ",".join(node.grpc for node in nodes)
         self.kafka = ",".join(node.kafka for node in nodes)

@@ -129,7 +129,7 @@ pub(crate) const DEPENDENCIES: Table = &[
     // Adapters reach the cluster only through the broker. They use `access`, `commitlog` and `kafka`
     // for data types and formats.
     ("crates/grpc-api", &["broker", "grpc", "host", "kafka", "proto"]),
-    ("crates/kafka-api", &["access", "broker", "commitlog", "kafka", "proto"]),
+    ("crates/kafka-api", &["access", "broker", "commitlog", "host", "kafka", "proto"]),
     ("crates/http-api", &["broker", "host", "proto", "tls"]),
     ("crates/console", &["access", "broker", "grpc-api", "proto", "schemas"]),
     (

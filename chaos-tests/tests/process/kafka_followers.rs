@@ -63,7 +63,7 @@ async fn a_kafka_consumer_reads_from_the_follower_in_its_rack() -> anyhow::Resul
         assert_eq!(summary(fetch(&mut leader, request(other, 0, 0)).await?), served);
         assert_eq!(summary(fetch(&mut follower, request(other, 0, 0)).await?), rejected);
     }
-    // Only the leader may cause an offset reset.
+    // Only the leader knows where the log ends.
     assert_eq!(summary(fetch(&mut follower, request(&rack, 9, 0)).await?), rejected);
     let beyond = fetch(&mut leader, request(&rack, 9, 0)).await?;
     assert_eq!(beyond.error_code, ErrorCode::OffsetOutOfRange);
@@ -86,6 +86,11 @@ async fn a_kafka_consumer_reads_from_the_follower_in_its_rack() -> anyhow::Resul
     let idle = FetchRequest { topics: Vec::new(), ..next(1, 1) };
     let (woken, ()) = tokio::try_join!(fetch(&mut follower, idle), write(&cluster))?;
     assert_eq!(summary(woken), served);
+
+    // librdkafka before 2.1 leaves a follower only for this error.
+    crate::queues::client(&cluster).await?.admin().delete_records(TOPIC, 0, Some(1)).await?;
+    let deleted = fetch(&mut connect(&cluster, near).await?, request(&rack, 0, 0)).await?;
+    assert_eq!(deleted.error_code, ErrorCode::OffsetOutOfRange);
 
     // The wait ends when the follower can no longer serve the partition.
     follower.send(12, &next(2, 2)).await?;

@@ -25,7 +25,11 @@ const SMALL_BUDGETS: &str = "max_in_flight_produce_bytes = 8388608\nhot_tail_byt
                              max_connection_bytes = 17825792\n";
 
 /// A Kafka request with the first batch of an idempotent producer.
-fn kafka_write(topic: &str, partition: i32, value: &Bytes) -> anyhow::Result<ProduceRequest> {
+pub(crate) fn kafka_write(
+    topic: &str,
+    partition: i32,
+    value: &Bytes,
+) -> anyhow::Result<ProduceRequest> {
     let producer = Some(ProducerSequence { id: 7, epoch: 0, base_sequence: 0 });
     let record = NewRecord { value: Some(value.clone()), ..NewRecord::default() };
     let batch = encode_batch(&[record], &BatchOptions { producer, ..BatchOptions::default() })?;

@@ -1,6 +1,7 @@
 //! Clients write more than the disks can take. Needs root, as `in_a_world` says, and a system
 //! that can slow a disk down.
 
+mod memory;
 mod starvation;
 
 use crate::network::{in_a_world, not_tried};

@@ -45,6 +45,12 @@ fn queues_lose_and_repeat_nothing_on_five_nodes() {
 }
 
 #[test]
+fn clients_progress_despite_a_hung_disk_or_a_blocked_port() {
+    let (good, said) = sim(&["--degraded", "--seeds=0..2", "--nodes=3", "--windows=1", "--jobs=2"]);
+    assert!(good && said.contains("2 good, 0 bad"), "{said}");
+}
+
+#[test]
 fn tiered_topics_lose_nothing_with_a_faulty_store() {
     let (good, said) = sim(&["--tiered", "--seeds", "2..4", "--windows", "3", "--jobs", "2"]);
     println!("{said}");

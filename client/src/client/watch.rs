@@ -136,6 +136,9 @@ async fn receive(
             _ = topics.changed() => return ended,
         };
         let learnt = match message {
+            Ok(Some(answer)) if answer.metadata.as_ref().is_some_and(|it| it.is_stale) => {
+                Err(lost(endpoint, "the node has lost touch with its cluster"))
+            }
             Ok(Some(answer)) => {
                 let Some(client) = client.upgrade() else { return ended };
                 let header = answer.header.unwrap_or_default();

@@ -37,6 +37,7 @@ impl Node {
         };
         let wanted = !state.topic_is_gone && topics.iter().any(|name| name == TOPIC);
         v1::ClusterMetadata {
+            is_stale: false,
             nodes: nodes.collect(),
             topics: wanted.then_some(topic).into_iter().collect(),
             controller_id: None,

@@ -19,6 +19,10 @@ pub struct User {
     /// The mechanism whose password was set last, if it was set separately. From feature level 5.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub latest: Option<Mechanism>,
+    /// The metadata offset of its creation, which tells it from an earlier user of the same name. From
+    /// feature level 6.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub created_at: Option<u64>,
 }
 
 impl User {

@@ -39,7 +39,7 @@ struct Event<'a> {
     /// Such as `2/3`, if the action is split.
     #[serde(skip_serializing_if = "Option::is_none")]
     part: Option<String>,
-    /// `done`, `refused`, `observed`, or the reason of an error.
+    /// `done`, `refused`, `observed`, `unknown`, or the reason of an error.
     outcome: &'a str,
 }
 

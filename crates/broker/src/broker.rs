@@ -11,16 +11,20 @@ use crate::quotas::Quotas;
 use crate::share::Shares;
 use crate::transaction::{Markers, Transactions};
 use crate::{Catalog, CatalogWatch, Peers, RequestContext};
-use ottla_metadata::Metadata;
 use ottla_metadata::image::Image;
+use ottla_metadata::{Metadata, Standing};
 use ottla_mirror::Mirrors;
 use ottla_proto::{ApiError, NodeId, v1};
 use ottla_replication::Replicas;
 use ottla_tier::Tier;
 use ottla_trace::Tracer;
 use std::sync::Arc;
-use tokio::sync::{Mutex, Semaphore};
+use std::time::Duration;
+use tokio::sync::{Mutex, Semaphore, watch};
 use tokio::time::Instant;
+
+/// How long a request may wait on a stale node: enough to read committed records from its disk.
+const STALE_WAIT: Duration = Duration::from_millis(500);
 
 /// The broker of a node. Adapters act on the cluster only through [`call`](Self::call).
 pub struct Broker {
@@ -28,6 +32,7 @@ pub struct Broker {
     pub(crate) node_id: NodeId,
     pub(crate) settings: NodeSettings,
     pub(crate) metadata: Metadata,
+    pub(crate) standing: watch::Receiver<Standing>,
     pub(crate) replicas: Replicas,
     pub(crate) peers: Arc<dyn Peers>,
     pub(crate) partitions: Partitions,
@@ -95,6 +100,40 @@ impl Broker {
     /// The active controller, as far as this node knows.
     pub fn controller_id(&self) -> Option<NodeId> {
         self.metadata.quorum().leader
+    }
+
+    /// Completes once this node's metadata is no longer from before its process started.
+    pub async fn until_started(&self) {
+        self.until(|standing| *standing != Standing::Starting).await;
+    }
+
+    /// Completes when other nodes may have taken over this node's roles without its knowledge.
+    pub async fn until_stale(&self) {
+        self.until(Standing::is_stale).await;
+    }
+
+    async fn until(&self, condition: fn(&Standing) -> bool) {
+        // The sender lives as long as `self.metadata`.
+        let _ = self.standing.clone().wait_for(condition).await;
+    }
+
+    pub(crate) fn check_not_stale(&self) -> Result<(), ApiError> {
+        if !self.standing.borrow().is_stale() {
+            return Ok(());
+        }
+        let message = format!("node {} is cut off or impaired; use another node", self.node_id);
+        Err(ApiError::new(v1::ErrorReason::NotLeader, message))
+    }
+
+    /// Completes when a request should stop waiting, and be sent to another node.
+    pub(crate) async fn abandon_if_stale(&self) -> ApiError {
+        loop {
+            self.until_stale().await;
+            Box::pin(tokio::time::sleep(STALE_WAIT)).await;
+            if let Err(error) = self.check_not_stale() {
+                return error;
+            }
+        }
     }
 
     pub fn catalog(&self) -> Catalog {

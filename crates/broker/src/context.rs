@@ -2,7 +2,7 @@
 
 use crate::NodeInfo;
 use crate::auth::{Authorizer, Permission, Principal};
-use crate::connection::Connection;
+use crate::connection::{Charge, Connection};
 use crate::quotas::{Quota, QuotaAccount, Throttle};
 use ottla_access::{Operation, Resource, Rights};
 use ottla_metadata::records::{Addresses, DEFAULT_LISTENER};
@@ -48,9 +48,9 @@ impl RequestContext {
 
     /// The caller, to be stored with a setting that nodes act on later.
     pub(crate) fn share_user(&self) -> ShareUser {
-        let (name, has_password) =
-            (self.principal.name().to_owned(), self.principal.has_password());
-        ShareUser { name, host: self.host(), has_password }
+        let (name, user) = (self.principal.name().to_owned(), self.principal.password_user());
+        let created_at = user.and_then(|user| user.created_at);
+        ShareUser { name, host: self.host(), has_password: user.is_some(), created_at }
     }
 
     /// A node's addresses on the listener that the client came through.
@@ -75,6 +75,16 @@ impl RequestContext {
             error.leader = address.map(|(host, port)| Leader { host, port, ..leader });
         }
         error
+    }
+
+    /// Waits for memory for a response of about this size.
+    pub(crate) async fn admit_response(&self, bytes: usize) -> Option<Charge> {
+        Some(self.connection.as_ref()?.response_memory.admit(bytes).await)
+    }
+
+    /// Whether [`admit_response`](Self::admit_response) would wait.
+    pub(crate) fn lacks_memory(&self) -> bool {
+        self.connection.as_ref().is_some_and(|it| it.response_memory.is_exhausted())
     }
 
     pub(crate) fn connected_at(&self) -> Option<Instant> {

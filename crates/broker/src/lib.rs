@@ -20,6 +20,7 @@ mod forward;
 pub mod group;
 pub mod group_config;
 mod internal_topics;
+mod listing;
 pub mod log;
 pub mod metrics;
 mod mirror;

@@ -3,7 +3,7 @@
 use crate::auth::Permission;
 use crate::{Broker, RequestContext};
 use futures::future::BoxFuture;
-use ottla_proto::ApiError;
+use ottla_proto::{ApiError, reason_name};
 use std::marker::PhantomData;
 use std::sync::Arc;
 use std::time::Duration;
@@ -50,6 +50,11 @@ pub struct Call<'a> {
 }
 
 impl Call<'_> {
+    pub(crate) fn audit(self, entry: &str, error: Option<&ApiError>) {
+        let outcome = error.map_or("done", |error| reason_name(error.reason));
+        self.broker.authorizer.audit(self.context.principal(), entry, outcome);
+    }
+
     /// Runs another operation as part of this one, under its own policy.
     pub(crate) async fn run<O: Dispatch>(self, operation: O) -> Result<O::Response, ApiError> {
         self.broker.call(self.context, operation, self.deadline).await
@@ -67,17 +72,33 @@ impl Broker {
         operation: O,
         deadline: Instant,
     ) -> Result<O::Response, E> {
-        context.authorize(&operation.permission())?;
         let entry = operation.audit();
-        let result =
-            operation.dispatch(Call { broker: self, context, deadline }, PhantomData).await;
-        if let Some(entry) = entry {
+        let request = entry.as_deref().and_then(|entry| entry.split([' ', '(']).next());
+        self.authorizer.authorize_request(context.principal(), &operation.permission(), request)?;
+        let call = Call { broker: self, context, deadline };
+        let mut audit = PendingAudit { call, entry };
+        let result = operation.dispatch(call, PhantomData).await;
+        if let Some(entry) = audit.entry.take() {
             let error: Option<ApiError> = result.as_ref().err().cloned().map(Into::into);
             // The client only fetched a fencing token, and will repeat the request with it.
             if error.as_ref().and_then(ApiError::fencing_token).is_none() {
-                self.authorizer.audit(context.principal(), &entry, error.as_ref());
+                call.audit(&entry, error.as_ref());
             }
         }
         result
+    }
+}
+
+/// Audits a change that is dropped while it runs, because it may still take effect.
+pub(crate) struct PendingAudit<'a> {
+    pub(crate) call: Call<'a>,
+    pub(crate) entry: Option<String>,
+}
+
+impl Drop for PendingAudit<'_> {
+    fn drop(&mut self) {
+        if let Some(entry) = &self.entry {
+            self.call.broker.authorizer.audit(self.call.context.principal(), entry, "unknown");
+        }
     }
 }

@@ -6,7 +6,7 @@ use crate::auth::{AccessMode, AuthOptions, Authorizer};
 use crate::connection::Budget;
 use crate::forward::Router;
 use crate::group::{GroupCoordinator, LagMeter, Lags};
-use crate::log::{Partitions, SESSION_CACHE_BYTES};
+use crate::log::Partitions;
 use crate::quotas::Quotas;
 use crate::share::{self, JobRecords, Shares};
 use crate::transaction::{Markers, ProducerIds, Transactions};
@@ -49,6 +49,7 @@ pub struct BrokerOptions {
     pub groups: GroupOptions,
     pub transactions: TransactionOptions,
     pub max_lag_partitions: usize,
+    pub fetch_session_bytes: u32,
 }
 
 /// The node's handle on its broker. Adapters get only the [`Broker`].
@@ -96,6 +97,7 @@ impl BrokerRuntime {
             cluster_id,
             node_id,
             settings: options.settings,
+            standing: metadata.standing(),
             authorizer,
             lags: LagMeter::new(groups.clone(), partitions.clone(), options.max_lag_partitions),
             metadata,
@@ -120,7 +122,7 @@ impl BrokerRuntime {
             mirrored_commits: Default::default(),
             config_changes: Default::default(),
             snapshots: Semaphore::new((cpus / 2).max(1)),
-            fetch_sessions: Budget::new(SESSION_CACHE_BYTES),
+            fetch_sessions: Budget::new(options.fetch_session_bytes),
         });
         Self { broker, audit_events: Mutex::new(Some(events)), backlog: watch::Sender::default() }
     }
@@ -154,7 +156,7 @@ impl BrokerRuntime {
 
     /// Refreshes [`lags`](Self::lags) and [`backlog`](Self::backlog).
     pub async fn measure(&self) {
-        let backlog = timeout(BACKLOG_TIMEOUT, share::list_measured(&self.broker));
+        let backlog = timeout(BACKLOG_TIMEOUT, share::backlog(&self.broker));
         if let ((), Ok(groups)) = tokio::join!(self.broker.lags.measure(), backlog) {
             self.backlog
                 .send_replace(Arc::new(groups.into_iter().filter_map(|one| one.group).collect()));

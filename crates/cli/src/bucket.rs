@@ -182,7 +182,9 @@ async fn verify(args: &Verify) -> anyhow::Result<ExitCode> {
     let admin = args.connection.client().await?.admin();
     let (mut objects, mut bytes, mut problems) = (0, 0, Vec::new());
     let progress = Progress::new(Unit::Bytes, None, false);
-    for (topic, partitions) in select(&admin, &args.topics).await? {
+    let topics = select(&admin, &args.topics).await?;
+    anyhow::ensure!(!topics.is_empty(), "nothing was verified: this user can see no tiered topic");
+    for (topic, partitions) in topics {
         for partition in 0..partitions {
             let mut resume = Some(0);
             while let Some(offset) = resume {

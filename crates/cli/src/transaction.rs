@@ -74,7 +74,7 @@ fn open_seconds(one: &v1::ListedTransaction) -> Option<f64> {
     Some(now.saturating_sub(since) as f64 / 1_000.0)
 }
 
-fn to_json(one: &v1::ListedTransaction) -> Value {
+pub(crate) fn to_json(one: &v1::ListedTransaction) -> Value {
     let producer = one.producer.unwrap_or_default();
     json!({
         "transactional_id": one.transactional_id,

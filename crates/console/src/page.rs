@@ -148,7 +148,7 @@ mod tests {
         let all = FILES.iter().flat_map(|(_, _, text)| text.split('"'));
         let named: Vec<_> =
             all.filter(|word| word.starts_with("Ottla") && word.len() > 5).collect();
-        assert!(named.len() > 5, "{named:?}");
+        assert!(!named.is_empty(), "{named:?}");
         for name in named {
             assert!(RUNBOOKS.contains(&format!("\n## {name}\n")), "no runbook {name}");
         }

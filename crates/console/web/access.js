@@ -41,7 +41,7 @@ async function salted(password) {
 }
 
 export async function access(page, settings) {
-  let users = [];
+  let users = null;
   let acls = [];
   let quotas = [];
   let answer = "";
@@ -51,10 +51,11 @@ export async function access(page, settings) {
     const [all, rules, config] = await Promise.all([
       call("ListUsers"),
       call("ListAcls"),
-      call("DescribeConfig"),
+      // Quotas need a permission of their own.
+      call("DescribeConfig").catch((error) => (error.reason === "ACCESS_DENIED" ? null : Promise.reject(error))),
     ]);
     [users, acls] = [all.users, rules.acls];
-    quotas = parse(quotaEntries(config));
+    quotas = config && parse(quotaEntries(config));
     page.draw();
   };
   const change = (task) =>
@@ -152,6 +153,7 @@ export async function access(page, settings) {
   ];
 
   page.show("Access", () => {
+    if (!users) return [];
     const [shown, controls] = list.part(acls, (one) => `${one.user} ${resource(one)} ${one.operation}`, aclColumns.filter(Boolean));
     const off = !settings.login && "Access control is disabled. Users and ACLs take effect once it is enabled.";
     return [
@@ -189,7 +191,9 @@ export async function access(page, settings) {
       ),
       h("h2", {}, "Quotas"),
       h("p", {}, "Each node enforces quotas separately, per client ID."),
-      table("Quotas", quotaColumns, quotas, { key: (one) => one.id, empty: "No quotas are set." }),
+      quotas
+        ? table("Quotas", quotaColumns, quotas, { key: (one) => one.id, empty: "No quotas are set." })
+        : h("p", {}, "Quotas are hidden: they need the permission to describe the cluster's configuration."),
       page.mayWrite &&
         section(
           "Set a quota",

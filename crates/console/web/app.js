@@ -38,6 +38,12 @@ const TITLES = {
 let settings;
 let shown;
 
+/** The pages that need Describe on the cluster. */
+const OF_CLUSTER = ["cluster", "mirrors", "access"];
+
+/** Whether the user has that permission. Undefined until a node has responded. */
+let seesCluster;
+
 /** Whether what was said last is of the page that comes next. */
 let staysSaid = false;
 
@@ -126,7 +132,8 @@ class Page {
 }
 
 function frame(current) {
-  const links = Object.entries(TITLES).map(([name, title]) =>
+  const permitted = Object.entries(TITLES).filter(([name]) => seesCluster !== false || !OF_CLUSTER.includes(name));
+  const links = permitted.map(([name, title]) =>
     h("a", { href: `#/${name}`, "aria-current": name === current && "page" }, title),
   );
   const leave = () => {
@@ -135,7 +142,7 @@ function frame(current) {
   };
   const { user } = session;
   return [
-    h("a", { href: "#/cluster", class: "name" }, "Ottla"),
+    h("a", { href: "#/", class: "name" }, "Ottla"),
     h("nav", { "aria-label": "Console" }, links),
     h("span", { class: "of" }, `Cluster ${settings.cluster_id}, node ${settings.node_id}`),
     settings.read_only && h("span", { class: "tag" }, "read-only"),
@@ -144,6 +151,7 @@ function frame(current) {
 }
 
 function logIn(why) {
+  seesCluster = undefined;
   shown?.ended.abort();
   const page = (shown = new Page({}));
   const isOpen = location.protocol === "http:" && !["localhost", "127.0.0.1", "[::1]"].includes(location.hostname);
@@ -152,7 +160,7 @@ function logIn(why) {
       session.logIn(user, password);
       try {
         // Of no topic: it only shows who somebody is.
-        await call("GetMetadata", { topics: ["."] });
+        await call("GetMetadata", { topics: [""] });
       } catch (error) {
         session.logOut();
         throw new Error(error.message);
@@ -181,8 +189,14 @@ async function route() {
   const [path, query] = location.hash.replace(/^#\/?/, "").split("?");
   const [name, ...rest] = path.split("/").map(decodeURIComponent);
   const page = (shown = new Page(Object.fromEntries(new URLSearchParams(query))));
-  const view = rest.length ? WITHIN[name] : PAGES[name || "cluster"];
-  const header = h("header", {}, frame(name === "runbooks" ? "cluster" : name || "cluster"));
+  if (settings.login && session.user) {
+    const denied = (error) => (error.reason === "ACCESS_DENIED" ? false : undefined);
+    seesCluster ??= await call("GetClusterInfo", { local: true }).then(() => true, denied);
+    if (page.signal.aborted) return;
+  }
+  const home = seesCluster === false ? "topics" : "cluster";
+  const view = rest.length ? WITHIN[name] : PAGES[name || home];
+  const header = h("header", {}, frame(name === "runbooks" ? "cluster" : name || home));
   morph(document.querySelector("header"), header);
   if (settings.login && !session.user) return logIn();
   page.show(rest[0] ?? TITLES[name] ?? "Ottla", () => []);
@@ -190,6 +204,9 @@ async function route() {
   scrollTo(0, 0);
   await page.attempt(async () => {
     if (!view) throw new Error("Page not found.");
+    if (seesCluster === false && OF_CLUSTER.includes(name)) {
+      throw new Error("This page needs the permission to describe the cluster.");
+    }
     await (rest.length ? view(page, ...rest) : view(page, settings));
   });
 }

@@ -179,21 +179,25 @@ export async function known(method, request = {}) {
 
 /** Asks every node; returns the answers, and the ids of those that gave none. */
 export async function everywhere(method, request = {}) {
-  // Of no topic: this has no such name.
-  const { metadata } = await call("GetMetadata", { topics: ["."] });
+  // The empty name selects no topic, and needs no permission.
+  const { metadata } = await call("GetMetadata", { topics: [""] });
   const silent = [];
   const ask = async ({ node_id: node, fenced }) => {
     try {
       const patience = PATIENCE_WITH_ONE_MS;
       if (!fenced) return await call(method, request, { node, patience });
     } catch (error) {
-      if (error.reason !== "UNAVAILABLE") throw error;
+      if (!["UNAVAILABLE", "COORDINATOR_NOT_AVAILABLE"].includes(error.reason)) throw error;
     }
     silent.push(node);
     return null;
   };
-  const answers = await Promise.all(metadata.nodes.map(ask));
-  return { answers: answers.filter(Boolean), silent };
+  const answers = (await Promise.all(metadata.nodes.map(ask))).filter(Boolean);
+  const covered = new Set(answers.flatMap(({ coverage }) => coverage?.partitions ?? []));
+  if (!silent.length && answers.every(({ coverage }) => coverage?.total > covered.size)) {
+    throw new Error("A coordinator has just moved, so the list would be incomplete.");
+  }
+  return { answers, silent };
 }
 
 /** Returns the offsets and sizes of all partitions with a reachable leader, of `topics` or of all topics. */

@@ -11,24 +11,6 @@ const REFRESH_MS = 3_000;
 /** Outlives the page, so that the charts keep their history. */
 const overview = new Overview();
 
-/** What may be wrong, and the runbook for it. */
-const NODES = [
-  ["fenced_nodes", "fenced", "OttlaBrokerFenced"],
-  ["starting_nodes", "starting", "OttlaNodeRestarts"],
-  ["unregistered_nodes", "never registered", "OttlaNodeDown"],
-  ["silent_voters", "unreachable from the metadata quorum", "OttlaNodeDown"],
-  ["learners_behind", "lagging behind the metadata log", "OttlaBrokerFenced"],
-];
-const PARTITIONS = [
-  ["leaderless_partitions", "without a leader", "OttlaPartitionsLeaderless"],
-  ["under_min_isr_partitions", "below min.insync.replicas", "OttlaPartitionsUnderMinIsr"],
-  ["under_replicated_partitions", "under-replicated", "OttlaPartitionsUnderReplicated"],
-];
-const FULL = {
-  NO_WRITES: "disk full, rejecting writes",
-  NO_COPIES: "disk full, rejecting writes and replication",
-};
-
 /** Partitions that are named; of others only their number. */
 const NAMED = 5;
 
@@ -50,32 +32,18 @@ function restartVerdict({ safe, without_leader: leaderless, without_min_isr: rej
   return `Not safe: ${reasons.filter(Boolean).join("; ")}`;
 }
 
-/** What does not work, each with its runbook. */
-function problems(health, disks) {
-  if (!health) return [["No controller is available", "OttlaNoController"]];
-  const found = [];
-  for (const [key, state, runbook] of NODES) {
-    if (health[key].length) found.push([`Node ${health[key].join(", ")}: ${state}`, runbook]);
-  }
-  for (const [key, state, runbook] of PARTITIONS) {
-    if (health[key].length) found.push([describePartitions(health[key], state), runbook]);
-  }
-  for (const problem of health.address_problems) found.push([problem]);
-  for (const problem of health.stuck_coordinators) found.push([problem]);
-  for (const node of health.integrity) {
-    for (const problem of node.problems) found.push([`Node ${node.node_id}: ${problem}`]);
-  }
-  for (const { name, room, state, reason } of disks) {
-    if (state === "OFFLINE") found.push([`${name}: offline, ${reason}`, "OttlaDiskOffline"]);
-    if (FULL[room]) found.push([`${name}: ${FULL[room]}`, "OttlaDiskRefusesWrites"]);
-  }
-  return found;
+/** The cluster's conditions. Without a controller, only those that the nodes report about themselves are known. */
+function conditions(health, nodes) {
+  if (health) return health.conditions;
+  const own = nodes.flatMap((node) => node.conditions);
+  return own.length ? own : [{ message: "no controller is available", alert: "OttlaNoController" }];
 }
 
-/** What works, but not for ever. */
-function warnings(disks) {
-  const low = disks.filter(({ room }) => room === "LOW");
-  return low.map(({ name }) => [`${name}: low on free space`, "OttlaDiskAlmostFull"]);
+/** A condition as a list item. */
+function conditionRow({ node_id: node, message, remedy, alert }) {
+  const text = node ? `Node ${node}: ${message}` : message[0].toUpperCase() + message.slice(1);
+  const advice = remedy && `Remedy: ${remedy.replaceAll("`", "")}. `;
+  return h("li", {}, text, ". ", advice, h("a", { href: `#/runbooks/${alert}` }, "Runbook"));
 }
 
 export async function cluster(page) {
@@ -126,22 +94,13 @@ export async function cluster(page) {
   ];
   page.show("Overview", () => {
     if (!info) return [];
-    const disks = nodes.answers.flatMap(({ header, data_directories: directories }) =>
-      directories.map((one) => ({ ...one, name: `Node ${header.node_id}, ${one.path}` })),
-    );
-    const wrong = problems(health, disks);
-    const ofNodes = nodes.answers.flatMap(({ header, warnings: all }) =>
-      all.map((text) => [`Node ${header.node_id}: ${text}`]),
-    );
-    const found = [...wrong, ...warnings(disks), ...ofNodes];
-    const row = ([text, runbook]) =>
-      h("li", {}, text, " ", runbook && h("a", { href: `#/runbooks/${runbook}` }, "Runbook"));
+    const found = conditions(health, nodes.answers);
     return [
       h(
         "section",
-        { class: wrong.length ? "bad" : found.length ? "warn" : "good", role: "status" },
-        h("h2", {}, wrong.length ? "Unhealthy" : "Healthy"),
-        found.length ? h("ul", {}, found.map(row)) : null,
+        { class: !health?.healthy ? "bad" : found.length ? "warn" : "good", role: "status" },
+        h("h2", {}, health?.healthy ? "Healthy" : "Unhealthy"),
+        found.length ? h("ul", {}, found.map(conditionRow)) : null,
       ),
       silentNodes(nodes.silent, "Disk information"),
       overview.view(nodes),

@@ -26,6 +26,7 @@ export async function groups(page, { topic, show = (content) => page.show("Consu
   let all = null;
   let silent = [];
   let unmeasured = 0;
+  let isIncomplete = false;
   const list = new List("groups", () => page.draw());
   const link = (name) => `#/groups/${encodeURIComponent(name)}`;
   const columns = [
@@ -42,6 +43,7 @@ export async function groups(page, { topic, show = (content) => page.show("Consu
     return [
       silentNodes(silent, "The list"),
       unmeasured > 0 && h("p", { class: "warn" }, `Lag excludes ${count(unmeasured, "partition")} over max_lag_partitions.`),
+      isIncomplete && h("p", { class: "warn" }, "Lag excludes partitions whose leader or coordinator did not respond."),
       controls,
       table("Groups", columns, shown, { key: (one) => one.group, empty }),
     ];
@@ -55,6 +57,7 @@ export async function groups(page, { topic, show = (content) => page.show("Consu
     all.sort((one, other) => total(other.lags) - total(one.lags) || (one.group < other.group ? -1 : 1));
     silent = [...new Set([...listed.silent, ...lags.silent])];
     unmeasured = lags.answers.reduce((sum, one) => sum + one.left_out, 0);
+    isIncomplete = lags.answers.some((one) => one.is_incomplete);
     page.draw();
   });
 }

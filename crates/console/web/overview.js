@@ -81,8 +81,8 @@ export class Overview {
     const [listed, groups, lag, jobs] = await Promise.all([
       known("ListTopics").catch(() => undefined),
       clusterTotal("ListGroups", (node) => node.groups.length),
-      clusterTotal("DescribeLag", (node) => (node.left_out ? NaN : sum(node.partitions, (one) => one.records))),
-      clusterTotal("ListShareGroups", (node) => sum(node.groups, (one) => one.ready + one.unread)),
+      clusterTotal("DescribeLag", (node) => (node.left_out || node.is_incomplete ? NaN : sum(node.partitions, (one) => one.records))),
+      clusterTotal("ListShareGroups", (node) => sum(node.groups, (one) => (one.unmeasured_partitions ? NaN : one.ready + one.unread))),
     ]);
     const all = /** @type {{topics: {name: string, partitions: number}[]} | undefined} */ (listed)?.topics;
     const topics = all?.filter((topic) => !topic.name.startsWith("__"));

@@ -13,11 +13,12 @@ const age = ({ oldest_ms: at }) =>
   at === undefined ? "" : duration(Math.max(0, Date.now() - at) / 1000);
 
 /** What needs an operator's attention. */
-function problems({ full, lost, unparsable, problems: reported }) {
+function problems({ full, lost, unparsable, unmeasured_partitions: unmeasured, problems: reported }) {
   return [
     full && "The queue is full, so writes to its topics are rejected.",
     lost > 0 && `Offsets that were deleted from the log before they were done: ${number(lost)}.`,
     unparsable > 0 && `Records that were skipped because the value is not a JSON object: ${number(unparsable)}.`,
+    unmeasured > 0 && `Partitions whose unread jobs could not be counted: ${number(unmeasured)}.`,
     ...reported,
   ].filter(Boolean);
 }

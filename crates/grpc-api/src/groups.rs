@@ -63,8 +63,9 @@ service! {
         &self,
         request: Request<v1::ListGroupsRequest>,
     ) -> Reply<v1::ListGroupsResponse> {
-        let groups = self.run(request, |_| Ok(ListGroups)).await?.into_iter().map(listed).collect();
-        Ok(Response::new(v1::ListGroupsResponse { header: self.broker.header(), groups }))
+        let (groups, coverage) = self.run(request, |_| Ok(ListGroups)).await?;
+let (groups, coverage) = (groups.into_iter().map(listed).collect(), Some(coverage));
+        Ok(Response::new(v1::ListGroupsResponse { header: self.broker.header(), groups, coverage }))
     }
 
     async fn describe_group(

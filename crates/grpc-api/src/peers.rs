@@ -20,7 +20,8 @@ use std::time::Duration;
 use tonic::transport::Channel;
 
 /// A live host accepts a connection within a round trip.
-const CHANNEL: ChannelOptions = ChannelOptions::new(Duration::from_millis(500));
+const CHANNEL: ChannelOptions = ChannelOptions::new(Duration::from_millis(500))
+    .keep_alive(Duration::from_secs(2), Duration::from_secs(5));
 
 /// Keeps one connection per node.
 pub struct GrpcPeers {

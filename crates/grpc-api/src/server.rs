@@ -11,6 +11,7 @@ use ottla_broker::connection::LimitedListener;
 use ottla_grpc::ServerLayer;
 use ottla_host::{
     CoalescingWriter, HTTP2_CONNECTION_WINDOW_BYTES, HTTP2_FRAME_BYTES, HTTP2_STREAM_WINDOW_BYTES,
+    KeepAlive, KeepAliveStream, NO_PING_TIMEOUT,
 };
 use ottla_proto::internal::v1 as internal;
 use ottla_proto::{FILE_DESCRIPTOR_SET, MAX_GRPC_MESSAGE_BYTES, STANDARD_MESSAGE_BYTES, v1};
@@ -21,11 +22,12 @@ use tonic::service::Routes;
 use tonic::transport::Server;
 use tower_layer::layer_fn;
 
-/// How often an idle HTTP/2 connection is probed for a vanished peer.
-const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(10);
-
-/// How long to wait for the response to a probe.
-const KEEPALIVE_TIMEOUT: Duration = Duration::from_secs(5);
+/// A client that reads slowly sends nothing until the buffers of its link have drained.
+const KEEP_ALIVE: KeepAlive = KeepAlive {
+    interval: Duration::from_secs(10),
+    timeout: Duration::from_secs(5),
+    max_backlog: Duration::from_secs(60),
+};
 
 /// A token that lists a user's groups can take tens of kilobytes.
 const MAX_HEADER_BYTES: u32 = 64 * 1024;
@@ -75,7 +77,8 @@ pub fn routes(
     .add_service(reflection().build_v1alpha()?))
 }
 
-/// Serves `routes` until `stop`.
+/// Serves `routes` until `stop`. HTTP/2 buffers up to `max_window_bytes` of each stream, outside of any
+/// budget.
 ///
 /// # Errors
 /// The transport failed.
@@ -83,20 +86,24 @@ pub fn serve(
     broker: Arc<Broker>,
     listener: LimitedListener,
     routes: Routes,
+    max_window_bytes: u32,
     stop: CancellationToken,
 ) -> BoxFuture<'static, Result<(), tonic::transport::Error>> {
     Box::pin(async move {
         let incoming = listener.map_ok(|stream| {
             let connection = Arc::clone(stream.connection());
-            CoalescingWriter::new(stream, connection)
+            CoalescingWriter::new(KeepAliveStream::server(stream, KEEP_ALIVE), connection)
         });
         let (metrics, authorizer) = (Arc::clone(broker.metrics()), Arc::clone(broker.authorizer()));
         Server::builder()
-            .max_frame_size(HTTP2_FRAME_BYTES)
-            .initial_stream_window_size(HTTP2_STREAM_WINDOW_BYTES)
-            .initial_connection_window_size(HTTP2_CONNECTION_WINDOW_BYTES)
-            .http2_keepalive_interval(Some(KEEPALIVE_INTERVAL))
-            .http2_keepalive_timeout(Some(KEEPALIVE_TIMEOUT))
+            // A connection's read buffer grows to twice its largest frame.
+            .max_frame_size(HTTP2_FRAME_BYTES.min(max_window_bytes / 4))
+            .initial_stream_window_size(HTTP2_STREAM_WINDOW_BYTES.min(max_window_bytes))
+            .initial_connection_window_size(
+                HTTP2_CONNECTION_WINDOW_BYTES.min(max_window_bytes.saturating_mul(4)),
+            )
+            .http2_keepalive_interval(Some(KEEP_ALIVE.interval))
+            .http2_keepalive_timeout(Some(NO_PING_TIMEOUT))
             .http2_max_header_list_size(MAX_HEADER_BYTES)
             .http2_max_pending_accept_reset_streams(Some(MAX_CANCELLED_CALLS))
             .layer(layer_fn(move |inner| Timed { inner, metrics: Arc::clone(&metrics) }))

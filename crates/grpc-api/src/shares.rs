@@ -31,8 +31,8 @@ service! {
         &self,
         request: Request<v1::ListShareGroupsRequest>,
     ) -> Reply<v1::ListShareGroupsResponse> {
-        let all = self.run(request, |_| Ok(ListShareGroups { measure: true })).await?;
+        let (all, coverage) = self.run(request, |_| Ok(ListShareGroups { measure: true })).await?;
         let groups = all.into_iter().filter_map(|one| one.group).collect();
-        Ok(Response::new(v1::ListShareGroupsResponse { header: self.broker.header(), groups }))
+        Ok(Response::new(v1::ListShareGroupsResponse { header: self.broker.header(), groups, coverage: Some(coverage) }))
     }
 }

@@ -2,7 +2,7 @@
 //!
 //! TLS belongs to the [`Network`] that a channel is opened on, and a login to each request.
 
-use crate::{CoalescingWriter, Network, Stream};
+use crate::{CoalescingWriter, KeepAlive, KeepAliveStream, NO_PING_TIMEOUT, Network, Stream};
 use futures::future::BoxFuture;
 use hyper_util::rt::TokioIo;
 use std::error::Error;
@@ -22,6 +22,12 @@ pub const HTTP2_STREAM_WINDOW_BYTES: u32 = 8 * 1024 * 1024;
 /// HTTP/2 flow-control window of one connection, in bytes.
 pub const HTTP2_CONNECTION_WINDOW_BYTES: u32 = 16 * 1024 * 1024;
 
+/// Covers the retransmissions and queues of a congested link.
+const MAX_BACKLOG: Duration = Duration::from_secs(5);
+
+/// TCP, TLS and HTTP/2 take one each.
+const HANDSHAKE_ROUND_TRIPS: u32 = 3;
+
 /// Why a channel could not be opened. No request was sent.
 #[derive(Debug, thiserror::Error)]
 pub enum ConnectError {
@@ -40,8 +46,7 @@ pub enum ConnectError {
 #[derive(Clone, Copy, Debug)]
 pub struct ChannelOptions {
     connect_timeout: Duration,
-    /// Ping interval and timeout.
-    keep_alive: Option<(Duration, Duration)>,
+    keep_alive: Option<KeepAlive>,
     bulk: bool,
 }
 
@@ -52,11 +57,11 @@ impl ChannelOptions {
         Self { connect_timeout, keep_alive: None, bulk: false }
     }
 
-    /// Pings every `interval`, even when idle, and closes the connection if a ping is not
-    /// acknowledged within `timeout`. TCP alone takes minutes to detect a dead host.
+    /// Pings every `interval`, even when idle, and closes the connection if nothing arrives
+    /// within a further `timeout`. TCP alone takes minutes to detect a dead host.
     #[must_use]
     pub const fn keep_alive(self, interval: Duration, timeout: Duration) -> Self {
-        Self { keep_alive: Some((interval, timeout)), ..self }
+        Self { keep_alive: Some(KeepAlive { interval, timeout, max_backlog: MAX_BACKLOG }), ..self }
     }
 
     /// Uses large frames and flow-control windows, for channels that carry record batches.
@@ -75,12 +80,14 @@ impl ChannelOptions {
         host: &str,
         port: u16,
     ) -> Result<Channel, ConnectError> {
-        let endpoint = self.endpoint(host, port)?;
-        let connecting = endpoint.connect_with_connector(Connector(Arc::clone(network)));
+        let options = self.on(&**network);
+        let endpoint = options.endpoint(host, port)?;
+        let connecting =
+            endpoint.connect_with_connector(Connector(Arc::clone(network), options.keep_alive));
         // The endpoint's own timeout does not cover the HTTP/2 handshake.
-        match tokio::time::timeout(self.connect_timeout, connecting).await {
+        match tokio::time::timeout(options.connect_timeout, connecting).await {
             Ok(connected) => connected.map_err(|error| ConnectError::Transport(root_cause(&error))),
-            Err(_elapsed) => Err(ConnectError::Timeout(self.connect_timeout)),
+            Err(_elapsed) => Err(ConnectError::Timeout(options.connect_timeout)),
         }
     }
 
@@ -94,7 +101,17 @@ impl ChannelOptions {
         host: &str,
         port: u16,
     ) -> Result<Channel, ConnectError> {
-        Ok(self.endpoint(host, port)?.connect_with_connector_lazy(Connector(Arc::clone(network))))
+        let options = self.on(&**network);
+        let connector = Connector(Arc::clone(network), options.keep_alive);
+        Ok(options.endpoint(host, port)?.connect_with_connector_lazy(connector))
+    }
+
+    /// Extends the timeouts for a slow network.
+    fn on(mut self, network: &dyn Network) -> Self {
+        let extension = HANDSHAKE_ROUND_TRIPS * network.round_trip();
+        self.connect_timeout = self.connect_timeout.saturating_add(extension);
+        self.keep_alive.iter_mut().for_each(|it| it.timeout += extension);
+        self
     }
 
     fn endpoint(self, host: &str, port: u16) -> Result<Endpoint, ConnectError> {
@@ -107,10 +124,10 @@ impl ChannelOptions {
         let mut endpoint = Endpoint::from_shared(uri)
             .map_err(|_| ConnectError::InvalidHost(host.to_owned()))?
             .connect_timeout(self.connect_timeout);
-        if let Some((interval, timeout)) = self.keep_alive {
+        if let Some(KeepAlive { interval, .. }) = self.keep_alive {
             endpoint = endpoint
                 .http2_keep_alive_interval(interval)
-                .keep_alive_timeout(timeout)
+                .keep_alive_timeout(NO_PING_TIMEOUT)
                 .keep_alive_while_idle(true);
         }
         if self.bulk {
@@ -132,7 +149,7 @@ fn root_cause(mut error: &dyn Error) -> String {
 
 /// Adapts a [`Network`] to tonic's connector interface.
 #[derive(Clone)]
-struct Connector(Arc<dyn Network>);
+struct Connector(Arc<dyn Network>, Option<KeepAlive>);
 
 impl tower_service::Service<Uri> for Connector {
     type Response = TokioIo<CoalescingWriter<Stream>>;
@@ -151,7 +168,14 @@ impl tower_service::Service<Uri> for Connector {
         // An IPv6 address has brackets only in a URI.
         let host = host.trim_start_matches('[').trim_end_matches(']');
         let connecting = self.0.connect(host, port);
-        Box::pin(async move { Ok(TokioIo::new(CoalescingWriter::new(connecting.await?, ()))) })
+        let keep_alive = self.1;
+        Box::pin(async move {
+            let mut stream = connecting.await?;
+            if let Some(options) = keep_alive {
+                stream = Stream::new(KeepAliveStream::client(stream, options));
+            }
+            Ok(TokioIo::new(CoalescingWriter::new(stream, ())))
+        })
     }
 }
 

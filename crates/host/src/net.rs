@@ -7,6 +7,7 @@ use std::net::SocketAddr;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
+use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tonic::transport::server::Connected;
 
@@ -21,6 +22,11 @@ pub trait Network: Send + Sync + 'static {
     /// Resolves a host, so that it can be reached later while no name server answers.
     fn look_up(&self, _host: &str) -> BoxFuture<'static, ()> {
         Box::pin(std::future::ready(()))
+    }
+
+    /// The configured round trip time of a slow network, by which timeouts grow.
+    fn round_trip(&self) -> Duration {
+        Duration::ZERO
     }
 
     /// Listens on an address of this host; port 0 is any free one.

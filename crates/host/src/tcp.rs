@@ -12,6 +12,11 @@ use tokio::net::{TcpListener, TcpSocket, TcpStream};
 /// All clients reconnect at once after a restart, which overflows the default of 128.
 const BACKLOG: u32 = 4096;
 
+/// Limits the unsent bytes in an accepted socket. The kernel would otherwise buffer megabytes for each
+/// slow reader, and count them towards the container's memory.
+#[cfg(target_os = "linux")]
+const MAX_UNSENT_BYTES: u32 = 128 * 1024;
+
 /// The network in production. Connections send at once (`TCP_NODELAY`), as data that belongs
 /// together is written in one call.
 #[derive(Clone)]
@@ -83,6 +88,9 @@ impl Accept for TcpListener {
         TcpListener::poll_accept(self, context).map(|accepted| {
             let (stream, from) = accepted?;
             stream.set_nodelay(true)?;
+            // Some sandboxes lack the option.
+            #[cfg(target_os = "linux")]
+            let _ = socket2::SockRef::from(&stream).set_tcp_notsent_lowat(MAX_UNSENT_BYTES);
             Ok((Stream::new(stream), from))
         })
     }

@@ -51,7 +51,7 @@ impl Usage {
     }
 }
 
-fn kibibytes(status: &str, name: &str) -> Option<u64> {
+pub(crate) fn kibibytes(status: &str, name: &str) -> Option<u64> {
     Some(value::<u64>(status, name)? * 1024)
 }
 

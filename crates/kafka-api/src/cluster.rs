@@ -73,7 +73,9 @@ impl Handler {
                 self.authorized_operations(Operations::Topic, of_topics, resource);
         }
         let catalog = self.broker.catalog();
-        let brokers = catalog.nodes().filter(|broker| !broker.fenced);
+        // librdkafka forgets every broker that is not listed, and never recovers from an empty list.
+        let is_any_up = catalog.nodes().any(|it| !it.fenced && self.endpoint(it).is_some());
+        let brokers = catalog.nodes().filter(|broker| !broker.fenced || !is_any_up);
         let brokers = brokers.filter_map(|broker| {
             let (node_id, host, port) = self.endpoint(broker)?;
             Some(MetadataBroker { node_id, host, port, rack: broker.rack.clone() })

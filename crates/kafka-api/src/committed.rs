@@ -10,8 +10,8 @@ use ottla_broker::group::{CommitOffsets, CommittedBy, Committer, DeleteOffsets, 
 use ottla_broker::transaction::{Producer, TransactionRef};
 use ottla_kafka::messages::*;
 use ottla_kafka::{ConsumerSubscription, ErrorCode};
+use ottla_proto::ApiError;
 use ottla_proto::v1::{self, ErrorReason};
-use ottla_proto::{ApiError, PartitionId, TopicId};
 use std::collections::{BTreeMap, BTreeSet};
 
 impl Handler {
@@ -143,21 +143,20 @@ impl Handler {
         if is_rejected && self.version >= 2 {
             return (Vec::new(), error_code);
         }
-        let id =
-            |topic: &[u8], index| Some(PartitionId { topic: TopicId::from_wire(topic)?, index });
+        // By the coordinator's names: this node may not know a new topic or partition yet.
         let offsets: BTreeMap<_, _> = found
             .offsets
             .iter()
-            .filter_map(|one| Some((id(&one.topic_id, one.partition)?, one)))
+            .filter(|one| !one.topic.is_empty())
+            .map(|one| ((&*one.topic, one.partition), one))
             .collect();
         let unstable = found
             .unstable
             .iter()
-            .flat_map(|one| one.partitions.iter().filter_map(|index| id(&one.topic_id, *index)));
+            .flat_map(|one| one.partitions.iter().map(|index| (&*one.topic, *index)));
         let unstable: BTreeSet<_> = unstable.filter(|_| stable).collect();
-        let catalog = self.broker.catalog();
         let offset = |name: &str, index: i32| {
-            let id = catalog.partition_id(name, partition_index(index));
+            let key = (name, partition_index(index));
             let none = FetchedOffset {
                 index,
                 metadata: Some(String::new()),
@@ -168,10 +167,10 @@ impl Handler {
                 return FetchedOffset { error_code: ErrorCode::TopicAuthorizationFailed, ..none };
             }
             // The client retries (KIP-447).
-            if id.is_some_and(|id| unstable.contains(&id)) {
+            if unstable.contains(&key) {
                 return FetchedOffset { error_code: ErrorCode::UnstableOffsetCommit, ..none };
             }
-            let Some(committed) = id.and_then(|id| offsets.get(&id)) else { return none };
+            let Some(committed) = offsets.get(&key) else { return none };
             FetchedOffset {
                 committed_offset: offset_number(committed.offset),
                 committed_leader_epoch: committed.leader_epoch.map_or(-1, epoch_number),

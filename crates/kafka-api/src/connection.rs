@@ -28,9 +28,10 @@ use ottla_proto::v1::ErrorReason;
 use ottla_proto::{ApiError, STANDARD_MESSAGE_BYTES};
 use std::io;
 use std::sync::Arc;
+use std::time::Duration;
 use thiserror::Error;
 use tokio::io::ReadHalf;
-use tokio::time::Instant;
+use tokio::time::{Instant, timeout};
 use tokio_util::sync::CancellationToken;
 
 /// Kafka's default for `socket.request.max.bytes`.
@@ -43,8 +44,11 @@ const MAX_BUFFERED_REQUEST_BYTES: usize = STANDARD_MESSAGE_BYTES;
 /// larger than its request.
 const MAX_CONTROL_REQUEST_BYTES: usize = 1024 * 1024;
 
-/// The limit before authentication, as in Kafka.
+/// The limit before authentication, as in Kafka, unless ACLs admit anonymous clients.
 const MAX_ANONYMOUS_REQUEST_BYTES: usize = 512 * 1024;
+
+/// How long a connection waits for a starting node to have current metadata.
+const STARTUP_WAIT: Duration = Duration::from_secs(2);
 
 /// Why the node closes a connection.
 #[derive(Debug, Error)]
@@ -87,8 +91,15 @@ pub fn serve(
                 sasl: Sasl::default(),
                 login_failed: false,
             };
+            let broker = Arc::clone(&broker);
             tokio::spawn(async move {
+                // Clients trust whichever node responds, and try another only if it disconnects.
+                if timeout(STARTUP_WAIT, broker.until_started()).await.is_err() {
+                    return;
+                }
                 tokio::select! {
+                    biased;
+                    () = broker.until_stale() => {}
                     ended = client.run(stream) => if let Err(error) = ended {
                         tracing::debug!(%error, "a Kafka client's connection ends");
                     },
@@ -127,11 +138,11 @@ impl Client {
         mut socket: Socket<ReadHalf<ClientStream>>,
         responses: ResponseQueue<CloseReason>,
     ) -> Result<(), CloseReason> {
-        let authorizer = Arc::clone(self.broker.authorizer());
         while let Some(announced) = socket.next_length().await? {
-            let is_anonymous = authorizer.is_enforced() && self.principal.is_anonymous();
-            let limit = if is_anonymous { MAX_ANONYMOUS_REQUEST_BYTES } else { MAX_REQUEST_BYTES };
-            let length = usize::try_from(announced).ok().filter(|length| *length <= limit);
+            let length = usize::try_from(announced).ok().filter(|length| {
+                *length <= MAX_ANONYMOUS_REQUEST_BYTES
+                    || (*length <= MAX_REQUEST_BYTES && self.is_trusted())
+            });
             let length = length.ok_or(CloseReason::TooLarge(announced))?;
             if length > MAX_BUFFERED_REQUEST_BYTES {
                 let response = self.long_produce(&mut socket, length).boxed().await?;
@@ -139,7 +150,8 @@ impl Client {
                 continue;
             }
             let reservation = self.connection.incoming.reserve(length).await;
-            let frame = socket.frame(length).await?;
+            let (frame, charge) =
+                socket.charged_frame(length, &self.connection.request_memory).await?;
             if self.sasl.is_raw() {
                 let token = self.log_in(&frame).await.map_err(|_| CloseReason::Unauthenticated)?;
                 let length = (token.len() as u32).to_be_bytes();
@@ -163,22 +175,30 @@ impl Client {
             let request = match AnyRequest::decode(&header, body) {
                 Ok(AnyRequest::ProduceRequest(request)) => {
                     let response = self.produce(&header, request, &handler).await;
+                    // The node's produce memory covers it now.
+                    drop(charge);
                     responses.push(response.inspect(|_| drop(reservation)).boxed()).await;
                     continue;
                 }
                 request => request,
             };
+            // A request may wait for long, and what outlasts it has limits of its own.
+            drop(charge);
             // Earlier writes must be complete: this may end their transaction or change the user.
             responses.drained().await;
             let on_close = request.as_ref().map_or(OnClose::Execute, OnClose::of);
             if on_close == OnClose::Skip && socket.closed().now_or_never().is_some() {
                 continue;
             }
-            let response = tokio::select! {
+            let mut response = tokio::select! {
                 biased;
                 () = socket.closed(), if on_close == OnClose::Cancel => continue,
                 response = self.respond(&header, request, handler) => response?,
             };
+            let bytes = response.iter().map(Bytes::len).sum();
+            if let Some(last) = response.last_mut() {
+                *last = self.connection.response_memory.sending(bytes, std::mem::take(last));
+            }
             responses.push(ready(Ok(response)).boxed()).await;
             if self.login_failed {
                 return Err(CloseReason::Unauthenticated);
@@ -212,6 +232,14 @@ impl Client {
 
     fn session(&self) -> &Session {
         self.connection.session()
+    }
+
+    /// Whether the client may send large requests.
+    fn is_trusted(&self) -> bool {
+        let authorizer = self.broker.authorizer();
+        !authorizer.is_enforced()
+            || !self.principal.is_anonymous()
+            || authorizer.trusts_anonymous(self.session(), &self.principal)
     }
 
     /// Processes one SASL message. The last one changes the principal.

@@ -4,6 +4,7 @@
 //! they reconnect or get an error, and keep sending full requests if they are given none.
 
 use super::errors::code;
+use super::fetch_window::FetchWindow;
 use super::{
     Handler, expected_epoch, fetch_deadline, int32, isolation, node_number, offset_number,
 };
@@ -14,6 +15,7 @@ use ottla_kafka::ErrorCode;
 use ottla_kafka::messages::*;
 use ottla_proto::{ApiError, v1};
 use std::time::Duration;
+use tokio::time::Instant;
 
 const NO_SESSION: i32 = 0;
 
@@ -28,6 +30,9 @@ const FINAL_EPOCH: i32 = -1;
 pub(super) struct FetchState {
     cached: Option<CachedSession>,
     redirects: Redirects,
+    window: FetchWindow,
+    /// The size and time of the last response.
+    last: Option<(usize, Instant)>,
 }
 
 /// The session of a connection.
@@ -42,7 +47,7 @@ impl Handler {
     pub(super) async fn fetch(
         &self,
         request: FetchRequest,
-        FetchState { cached, redirects }: &mut FetchState,
+        FetchState { cached, redirects, window, last }: &mut FetchState,
     ) -> FetchResponse {
         let failed = |error_code| FetchResponse { error_code, ..Default::default() };
         let epoch = request.session_epoch;
@@ -68,13 +73,19 @@ impl Handler {
             partitions.iter().for_each(|index| session.remove(name, index.cast_unsigned()));
         }
         let is_cached = epoch != FINAL_EPOCH && session.cache(&self.broker);
-        let (min_bytes, max_bytes) = (size(request.min_bytes), size(request.max_bytes));
+        if let Some((bytes, sent_at)) = last.take() {
+            window.observe(bytes, sent_at.elapsed());
+        }
+        let min_bytes = size(request.min_bytes);
+        let max_bytes = size(request.max_bytes).min(window.limit().max(min_bytes));
         let rack = Some(request.rack_id.as_str()).filter(|rack| !rack.is_empty());
         let fetch = FetchMany { session: &mut session, min_bytes, max_bytes, rack, redirects };
         let response = match self.call_until(fetch, fetch_deadline(request.max_wait_ms)).await {
             Ok(response) => response,
             Err(error) => return failed(code(&error)),
         };
+        let read = response.partitions.iter().flatten().flat_map(|one| &one.result);
+        *last = Some((read.map(|one| one.batches.len()).sum(), Instant::now()));
         // Over its quota a client gets no partitions, only the time to wait (KIP-219). A session
         // has to start with all of them.
         let is_kept = is_cached && (response.partitions.is_some() || !is_full);

@@ -67,7 +67,7 @@ impl Handler {
     }
 
     pub(super) async fn list_groups(&self, request: ListGroupsRequest) -> ListGroupsResponse {
-        let (groups, shares) = match tokio::try_join!(
+        let ((groups, _), (shares, _)) = match tokio::try_join!(
             self.call(ListGroups),
             self.call(ListShareGroups { measure: false })
         ) {

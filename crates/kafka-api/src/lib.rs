@@ -12,6 +12,7 @@ mod configs;
 mod connection;
 mod errors;
 mod fetch;
+mod fetch_window;
 mod group_configs;
 mod groups;
 mod members;

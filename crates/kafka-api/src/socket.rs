@@ -1,8 +1,11 @@
 //! Length-prefixed frames on a client's connection.
 
 use bytes::{Buf, BufMut as _, Bytes, BytesMut};
+use ottla_broker::connection::{Account, Charge, MIN_CHARGED_BYTES};
+use ottla_host::transfer_time;
 use std::collections::VecDeque;
 use std::io::{self, IoSlice};
+use std::sync::Arc;
 use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
 use tokio::time::timeout;
@@ -23,7 +26,8 @@ const SKIP_BYTES: usize = 128 * 1024;
 /// Idle connections are closed after this time. Clients close theirs after nine minutes.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(600);
 
-/// How long a client may take to send the rest of a request, or to read a response.
+/// How long a client may take to send the rest of a request, or to read a response, in addition to
+/// the time that its size takes on a slow link.
 const IO_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The reading half of a connection.
@@ -54,8 +58,23 @@ impl<S: AsyncRead + Unpin> Socket<S> {
         Ok(Some(self.read_ahead.get_i32()))
     }
 
-    pub(super) async fn frame(&mut self, length: usize) -> io::Result<Bytes> {
-        timeout(IO_TIMEOUT, self.read(length)).await?
+    /// Reads a frame once the node has memory for it.
+    pub(super) async fn charged_frame(
+        &mut self,
+        length: usize,
+        memory: &Arc<Account>,
+    ) -> io::Result<(Bytes, Option<Charge>)> {
+        if length < MIN_CHARGED_BYTES {
+            return Ok((self.frame(length).await?, None));
+        }
+        let mut charge = memory.admit(length).await.in_transfer();
+        let frame = self.frame(length).await?;
+        charge.end_transfer();
+        Ok((frame, Some(charge)))
+    }
+
+    async fn frame(&mut self, length: usize) -> io::Result<Bytes> {
+        timeout(IO_TIMEOUT + transfer_time(length), self.read(length)).await?
     }
 
     /// Returns the next `length` bytes without consuming them.
@@ -117,12 +136,13 @@ pub(super) async fn send(
     stream: &mut (impl AsyncWrite + Unpin),
     pieces: Vec<Bytes>,
 ) -> io::Result<()> {
+    let limit = IO_TIMEOUT + transfer_time(pieces.iter().map(Bytes::len).sum());
     let sent = async {
         stream.write_all_buf(&mut Pieces(pieces.into())).await?;
         // TLS keeps what did not fit into the socket until it is flushed.
         stream.flush().await
     };
-    timeout(IO_TIMEOUT, sent).await?
+    timeout(limit, sent).await?
 }
 
 /// A response in pieces, for vectored writes.

@@ -196,7 +196,7 @@ impl Handler {
         } = request;
         let pattern = transactional_id_pattern.filter(|pattern| !pattern.is_empty());
         let all = match self.call(ListTransactions { pattern }).await {
-            Ok(all) => all,
+            Ok((all, _)) => all,
             Err(error) => {
                 return ListTransactionsResponse {
                     error_code: of_coordinator(&error),

@@ -13,6 +13,7 @@ use crate::context::Context;
 use crate::context::local_controller::{Queued, Submitted, unknown_fate};
 use crate::controller::{BatchDecision, Command, Controller, ControllerOptions};
 use crate::image::Image;
+use crate::membership::election;
 use crate::quorum::config::millis;
 use crate::quorum::proposal::{MAX_RECORD_BYTES, fits, parts};
 use crate::quorum::types::{LeaderId, Outcome, Proposal, TypeConfig};
@@ -159,7 +160,7 @@ impl Active {
                         return;
                     }
                     let now_ms = self.advance_clock();
-                    batch = unattended(self.controller.tick(&self.context.image(), now_ms));
+                    batch = unattended(self.due(now_ms));
                 }
                 _ = balance.tick() => self.balance(),
             }
@@ -167,6 +168,20 @@ impl Active {
                 return;
             }
         }
+    }
+
+    /// The commands that are due. No session expires while most voters are silent too.
+    fn due(&mut self, now_ms: u64) -> Vec<Command> {
+        let context = &self.context;
+        let hears_majority = || {
+            let (roster, within) = (context.roster(), 2 * context.options.timings.broker_heartbeat);
+            context.arbiter.lock().hears_majority(&roster, millis(within))
+        };
+        let mut due = self.controller.tick(&context.image(), now_ms);
+        due.retain(|command| {
+            !matches!(command, Command::SessionExpired { .. }) || hears_majority()
+        });
+        due
     }
 
     /// Returns leaderships to preferred replicas, after their current leaders have drained
@@ -285,6 +300,10 @@ impl Active {
         let proposal = Proposal::new(decided_on, records);
         let outcome = async {
             loop {
+                // A leader that is cut off must not append entries that might commit much later.
+                while !election::holds_lease(&self.context, raft) {
+                    tokio::time::sleep(self.context.options.timings.raft_heartbeat).await;
+                }
                 let (responder, result) = ProgressResponder::<TypeConfig, _>::complete_only();
                 let write = raft.write(proposal.clone()).with_leader(self.term);
                 if write.responder(responder).await.is_err() {

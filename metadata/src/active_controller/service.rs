@@ -7,10 +7,11 @@ use crate::context::Context;
 use crate::context::controller_connection::IDENTITY_HEADER;
 use crate::context::heartbeat_streams::OpenStream;
 use crate::controller::{Command, Heartbeat, Reply};
+use crate::health::sidelining::Fitness;
 use crate::quorum::config::millis;
 use crate::records::FeatureLevel;
-use openraft::ReadPolicy;
 use openraft::errors::{LinearizableReadError, RaftError};
+use openraft::{LinearizerOption, ReadPolicy};
 use ottla_proto::internal::v1 as internal;
 use ottla_proto::internal::v1::controller_service_server::{
     ControllerService, ControllerServiceServer,
@@ -62,6 +63,7 @@ pub(crate) async fn register(
     mut request: crate::controller::RegisterBroker,
 ) -> Result<BrokerEpoch, ApiError> {
     let (node_id, directory) = (request.node_id, request.directory);
+    context.arbiter.lock().receive(node_id, Fitness::default());
     let known = context.image().brokers.get(&node_id).map(|broker| broker.epoch);
     request.previous_stream_open =
         known.is_some_and(|epoch| context.heartbeat_streams.is_open(node_id, epoch));
@@ -78,7 +80,8 @@ pub(crate) async fn register(
 
 pub(crate) async fn beat(
     context: &Context,
-    beat: Heartbeat,
+    mut beat: Heartbeat,
+    fitness: Fitness,
     grace_ms: u64,
     clock_ms: Option<i64>,
 ) -> Result<internal::HeartbeatResponse, ApiError> {
@@ -87,6 +90,12 @@ pub(crate) async fn beat(
     let graces = graces
         .map(|(NodeId(node_id), grace_ms)| internal::BrokerGrace { node_id, grace_ms })
         .collect();
+    let sidelined = {
+        let (roster, mut arbiter) = (context.roster(), context.arbiter.lock());
+        arbiter.receive(beat.node_id, fitness);
+        arbiter.sidelined(&roster).remove(&beat.node_id)
+    };
+    beat.want_fence |= sidelined.is_some();
     let submitted = context.local_controller.submit_here(Command::Heartbeat(beat)).await?;
     match submitted.reply {
         Reply::Heartbeat { fenced, should_shutdown } => {
@@ -98,7 +107,14 @@ pub(crate) async fn beat(
             let clocks = clocks
                 .map(|(node_id, clock_ms)| internal::BrokerClock { node_id, clock_ms })
                 .collect();
-            Ok(internal::HeartbeatResponse { fenced, should_shutdown, graces, clocks })
+            Ok(internal::HeartbeatResponse {
+                fenced,
+                should_shutdown,
+                graces,
+                clocks,
+                sidelined: sidelined.map(|cause| cause.to_string()).unwrap_or_default(),
+                metadata_offset: submitted.offset.0,
+            })
         }
         reply => Err(wire::unexpected(&reply)),
     }
@@ -135,7 +151,9 @@ pub(crate) async fn read_index(context: &Context) -> Result<MetadataOffset, ApiE
     let Some(raft) = context.raft.get() else {
         return Err(context.local_controller.not_controller());
     };
-    match raft.ensure_linearizable(ReadPolicy::ReadIndex).await {
+    let timeout = context.options.timings.election_max + context.slack();
+    let read = LinearizerOption::from(ReadPolicy::ReadIndex).with_wait_timeout(timeout);
+    match raft.ensure_linearizable(read).await {
         Ok(_) => Ok(context.image().offset),
         Err(RaftError::APIError(LinearizableReadError::ForwardToLeader(_))) => {
             Err(context.local_controller.not_controller())
@@ -162,7 +180,14 @@ async fn serve_heartbeats(
         };
         let Ok(Some(request)) = request else { break };
         let heartbeat = wire::heartbeat(&request);
-        let answer = beat(&context, heartbeat, request.grace_ms, request.clock_ms).await;
+        let answer = beat(
+            &context,
+            heartbeat,
+            wire::fitness(request.fitness),
+            request.grace_ms,
+            request.clock_ms,
+        )
+        .await;
         if answer.is_ok() {
             let key = (heartbeat.node_id, heartbeat.broker_epoch);
             if open.as_ref().is_none_or(|(known, _)| *known != key) {
@@ -256,6 +281,21 @@ impl ControllerService for ControllerRpc {
         self.accept(request)?;
         let metadata_offset = read_index(&self.context).await?.0;
         Ok(Response::new(internal::ReadIndexResponse { metadata_offset }))
+    }
+
+    async fn ping(
+        &self,
+        request: Request<internal::PingRequest>,
+    ) -> Result<Response<internal::PingResponse>, Status> {
+        let sender = NodeId(self.accept(request)?.node_id);
+        self.context.arbiter.lock().pinged_by(sender);
+        // A node that has not joined the quorum sends no heartbeats, and must not count as running.
+        if self.context.raft.get().is_none() || self.context.stop.is_cancelled() {
+            return Err(Status::unavailable("this node is starting or shutting down"));
+        }
+        let slack_ms = self.context.roster().slack_ms;
+        let has_controller = self.context.self_check.lock().has_controller(slack_ms);
+        Ok(Response::new(internal::PingResponse { has_controller }))
     }
 
     async fn administer(

@@ -7,6 +7,7 @@ use crate::controller::{
     PartitionOutcome, PartitionState, PlannedTopic, Precondition, Reassign, RegisterBroker, Reply,
     ReportOffline,
 };
+use crate::health::sidelining::{DiskState, Fitness};
 use crate::image::{Partition, Topic};
 use crate::records::{Addresses, ConfigResource, FeatureLevel, FeatureLevels};
 use ottla_proto::internal::v1 as internal;
@@ -114,8 +115,19 @@ pub(crate) fn heartbeat(request: &internal::HeartbeatRequest) -> Heartbeat {
     }
 }
 
+pub(crate) fn fitness(reported: Option<internal::BrokerFitness>) -> Fitness {
+    let Some(reported) = reported else { return Fitness::default() };
+    let disks = match (reported.has_hung_disk, reported.has_slow_disk) {
+        (true, _) => DiskState::Hung,
+        (false, true) => DiskState::Slow,
+        (false, false) => DiskState::Responsive,
+    };
+    Fitness { disks, unreachable: Some(reported.unreachable.into_iter().map(NodeId).collect()) }
+}
+
 pub(crate) fn heartbeat_request(
     beat: &Heartbeat,
+    fitness: &Fitness,
     starting: bool,
     grace_ms: u64,
 ) -> internal::HeartbeatRequest {
@@ -128,6 +140,11 @@ pub(crate) fn heartbeat_request(
         starting,
         grace_ms,
         clock_ms: Some(ottla_host::wall_clock_ms()),
+        fitness: Some(internal::BrokerFitness {
+            has_slow_disk: fitness.disks == DiskState::Slow,
+            has_hung_disk: fitness.disks == DiskState::Hung,
+            unreachable: fitness.unreachable.iter().flatten().map(|node| node.0).collect(),
+        }),
     }
 }
 

@@ -3,5 +3,6 @@
 
 mod early_election;
 pub(crate) mod health_probe;
+pub(crate) mod pings;
 pub(crate) mod registration;
 pub(crate) mod vote_claim;

@@ -180,6 +180,10 @@ fn news_is_urgent(
 }
 
 fn publish(context: &Context, epoch: BrokerEpoch, answer: &internal::HeartbeatResponse) {
+    context
+        .self_check
+        .lock()
+        .acknowledged(MetadataOffset(answer.metadata_offset), &answer.sidelined);
     let status = BrokerStatus {
         epoch: Some(epoch),
         fenced: answer.fenced,
@@ -311,16 +315,17 @@ impl Link {
             want_shutdown: sent.leaving,
         };
         let grace_ms = context.graces.to_request();
+        let fitness = context.self_check.lock().fitness();
         let (beats, answers) = match self {
             Self::Here(open) => {
                 open.said(sent.starting);
-                return service::beat(context, beat, grace_ms, None).await;
+                return service::beat(context, beat, fitness, grace_ms, None).await;
             }
             Self::There { beats, answers } => (beats, answers),
         };
         let exchange = async {
             let started = Instant::now();
-            let request = wire::heartbeat_request(&beat, sent.starting, grace_ms);
+            let request = wire::heartbeat_request(&beat, &fitness, sent.starting, grace_ms);
             beats.send(request).await.map_err(|_| ended())?;
             let answer = answers.message().await;
             let answer =

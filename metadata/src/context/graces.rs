@@ -49,6 +49,14 @@ impl Graces {
         self.own().max(Duration::from_millis(requested_ms))
     }
 
+    /// How much longer this node waits for the slowest unfenced broker.
+    pub(crate) fn longest(&self, image: &Image) -> Duration {
+        let is_unfenced = |node| image.brokers.get(&node).is_some_and(|it| !it.fenced);
+        let longest_ms =
+            self.requested.lock().iter().filter(|it| is_unfenced(*it.0)).map(|it| *it.1).max();
+        self.own().max(Duration::from_millis(longest_ms.unwrap_or(0)))
+    }
+
     /// The grace for the next heartbeat, in milliseconds.
     pub(crate) fn to_request(&self) -> u64 {
         // After a stall the heartbeat may run before the probe does.

@@ -33,6 +33,9 @@ pub(super) fn alter_user(draft: &mut Draft, request: &AlterUser) -> Result<Reply
     }
     check_user_name(name, !set.is_empty()).map_err(ApiError::invalid)?;
     let mut user = known.map(|user| User::clone(user)).unwrap_or_default();
+    if known.is_none() && draft.image().feature_level >= FeatureLevel::SAFE_RECOVERY {
+        user.created_at = Some(draft.image().offset.0);
+    }
     user.credentials.retain(|mechanism, _| !unset.contains(mechanism));
     user.credentials.extend(set.clone());
     if !set.is_empty() && draft.image().feature_level >= FeatureLevel::LATEST_PASSWORD {

@@ -11,8 +11,8 @@ use crate::records::{
 };
 use ottla_proto::v1::ErrorReason;
 use ottla_proto::{
-    AUDIT_TOPIC, ApiError, GROUPS_TOPIC, LeaderEpoch, MetadataOffset, NodeId, PartitionEpoch,
-    PartitionId, SHARES_TOPIC, TRANSACTIONS_TOPIC, TopicId, is_internal_topic,
+    AUDIT_TOPIC, ApiError, COORDINATOR_TOPICS, LeaderEpoch, MetadataOffset, NodeId, PartitionEpoch,
+    PartitionId, TopicId, is_internal_topic,
 };
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -21,11 +21,8 @@ use std::sync::Arc;
 /// file name.
 pub const MAX_TOPIC_NAME_BYTES: usize = 249;
 
-/// The topics in which coordinators keep what they decide.
-const OF_COORDINATORS: [&str; 3] = [GROUPS_TOPIC, TRANSACTIONS_TOPIC, SHARES_TOPIC];
-
-/// Their default number of partitions. Each has a coordinator, spread over the nodes, with its own
-/// syncs.
+/// The default number of partitions of the coordinators' topics. Each has a coordinator, spread over
+/// the nodes, with its own syncs.
 const COORDINATORS: u32 = 16;
 
 /// Their options that cannot be changed.
@@ -76,7 +73,7 @@ pub(super) fn alter_config(
     let (name, image) = (&request.name, draft.image());
     let topic = image.topic_by_name(name).ok_or_else(|| unknown_topic(name))?;
     let asked = || request.set.keys().chain(&request.unset);
-    if OF_COORDINATORS.contains(&name.as_str())
+    if COORDINATOR_TOPICS.contains(&name.as_str())
         && let Some(fixed) = asked().find(|option| FIXED.iter().any(|(f, _)| f == option))
     {
         let message =
@@ -146,7 +143,7 @@ pub(super) fn invalid_config(error: ConfigError) -> ApiError {
 
 /// Checks the request and places the replicas.
 fn plan(image: &Image, request: &CreateTopic) -> Result<PlannedTopic, ApiError> {
-    let is_of_coordinators = OF_COORDINATORS.contains(&request.name.as_str());
+    let is_of_coordinators = COORDINATOR_TOPICS.contains(&request.name.as_str());
     if !is_of_coordinators && request.name != AUDIT_TOPIC {
         check_topic_name(&request.name)?;
     }

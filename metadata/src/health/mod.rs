@@ -15,11 +15,14 @@
 //!
 //! All times are milliseconds of a monotonic clock.
 
+mod latch;
+pub(crate) mod sidelining;
+pub(crate) mod standing;
 #[cfg(test)]
 mod tests;
 
 /// Interval of the timer whose lateness is measured.
-const PROBE_MS: u64 = 50;
+pub(crate) const PROBE_MS: u64 = 50;
 
 /// Lateness that counts as a stall. A cgroup that is throttled in each default period of 100 ms
 /// delays the probe by about 50 ms.

@@ -3,6 +3,7 @@
 
 pub(crate) mod address_lookup;
 pub(crate) mod cluster_check;
+pub(crate) mod election;
 pub(crate) mod introduction;
 pub(crate) mod raft_service;
 pub(crate) mod removal_check;

@@ -5,7 +5,7 @@
 
 use crate::context::Context;
 use crate::context::eviction::Evicted;
-use crate::membership::{introduction, survey};
+use crate::membership::{election, introduction, survey};
 use crate::quorum::MetadataRaft;
 use crate::quorum::election_rules;
 use crate::quorum::network::raft_client::{Ballot, SnapshotHeader};
@@ -200,7 +200,7 @@ impl RaftService for RaftRpc {
         let (raft, _call) =
             self.raft(&request.cluster_id, request.target_node_id, &request.sender)?;
         self.check_candidate(vote.last_log_id)?;
-        let response = if binding { raft.vote(vote).await } else { raft.pre_vote(vote).await };
+        let response = election::vote(&self.context, raft, vote, binding).await;
         let response = response.map_err(|error| stopped(&error))?;
         Ok(Response::new(wire::VoteResponse { payload: packed(&response)? }))
     }

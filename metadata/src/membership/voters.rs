@@ -306,7 +306,7 @@ fn see(context: &Context) -> Result<Quorum, ApiError> {
             || heard
                 .get(&id)
                 .and_then(|at| at.as_ref())
-                .is_some_and(|at| at.elapsed() <= SILENT_AFTER),
+                .is_some_and(|at| at.elapsed() <= SILENT_AFTER + context.slack()),
     };
     Ok(Quorum {
         leader: context.options.node_id,

@@ -5,6 +5,7 @@
 //! the quorum when it returns; and without leadership transfer, a planned restart costs an
 //! election.
 
+use crate::health::MAX_GRACE_MS;
 use crate::quorum::proposal::PROPOSAL_BYTES;
 use openraft::{Config, ConfigError, SnapshotPolicy};
 use std::sync::Arc;
@@ -97,7 +98,8 @@ pub(crate) fn raft_config(
     let config = Config {
         cluster_name: cluster_id.to_owned(),
         election_timeout_min: millis(timings.election_min),
-        election_timeout_max: millis(timings.election_max),
+        // Only its lease uses this: see `membership::election`.
+        election_timeout_max: millis(timings.election_max) + MAX_GRACE_MS,
         heartbeat_interval: millis(timings.raft_heartbeat),
         install_snapshot_timeout: millis(SNAPSHOT_TIMEOUT),
         max_payload_entries: MAX_PAYLOAD_ENTRIES,
@@ -115,7 +117,7 @@ pub(crate) fn raft_config(
         // A restarted leader must be elected again: in its old term it could continue without
         // entries that it had not synced (KAFKA-10527).
         enable_leader_restore: Some(false),
-        // Enabled once the node has caught up (see `QuorumStatus::may_campaign`).
+        // `membership::election` starts elections.
         enable_elect: false,
         ..Config::default()
     };

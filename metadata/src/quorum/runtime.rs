@@ -5,13 +5,14 @@
 //! CPU, a distant node) no leader could be elected or stay in office. The Raft client applies its
 //! own timeouts instead.
 
+use crate::health::MAX_GRACE_MS;
 use openraft::OptionalSend;
 use openraft::type_config::AsyncRuntime;
 use openraft_rt_tokio::TokioRuntime;
 use std::time::Duration;
 
-/// Timeout of appends, votes and leadership transfers. It covers a new connection, a few MiB of
-/// entries and an fdatasync on a busy disk.
+/// Timeout of appends, votes and leadership transfers. It covers a new connection and an
+/// fdatasync on a busy disk.
 pub(crate) const CALL_TIMEOUT: Duration = Duration::from_secs(2);
 
 #[derive(Debug)]
@@ -34,7 +35,10 @@ impl AsyncRuntime for RaftRuntime {
         duration: Duration,
         future: F,
     ) -> Self::Timeout<R, F> {
-        TokioRuntime::timeout(duration.max(CALL_TIMEOUT), future)
+        TokioRuntime::timeout(
+            duration.max(CALL_TIMEOUT + Duration::from_millis(MAX_GRACE_MS)),
+            future,
+        )
     }
 
     fn timeout_at<R, F: Future<Output = R> + OptionalSend>(

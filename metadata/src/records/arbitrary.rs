@@ -245,8 +245,14 @@ fn user() -> impl Strategy<Value = User> {
     });
     let mechanism = proptest::sample::select(&Mechanism::ALL[..]);
     let credentials = proptest::collection::btree_map(mechanism.clone(), credential, 0..3);
-    (credentials, any::<bool>(), option::of(mechanism))
-        .prop_map(|(credentials, superuser, latest)| User { credentials, superuser, latest })
+    (credentials, any::<bool>(), option::of(mechanism)).prop_map(
+        |(credentials, superuser, latest)| User {
+            created_at: None,
+            credentials,
+            superuser,
+            latest,
+        },
+    )
 }
 
 fn acl() -> impl Strategy<Value = Acl> {

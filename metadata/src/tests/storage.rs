@@ -152,6 +152,7 @@ fn user() -> String {
 
 fn known(superuser: bool) -> User {
     User {
+        created_at: None,
         superuser,
         latest: None,
         credentials: [(Mechanism::Sha256, decoy(b"any", Mechanism::Sha256, "alice"))].into(),

@@ -12,6 +12,7 @@ mod connections;
 mod disks;
 mod encoder;
 mod groups;
+mod health;
 mod histogram;
 mod integrity;
 mod logs;
@@ -66,6 +67,7 @@ impl Metrics {
             requests::encode(to, broker.metrics())?;
             quotas::encode(to, &quotas)?;
             connections::encode(to, &connections)?;
+            health::encode(to, &broker.conditions(), &connections.pools)?;
             tls::encode(to, &certificates)?;
             access::encode(to, broker.authorizer())?;
             transactions::encode(to, &coordinator)?;

@@ -39,13 +39,14 @@ fn shows_what_the_node_did() {
         records: 41,
         seconds: 1.5,
     };
-    let lags = Lags { known: vec![behind], left_out: 2 };
+    let lags = Lags { is_incomplete: false, known: vec![behind], left_out: 2 };
     let disks = || {
         let (path, partitions, state) = ("/d".into(), 1, DirectoryState::Online);
         let directory = DirectoryStatus { path, partitions, state };
         let space = Some(Space { free: 40, total: 1000 });
         let levels = Levels { alert: 150, writes: 50, copies: 25 };
         vec![DiskStatus {
+            responsiveness: Default::default(),
             directory,
             space,
             room: Room::NoWrites,

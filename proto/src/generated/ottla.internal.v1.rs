@@ -403,7 +403,7 @@ pub struct RegisterBrokerResponse {
     #[prost(uint64, tag = "1")]
     pub broker_epoch: u64,
 }
-#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct HeartbeatRequest {
     #[prost(uint64, tag = "1")]
     pub node_id: u64,
@@ -425,6 +425,9 @@ pub struct HeartbeatRequest {
     /// The broker's own clock, since the Unix epoch.
     #[prost(int64, optional, tag = "8")]
     pub clock_ms: ::core::option::Option<i64>,
+    /// Absent in older releases.
+    #[prost(message, optional, tag = "9")]
+    pub fitness: ::core::option::Option<BrokerFitness>,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct HeartbeatResponse {
@@ -439,6 +442,34 @@ pub struct HeartbeatResponse {
     /// The current time by each broker's clock.
     #[prost(message, repeated, tag = "4")]
     pub clocks: ::prost::alloc::vec::Vec<BrokerClock>,
+    /// Why the broker is kept fenced although it sends heartbeats. Empty if it is not.
+    #[prost(string, tag = "5")]
+    pub sidelined: ::prost::alloc::string::String,
+    /// Number of metadata records that the controller has applied.
+    #[prost(uint64, tag = "6")]
+    pub metadata_offset: u64,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct BrokerFitness {
+    #[prost(bool, tag = "1")]
+    pub has_slow_disk: bool,
+    #[prost(bool, tag = "2")]
+    pub has_hung_disk: bool,
+    /// The brokers that did not respond to its latest ping.
+    #[prost(uint64, repeated, tag = "3")]
+    pub unreachable: ::prost::alloc::vec::Vec<u64>,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct PingRequest {
+    /// The sender.
+    #[prost(uint64, tag = "1")]
+    pub node_id: u64,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct PingResponse {
+    /// Whether a controller responds to this node's heartbeats.
+    #[prost(bool, tag = "1")]
+    pub has_controller: bool,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct BrokerClock {
@@ -948,6 +979,14 @@ pub mod controller_service_client {
             let path = "/ottla.internal.v1.ControllerService/ReadIndex";
             crate::unary::call(&mut self.inner, path, request.into_request()).await
         }
+        /// Tests the link to any node.
+        pub async fn ping(
+            &mut self,
+            request: impl tonic::IntoRequest<super::PingRequest>,
+        ) -> std::result::Result<tonic::Response<super::PingResponse>, tonic::Status> {
+            let path = "/ottla.internal.v1.ControllerService/Ping";
+            crate::unary::call(&mut self.inner, path, request.into_request()).await
+        }
     }
 }
 /// Generated server implementations.
@@ -1030,6 +1069,11 @@ pub mod controller_service_server {
             tonic::Response<super::ReadIndexResponse>,
             tonic::Status,
         >;
+        /// Tests the link to any node.
+        async fn ping(
+            &self,
+            request: tonic::Request<super::PingRequest>,
+        ) -> std::result::Result<tonic::Response<super::PingResponse>, tonic::Status>;
     }
     /// Calls of nodes to the active controller. Any other node answers
     /// NOT_CONTROLLER with a hint.
@@ -1205,6 +1249,13 @@ pub mod controller_service_server {
                         max_bytes: (self.max_decoding_message_size, self.max_encoding_message_size),
                     };
                     crate::unary::serve(config, req, &self.inner, |it, req| it.read_index(req))
+                }
+                "/ottla.internal.v1.ControllerService/Ping" => {
+                    let config = crate::unary::ServerConfig {
+                        compression: (self.accept_compression_encodings, self.send_compression_encodings),
+                        max_bytes: (self.max_decoding_message_size, self.max_encoding_message_size),
+                    };
+                    crate::unary::serve(config, req, &self.inner, |it, req| it.ping(req))
                 }
                 _ => {
                     Box::pin(async move {
@@ -2895,6 +2946,9 @@ pub struct ShareUser {
     /// The user logged in with a password, so deleting the user ends a push.
     #[prost(bool, tag = "3")]
     pub has_password: bool,
+    /// Tells the user from a later one of the same name. From feature level 6.
+    #[prost(uint64, optional, tag = "4")]
+    pub created_at: ::core::option::Option<u64>,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ShareBlockValue {

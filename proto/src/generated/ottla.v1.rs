@@ -97,6 +97,16 @@ pub struct RecordFilter {
     #[prost(string, tag = "4")]
     pub value: ::prost::alloc::string::String,
 }
+/// The partitions of a coordinator's topic that one node's listing covers. The listings of all nodes
+/// are complete only if they cover every partition: one may move between two requests.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Coverage {
+    #[prost(uint32, repeated, tag = "1")]
+    pub partitions: ::prost::alloc::vec::Vec<u32>,
+    /// The topic's number of partitions; 0 while it does not exist.
+    #[prost(uint32, tag = "2")]
+    pub total: u32,
+}
 /// The format in which records are returned.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
 #[repr(i32)]
@@ -1371,6 +1381,8 @@ pub struct ListShareGroupsResponse {
     pub header: ::core::option::Option<ResponseHeader>,
     #[prost(message, repeated, tag = "2")]
     pub groups: ::prost::alloc::vec::Vec<ListedShareGroup>,
+    #[prost(message, optional, tag = "3")]
+    pub coverage: ::core::option::Option<Coverage>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ListedShareGroup {
@@ -1414,6 +1426,9 @@ pub struct ListedShareGroup {
     /// Why dead letters cannot be written, or jobs cannot be pushed.
     #[prost(string, repeated, tag = "14")]
     pub problems: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// Partitions whose leaders did not respond. `unread` and `oldest_ms` do not include them.
+    #[prost(uint32, tag = "15")]
+    pub unmeasured_partitions: u32,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct DescribeShareGroupRequest {
@@ -3337,6 +3352,9 @@ pub struct GetClusterInfoResponse {
     /// The state of the responding node's stored data.
     #[prost(message, optional, tag = "30")]
     pub integrity: ::core::option::Option<NodeIntegrity>,
+    /// What the responding node knows to be wrong with itself.
+    #[prost(message, repeated, tag = "31")]
+    pub conditions: ::prost::alloc::vec::Vec<HealthCondition>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct NodeIntegrity {
@@ -3634,6 +3652,9 @@ pub struct GetClusterHealthResponse {
     /// Of each node that responded. Any problem makes the cluster unhealthy.
     #[prost(message, repeated, tag = "14")]
     pub integrity: ::prost::alloc::vec::Vec<NodeIntegrity>,
+    /// Everything that is wrong. The cluster is healthy unless one of them is an error.
+    #[prost(message, repeated, tag = "15")]
+    pub conditions: ::prost::alloc::vec::Vec<HealthCondition>,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct CheckRestartRequest {
@@ -3686,6 +3707,25 @@ pub struct PartitionRef {
     pub topic: ::prost::alloc::string::String,
     #[prost(uint32, tag = "2")]
     pub partition: u32,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct HealthCondition {
+    /// A stable name, such as `DISK_FULL`.
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    /// Whether it makes the cluster unhealthy. Otherwise it is a warning.
+    #[prost(bool, tag = "2")]
+    pub is_error: bool,
+    /// The node that reports it. Absent for a condition of the cluster.
+    #[prost(uint64, optional, tag = "3")]
+    pub node_id: ::core::option::Option<u64>,
+    #[prost(string, tag = "4")]
+    pub message: ::prost::alloc::string::String,
+    #[prost(string, tag = "5")]
+    pub remedy: ::prost::alloc::string::String,
+    /// The name of its alert and runbook.
+    #[prost(string, tag = "6")]
+    pub alert: ::prost::alloc::string::String,
 }
 /// The source of a value, in increasing order of precedence.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
@@ -4368,6 +4408,9 @@ pub struct ClusterMetadata {
     /// The active controller, if this node knows one.
     #[prost(uint64, optional, tag = "3")]
     pub controller_id: ::core::option::Option<u64>,
+    /// The responding node has lost touch with the cluster. Prefer another node.
+    #[prost(bool, tag = "4")]
+    pub is_stale: bool,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct NodeMetadata {
@@ -6349,6 +6392,8 @@ pub struct ListGroupsResponse {
     pub header: ::core::option::Option<ResponseHeader>,
     #[prost(message, repeated, tag = "2")]
     pub groups: ::prost::alloc::vec::Vec<ListedGroup>,
+    #[prost(message, optional, tag = "3")]
+    pub coverage: ::core::option::Option<Coverage>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ListedGroup {
@@ -6436,6 +6481,9 @@ pub struct DescribeLagResponse {
     /// The number of partitions not measured because of `max_lag_partitions`.
     #[prost(uint64, tag = "3")]
     pub left_out: u64,
+    /// Partitions are missing because a coordinator or a leader did not respond.
+    #[prost(bool, tag = "4")]
+    pub is_incomplete: bool,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct PartitionLag {
@@ -8407,6 +8455,8 @@ pub struct ListTransactionsResponse {
     pub header: ::core::option::Option<ResponseHeader>,
     #[prost(message, repeated, tag = "2")]
     pub transactions: ::prost::alloc::vec::Vec<ListedTransaction>,
+    #[prost(message, optional, tag = "3")]
+    pub coverage: ::core::option::Option<Coverage>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ListedTransaction {

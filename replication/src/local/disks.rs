@@ -8,17 +8,18 @@
 //! Not its job: the thresholds and their reasons ([`crate::room`]), and disks that fail (the
 //! data directories record those).
 
-use crate::local::Context;
 use crate::local::partition::Partition;
+use crate::local::{Context, reserve};
 use crate::options::Limits;
 use crate::room::{Levels, Room, Thresholds, room};
 use ottla_commitlog::data_dir::{DataDirs, DirectoryState, DirectoryStatus};
 use ottla_commitlog::vfs::{Space, Vfs};
 use ottla_host::blocking;
+use ottla_metadata::DiskState;
 use ottla_proto::v1::ErrorReason as R;
 use ottla_proto::{ApiError, PartitionId};
 use parking_lot::RwLock;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -39,6 +40,8 @@ pub struct DiskStatus {
     pub log_bytes: u64,
     /// Bytes that are kept for the grace period, or until the disk fills.
     pub set_aside_bytes: u64,
+    /// How quickly it syncs.
+    pub responsiveness: DiskState,
 }
 
 /// A log on this node.
@@ -98,6 +101,11 @@ impl Disks {
                 tell(&status.path, before.room, &now);
             }
             *disk.write() = now;
+            if let Some(Err(error)) =
+                space.map(|it| reserve::maintain(vfs, &status.path, it, now.levels))
+            {
+                tracing::debug!(path = %status.path.display(), %error, "no space is reserved");
+            }
         }
     }
 }
@@ -201,6 +209,18 @@ impl Context {
             .with_retry_after(ROOM_RETRY))
     }
 
+    /// The numbers and paths of the data directories that are not offline.
+    pub(crate) fn online_directories(&self) -> impl Iterator<Item = (usize, PathBuf)> {
+        let all = self.data_dirs.statuses().into_iter().enumerate();
+        let online = all.filter(|(_, it)| !matches!(it.state, DirectoryState::Offline { .. }));
+        online.map(|(index, status)| (index, status.path))
+    }
+
+    /// Whether any disk rejects writes.
+    pub(crate) fn has_full_disk(&self) -> bool {
+        self.disks.0.iter().any(|disk| disk.read().room.refuses_writes())
+    }
+
     /// The open logs.
     pub(crate) fn logs(&self) -> Vec<LocalLog> {
         let log = |partition: &Arc<Partition>| {
@@ -221,7 +241,16 @@ impl Context {
         let status = |(index, (directory, log_bytes))| {
             let Disk { space, room, levels } = self.disks.of(index);
             let set_aside_bytes = self.leaving.set_aside_bytes(index);
-            DiskStatus { directory, space, room, levels, log_bytes, set_aside_bytes }
+            let responsiveness = self.stalls.lock().of(index);
+            DiskStatus {
+                directory,
+                space,
+                room,
+                levels,
+                log_bytes,
+                set_aside_bytes,
+                responsiveness,
+            }
         };
         statuses.map(status).collect()
     }

@@ -5,14 +5,14 @@ use crate::local::Context;
 use crate::local::journals::Journals;
 use crate::local::leaving::{logs, reaper};
 use crate::local::partition::{Partition, Start};
-use crate::log_config::log_config;
+use crate::log_config::{for_coordinator, log_config};
 use ottla_commitlog::LogConfig;
 use ottla_commitlog::data_dir::set_aside::logs_in_service;
 use ottla_commitlog::data_dir::{Place, Wanted};
 use ottla_host::blocking;
 use ottla_metadata::image::{self, Delta, Image, Topic};
 use ottla_metadata::records::{self, FeatureLevel};
-use ottla_proto::{NodeId, PartitionId, TopicId};
+use ottla_proto::{COORDINATOR_TOPICS, NodeId, PartitionId, TopicId};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
@@ -195,6 +195,8 @@ fn settle(context: &Arc<Context>, image: &Image, id: PartitionId, start: Option<
     let remote = image.offloaded(id).cloned();
     let renamed_at = topic.renamed.and_then(|(epoch, count)| (id.index < count).then_some(epoch));
     let config = LogConfig { journaled, mirrored, renamed_at, ..log_config(&topic.config) };
+    let config =
+        if COORDINATOR_TOPICS.contains(&&*topic.name) { for_coordinator(config) } else { config };
     if let Some(known) = context.partition(id) {
         known.configure(config);
         known.set_adding(partition.adding());

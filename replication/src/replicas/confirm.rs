@@ -70,7 +70,12 @@ impl Replicas {
     /// `NOT_LEADER`; `LEADER_NOT_AVAILABLE` if the quorum does not answer.
     pub async fn still_leads(&self, id: PartitionId, epoch: LeaderEpoch) -> Result<(), ApiError> {
         let context = Arc::clone(&self.context);
-        let ask = async move { context.cluster.current_image(Instant::now() + CONFIRMATION).await };
+        let ask = async move {
+            context
+                .cluster
+                .current_image(Instant::now() + CONFIRMATION + context.cluster.slack())
+                .await
+        };
         let image = self.confirmations.current(ask).await.map_err(|error| {
             let name = self.context.name(id);
             let message = format!("cannot confirm that this node still leads {name}: {error}");

@@ -7,7 +7,10 @@
 use super::host::run;
 use anyhow::Context as _;
 use std::fs::{self, File, OpenOptions};
+use std::io::Read as _;
+use std::os::unix::process::CommandExt as _;
 use std::path::{Path, PathBuf};
+use std::process::{Child, Command, Stdio};
 
 /// Enough for half an hour's records and the metadata of a small cluster.
 const BYTES: u64 = 1024 * 1024 * 1024;
@@ -25,6 +28,16 @@ const BALLAST: &str = "ballast";
 pub struct Disk {
     image: PathBuf,
     mounted_at: PathBuf,
+}
+
+/// Thaws a disk on drop.
+pub struct Frozen(Child);
+
+impl Drop for Frozen {
+    fn drop(&mut self) {
+        // Waiting closes the shell's input.
+        let _status = self.0.wait();
+    }
 }
 
 impl Disk {
@@ -60,6 +73,23 @@ impl Disk {
     pub fn lose_power(&self) -> anyhow::Result<()> {
         let path = self.mounted_at.to_string_lossy();
         run("xfs_io", &["-x", "-c", "shutdown", &path])
+    }
+
+    /// Makes every write hang until the result is dropped.
+    pub fn freeze(&self) -> anyhow::Result<Frozen> {
+        // The shell outlives a killed test, because a process that waits for the disk cannot be killed.
+        let script = r#"fsfreeze -f "$0" && { trap '' PIPE; echo; read -r _; fsfreeze -u "$0"; }"#;
+        let mut shell = Command::new("sh");
+        shell.args(["-c", script]).arg(&self.mounted_at).process_group(0);
+        let mut frozen = Frozen(shell.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn()?);
+        frozen
+            .0
+            .stdout
+            .as_mut()
+            .context("no pipe")?
+            .read_exact(&mut [0])
+            .context("fsfreeze failed")?;
+        Ok(frozen)
     }
 
     /// The file that limits the write rate of this process and its children, by device.

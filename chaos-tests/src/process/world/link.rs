@@ -12,6 +12,8 @@ const LONGEST_QUEUE: Duration = Duration::from_millis(500);
 pub struct Conditions {
     /// Drops everything, without telling the sender.
     pub cut: bool,
+    /// Drops packets to this TCP port, as a firewall would.
+    pub blocked_port: Option<u16>,
     /// Shortest time that a packet takes.
     pub latency: Duration,
     /// How much longer it may take. Packets do not overtake each other.
@@ -41,7 +43,8 @@ impl Link {
         bytes: usize,
         chance: (f64, f64),
     ) -> Option<Duration> {
-        let Conditions { cut, latency, jitter, loss_per_mille, bytes_per_second } = self.conditions;
+        let Conditions { cut, latency, jitter, loss_per_mille, bytes_per_second, .. } =
+            self.conditions;
         if cut || chance.0 * 1_000.0 < f64::from(loss_per_mille) {
             return None;
         }

@@ -28,7 +28,7 @@ mod host;
 mod link;
 mod switch;
 
-pub use disk::Disk;
+pub use disk::{Disk, Frozen};
 pub(crate) use host::Host;
 pub use link::Conditions;
 

@@ -154,8 +154,10 @@ impl Carrier {
         let Some(to) = destination(packet) else { return };
         let now = self.begun.elapsed();
         let chance = (self.rng.random(), self.rng.random());
-        let arrival =
-            self.state.lock().links.entry((from, to)).or_default().send(now, packet.len(), chance);
+        let arrival = match self.state.lock().links.entry((from, to)).or_default() {
+            link if link.conditions.blocked_port.is_some_and(|it| Some(it) == port(packet)) => None,
+            link => link.send(now, packet.len(), chance),
+        };
         match arrival {
             Some(arrival) if arrival <= now => deliver(ports, to, packet),
             Some(arrival) if self.delayed.len() < MOST_DELAYED => {
@@ -173,6 +175,12 @@ fn destination(packet: &[u8]) -> Option<Ipv4Addr> {
     let is_v4 = packet.first().is_some_and(|first| first >> 4 == 4);
     let bytes: [u8; 4] = packet.get(DESTINATION)?.try_into().ok()?;
     is_v4.then(|| Ipv4Addr::from(bytes))
+}
+
+/// The destination port, which follows the IPv4 header and the source port.
+fn port(packet: &[u8]) -> Option<u16> {
+    let start = 4 * usize::from(packet.first()? & 0xf) + 2;
+    Some(u16::from_be_bytes(*packet.get(start..)?.first_chunk()?))
 }
 
 fn deliver(ports: &[(Ipv4Addr, Arc<SyncDevice>)], to: Ipv4Addr, packet: &[u8]) {

@@ -26,6 +26,7 @@ HERE = pathlib.Path(__file__).resolve().parent
 JAVA_2, JAVA_3, JAVA_4_1, JAVA_4 = "java-2.0.1", "java-3.9.1", "java-4.1.0", "java-4.4.0"
 LIBRDKAFKA = "librdkafka"
 CURRENT = [JAVA_3, JAVA_4, LIBRDKAFKA]
+ALL = [JAVA_2, JAVA_4_1, *CURRENT]
 
 PARTITIONS = 4
 
@@ -136,7 +137,7 @@ class Clients:
         self.bootstrap, self.directory = bootstrap, directory
         self.drivers, self.lock, self.numbers = {}, threading.Lock(), itertools.count()
         # A download in the middle of a scenario would let its transactions expire.
-        self.commands = {it: driver_command(it) for it in [JAVA_2, JAVA_4_1, *CURRENT]}
+        self.commands = {it: driver_command(it) for it in ALL}
         self.admin = self.create(JAVA_3, "admin", {})
 
     def create(self, client, kind, settings):

@@ -134,7 +134,7 @@ async fn starve(name: &str, limits: &[Limit]) -> anyhow::Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "minutes: .ci/long faults"]
+#[ignore = "minutes: .ci/long starvation"]
 async fn all_nodes_compete_with_busy_loops() -> anyhow::Result<()> {
     let shared = Limit { nodes: &[1, 2, 3], busy_loops: 16, quota_ms: 20, period_ms: 100 };
     starve("contention", &[shared]).await
@@ -142,14 +142,14 @@ async fn all_nodes_compete_with_busy_loops() -> anyhow::Result<()> {
 
 /// The periods differ, so that the nodes seldom run at the same time.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "minutes: .ci/long faults"]
+#[ignore = "minutes: .ci/long starvation"]
 async fn each_node_is_throttled() -> anyhow::Result<()> {
     let limit = |nodes, period_ms| Limit { nodes, busy_loops: 1, quota_ms: 50, period_ms };
     starve("all throttled", &[limit(&[1], 600), limit(&[2], 700), limit(&[3], 800)]).await
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "minutes: .ci/long faults"]
+#[ignore = "minutes: .ci/long starvation"]
 async fn one_node_is_throttled() -> anyhow::Result<()> {
     let limit = Limit { nodes: &[2], busy_loops: 1, quota_ms: 50, period_ms: 1_000 };
     starve("one throttled", &[limit]).await

@@ -5,10 +5,12 @@ use super::{Guarded, NAME, acl, local};
 use crate::queue_edges::PATIENCE;
 use ottla_access::{Operation as O, ResourceKind as K};
 use ottla_chaos::kafka::Connection;
+use ottla_chaos::process::{Cluster, wait_until};
 use ottla_client::v1::{self, ErrorReason as R};
 use ottla_client::{PartitionReader, ReaderOptions, StartPosition, TopicChange};
 use ottla_kafka::messages::*;
 use ottla_proto::AUDIT_TOPIC;
+use std::time::Duration;
 use tokio::time::timeout;
 
 #[tokio::test]
@@ -88,4 +90,22 @@ async fn the_topic_names_every_acl_reset_and_guessed_user() -> anyhow::Result<()
         [altered, deleted].iter().all(|it| it.as_ref().is_err_and(|it| it.is(R::AccessDenied)))
     );
     Ok(())
+}
+
+#[tokio::test]
+async fn a_change_whose_caller_disconnects_is_audited() -> anyhow::Result<()> {
+    let mut cluster = Cluster::start_patient(3).await?;
+    cluster.create_topic(NAME, 1, &[]).await?;
+    [2, 3].into_iter().try_for_each(|node| cluster.node(node).pause())?;
+    let node = &cluster.nodes()[0];
+    let mut client = v1::topic_service_client::TopicServiceClient::new(node.channel()?);
+    let deletion =
+        client.delete_topic(v1::DeleteTopicRequest { name: NAME.to_owned(), ..Default::default() });
+    timeout(Duration::from_secs(2), deletion).await.expect_err("there is no majority");
+    wait_until("the change is audited", async || {
+        let is_entry = |line: &str| line.contains("DeleteTopicRequest") && line.contains("unknown");
+        anyhow::ensure!(node.log()?.lines().any(is_entry));
+        Ok(())
+    })
+    .await
 }

@@ -315,6 +315,7 @@ fn table() -> Vec<(&'static str, Bytes, Needs)> {
         ("ottla.internal.v1.RaftService/Introduce", nothing(), ToBeNode),
         ("ottla.internal.v1.ControllerService/RegisterBroker", nothing(), ToBeNode),
         ("ottla.internal.v1.ControllerService/Heartbeat", nothing(), ToBeNode),
+        ("ottla.internal.v1.ControllerService/Ping", nothing(), ToBeNode),
         ("ottla.internal.v1.ControllerService/AlterPartition", nothing(), ToBeNode),
         ("ottla.internal.v1.ControllerService/ReportOffline", nothing(), ToBeNode),
         ("ottla.internal.v1.ControllerService/ReportLogs", nothing(), ToBeNode),

@@ -335,3 +335,16 @@ async fn strangers_make_room_and_not_who_has_logged_in() -> anyhow::Result<()> {
     first.ask(0, &ApiVersionsRequest::default()).await.expect_err("it has made room");
     Ok(())
 }
+
+#[tokio::test]
+async fn anonymous_clients_may_send_large_requests_once_an_acl_admits_them() -> anyhow::Result<()> {
+    let guarded = Guarded::start().await?;
+    let address = local(&guarded.cluster.nodes()[0].kafka_address())?;
+    let request = crate::large_records::kafka_write(NAME, 0, &vec![7; 600_000].into())?;
+    let write =
+        async || Connection::open_over(&*guarded.plain, &address).await?.ask(11, &request).await;
+    write().await.expect_err("the connection is closed");
+    guarded.allow("ANONYMOUS", O::Write, K::Topic, NAME).await?;
+    assert_eq!(write().await?.topics[0].partitions[0].error_code, ErrorCode::None);
+    Ok(())
+}

@@ -1,8 +1,10 @@
 //! What nodes do for a queue later depends on the user who configured it.
 
 use super::{Guarded, NAME};
+use crate::plain::{ottla, succeeded};
 use ottla_access::{Operation as O, ResourceKind as K};
 use ottla_chaos::process::wait_until;
+use ottla_client::UserChange;
 use ottla_proto::v1;
 
 async fn until(
@@ -51,7 +53,7 @@ async fn a_push_ends_with_its_user() -> anyhow::Result<()> {
     let alice = guarded.admin_as("alice").await?;
     alice.subscribe_share_group(NAME, [NAME]).await?;
     let (url, secret) =
-        (format!("http://{}", receiver.local_addr()?), format!("whsec_{}", "A".repeat(32)));
+        (format!("http://{}/token", receiver.local_addr()?), format!("whsec_{}", "A".repeat(32)));
     alice
         .alter_push(
             NAME,
@@ -59,7 +61,22 @@ async fn a_push_ends_with_its_user() -> anyhow::Result<()> {
         )
         .await?;
     until(&guarded, "the push runs", |queue| queue.workers == 1).await?;
+    let data = guarded.cluster.nodes()[0].data_dir().display().to_string();
+    let dump = String::from_utf8(succeeded(ottla(
+        &guarded.cluster,
+        &["log", "dump", "--records", &data],
+        b"",
+    )?)?)?;
+    assert!(
+        dump.contains("hidden: contains push secrets")
+            && dump.contains("hidden: contains password hashes"),
+        "{dump}"
+    );
+    assert!(!dump.contains("whsec_") && !dump.contains("/token"), "{dump}");
     guarded.admin.delete_user("alice").await?;
+    // A new user of that name inherits the ACLs, but not the push.
+    let change = UserChange { password: Some("another one".to_owned()), ..UserChange::default() };
+    guarded.admin.alter_user("alice", change).await?;
     until(&guarded, "the push has stopped", |queue| {
         queue.workers == 0 && queue.problems.concat().contains("was deleted")
     })

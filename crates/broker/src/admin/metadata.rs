@@ -69,7 +69,7 @@ impl MetadataWatch {
     ) -> Result<(), ApiError> {
         let Self { broker, context, topics } = self;
         let (mut images, mut quorum) = (broker.metadata.images(), broker.metadata.quorum_changes());
-        let mut last = None;
+        let (mut standing, mut last) = (broker.metadata.standing(), None);
         loop {
             let (header, metadata) =
                 (broker.header(), Some(snapshot(&broker, &context, &topics).await));
@@ -85,6 +85,7 @@ impl MetadataWatch {
             let changed = tokio::select! {
                 changed = images.changed() => changed,
                 changed = quorum.changed() => changed,
+                changed = standing.changed() => changed,
                 error = context.revoked(Permission::PerResource) => return Err(error),
             };
             if changed.is_err() {
@@ -123,7 +124,12 @@ async fn snapshot(
         })
         .collect();
     let controller_id = broker.metadata.quorum().leader.map(|id| id.0);
-    v1::ClusterMetadata { nodes, topics, controller_id }
+    v1::ClusterMetadata {
+        nodes,
+        topics,
+        controller_id,
+        is_stale: broker.standing.borrow().is_stale(),
+    }
 }
 
 pub(super) fn describe(image: &Image, topic: &Topic) -> v1::TopicMetadata {

@@ -3,8 +3,10 @@
 mod access;
 mod addresses;
 mod cluster;
+mod conditions;
 mod configs;
 pub(crate) mod deleted;
+mod health;
 mod metadata;
 mod reassignments;
 mod redundancy;

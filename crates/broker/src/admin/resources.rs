@@ -6,7 +6,7 @@ use crate::share::ListShareGroups;
 use crate::{Catalog, NodeInfo};
 use futures::future::try_join_all;
 use ottla_proto::v1::{self, ErrorReason};
-use ottla_proto::{ApiError, Leader, LeaderEpoch};
+use ottla_proto::{ApiError, Leader, LeaderEpoch, uncovered_partition};
 use std::collections::BTreeSet;
 use tokio::time::Instant;
 
@@ -36,7 +36,18 @@ impl Operation for ListConfigResources {
                 requests.push(groups_of(call, node));
             }
         }
-        let groups = try_join_all(requests).await?.into_iter().flatten();
+        let (groups, coverage): (Vec<_>, Vec<_>) =
+            try_join_all(requests).await?.into_iter().unzip();
+        let has_gap = |topic: usize| {
+            uncovered_partition(coverage.iter().map(|it| it[topic].as_ref())).is_some()
+        };
+        if self.with_groups && (0..2).any(has_gap) {
+            return Err(ApiError::new(
+                ErrorReason::CoordinatorNotAvailable,
+                "a coordinator has just moved",
+            ));
+        }
+        let groups = groups.into_iter().flatten();
         let groups = groups.filter(|name| call.context.can_list_group(name)).collect();
         Ok(ConfigResources { catalog, topics, groups })
     }
@@ -44,12 +55,18 @@ impl Operation for ListConfigResources {
 
 /// Returns the consumer and share groups that a node coordinates. Other nodes include the groups
 /// that are hidden from the caller.
-async fn groups_of(call: Call<'_>, node: &NodeInfo) -> Result<Vec<String>, ApiError> {
+async fn groups_of(
+    call: Call<'_>,
+    node: &NodeInfo,
+) -> Result<(Vec<String>, [Option<v1::Coverage>; 2]), ApiError> {
     if node.node_id == call.broker.node_id {
-        let consumers = call.run(ListGroups).await?;
-        let shares = call.run(ListShareGroups { measure: false }).await?;
+        let (consumers, of_consumers) = call.run(ListGroups).await?;
+        let (shares, of_shares) = call.run(ListShareGroups { measure: false }).await?;
         let shares = shares.into_iter().filter_map(|one| Some(one.group?.group));
-        return Ok(consumers.keys().map(ToString::to_string).chain(shares).collect());
+        return Ok((
+            consumers.keys().map(ToString::to_string).chain(shares).collect(),
+            [of_consumers, of_shares].map(Some),
+        ));
     }
     let (node_id, host, port) = (node.node_id, node.host.clone(), node.port);
     let peer = Leader { node_id, epoch: LeaderEpoch(0), host, port };
@@ -60,6 +77,7 @@ async fn groups_of(call: Call<'_>, node: &NodeInfo) -> Result<Vec<String>, ApiEr
         let message = format!("node {node_id} did not list its groups: {}", error.message);
         ApiError::new(ErrorReason::CoordinatorNotAvailable, message)
     })?;
+    let coverage = [consumers.coverage, shares.coverage];
     let consumers = consumers.groups.into_iter().map(|one| one.group);
-    Ok(consumers.chain(shares.groups.into_iter().map(|one| one.group)).collect())
+    Ok((consumers.chain(shares.groups.into_iter().map(|one| one.group)).collect(), coverage))
 }

@@ -32,8 +32,8 @@ use denials::{Denials, Unverified};
 use ottla_access::{ANONYMOUS, Ask, Operation, Resource, ResourceKind, Rights};
 use ottla_metadata::Metadata;
 use ottla_metadata::image::Image;
+use ottla_proto::ApiError;
 use ottla_proto::v1::ErrorReason;
-use ottla_proto::{ApiError, reason_name};
 use passwords::Passwords;
 use serde::Deserialize;
 use std::sync::Arc;
@@ -119,6 +119,17 @@ impl Authorizer {
         }
     }
 
+    /// Whether a client that has not logged in may produce or join a group, with large requests.
+    pub fn trusts_anonymous(&self, session: &Session, principal: &Principal) -> bool {
+        let (access, user, host) = (&self.image().access, principal.name(), principal.host());
+        let uses =
+            [(Operation::Write, ResourceKind::Topic), (Operation::Read, ResourceKind::Group)];
+        self.admit(session, principal).is_ok()
+            && uses
+                .into_iter()
+                .any(|(operation, kind)| access.allows_any(user, host, operation, kind))
+    }
+
     pub fn is_disabled(&self) -> bool {
         self.options.mode == AccessMode::Off
     }
@@ -146,15 +157,27 @@ impl Authorizer {
         principal: &Principal,
         permission: &Permission<'_>,
     ) -> Result<(), ApiError> {
+        self.authorize_request(principal, permission, None)
+    }
+
+    /// The same, and names the administrative request in the record of a denial.
+    pub(crate) fn authorize_request(
+        &self,
+        principal: &Principal,
+        permission: &Permission<'_>,
+        request: Option<&str>,
+    ) -> Result<(), ApiError> {
         if self.is_disabled() || principal.is_node() {
             return Ok(());
         }
         match permission {
             // One by one, so that `observe` mode logs every missing ACL.
-            Permission::All(all) => all.iter().try_for_each(|one| self.authorize(principal, one)),
+            Permission::All(all) => {
+                all.iter().try_for_each(|one| self.authorize_request(principal, one, request))
+            }
             Permission::Node if self.is_enforced() => Err(only_for_nodes(principal)),
             _ => match self.missing(principal, permission) {
-                Some((operation, on)) => self.deny(principal, operation, on),
+                Some((operation, on)) => self.deny(principal, operation, on, request),
                 None => Ok(()),
             },
         }
@@ -245,6 +268,7 @@ impl Authorizer {
         principal: &Principal,
         operation: Operation,
         on: Resource<'_>,
+        request: Option<&str>,
     ) -> Result<(), ApiError> {
         self.check_login(principal)?;
         self.check_joined()?;
@@ -257,6 +281,7 @@ impl Authorizer {
             .with("user", name)
             .with("operation", operation)
             .with("resource", on.kind);
+        let action = request.map(|request| format!("{action}, for {request}")).unwrap_or(action);
         self.fail_if_enforced(principal, &action, error)
     }
 
@@ -293,9 +318,9 @@ impl Authorizer {
     }
 
     /// Writes a change and its outcome to the audit log.
-    pub(crate) fn audit(&self, principal: &Principal, change: &str, error: Option<&ApiError>) {
+    pub(crate) fn audit(&self, principal: &Principal, change: &str, outcome: &str) {
         let (user, host) = (principal.name(), principal.host());
-        let outcome = error.map_or("done", |error| reason_name(error.reason));
+
         tracing::info!(target: "ottla_audit", ?user, host, outcome, "{change}");
         self.audit.append(EventKind::Change, user, host, change, outcome);
     }

@@ -2,6 +2,7 @@
 
 use ottla_access::{ANONYMOUS, Access, User};
 use ottla_metadata::records::ClientQuotas;
+use ottla_proto::internal::v1::ShareUser;
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use std::collections::HashMap;
@@ -78,12 +79,14 @@ impl Principal {
     }
 
     /// Like [`Self::delegated`], for a user with a password. Returns `None` if it was deleted.
-    pub(crate) fn delegated_login(name: &str, host: &str, access: &Access) -> Option<Self> {
-        Some(Self::new(name, host, Proof::Password(Arc::clone(access.user(name)?))))
+    pub(crate) fn delegated_login(stored: &ShareUser, access: &Access) -> Option<Self> {
+        let user = access.user(&stored.name).filter(|user| user.created_at == stored.created_at)?;
+        Some(Self::new(&stored.name, &stored.host, Proof::Password(Arc::clone(user))))
     }
 
-    pub(crate) fn has_password(&self) -> bool {
-        matches!(self.proof, Proof::Password(_))
+    /// The user's entry, if it logged in with a password.
+    pub(crate) fn password_user(&self) -> Option<&User> {
+        if let Proof::Password(user) = &self.proof { Some(user) } else { None }
     }
 
     pub(super) fn forwarded(&self) -> Forwarded {
@@ -153,6 +156,11 @@ impl Principal {
                 Arc::ptr_eq(user, login) || user.credentials == login.credentials
             }),
         }
+    }
+
+    /// Makes the next commit to a group start a series again.
+    pub(crate) fn end_commit_series(&self, group: &str) {
+        self.last_commits.lock().remove(group);
     }
 
     /// Records a commit to a group without membership, and returns whether it starts a series.

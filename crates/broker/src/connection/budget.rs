@@ -9,7 +9,7 @@ use tokio::time::{Instant, timeout_at};
 #[derive(Clone, Debug)]
 pub struct Budget {
     free: Arc<Semaphore>,
-    bytes: usize,
+    pub(crate) bytes: usize,
 }
 
 /// Reserved bytes, released on drop.
@@ -25,17 +25,22 @@ impl Reservation {
 
     /// Keeps the reservation until the last reference to `bytes` is dropped.
     pub fn attach(self, bytes: Bytes) -> Bytes {
-        struct Owner {
-            bytes: Bytes,
-            _reservation: Reservation,
-        }
-        impl AsRef<[u8]> for Owner {
-            fn as_ref(&self) -> &[u8] {
-                &self.bytes
-            }
-        }
-        Bytes::from_owner(Owner { bytes, _reservation: self })
+        attach(self, bytes)
     }
+}
+
+/// Keeps `guard` until the last reference to `bytes` is dropped.
+pub(super) fn attach(guard: impl Send + 'static, bytes: Bytes) -> Bytes {
+    struct Owner<G> {
+        bytes: Bytes,
+        _guard: G,
+    }
+    impl<G> AsRef<[u8]> for Owner<G> {
+        fn as_ref(&self) -> &[u8] {
+            &self.bytes
+        }
+    }
+    Bytes::from_owner(Owner { bytes, _guard: guard })
 }
 
 impl Budget {

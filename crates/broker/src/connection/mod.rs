@@ -17,15 +17,17 @@
 //!   (`Bytes::from_owner`). A waiting long poll reserves nothing.
 //! - **Large messages** have [budgets of their own](LargeBudgets).
 //!
-//! Only `max_connections` bounds the sum over all connections. [`crate::quotas`] limits a client id
-//! across connections, and the replicas limit the node's memory for writes in flight.
+//! [`MemoryPools`] bound the sum over all connections. [`crate::quotas`] limits a client id across
+//! connections, and the replicas limit the node's memory for writes in flight.
 
 mod budget;
 mod large;
 mod listener;
+mod pool;
 mod registry;
 
 pub use budget::{Budget, Reservation};
 pub use large::{LARGE_MESSAGE_BYTES, LargeBudgets};
 pub use listener::{ClientStream, LimitedListener};
+pub use pool::{Account, Charge, MIN_CHARGED_BYTES, MemoryPool, MemoryPools};
 pub use registry::{Connection, ConnectionLimits, Connections, OpenRequest};

@@ -2,12 +2,12 @@
 
 use super::budget::Budget;
 use super::large::LargeBudgets;
+use super::pool::{Account, CloseSwitch, MemoryPools};
 use crate::auth::{Authorizer, Session};
-use futures::task::AtomicWaker;
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering::Relaxed};
+use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering::Relaxed};
 use tokio::time::Instant;
 
 /// Limits of a port.
@@ -24,6 +24,7 @@ pub struct ConnectionLimits {
 #[derive(Debug)]
 pub struct Connections {
     limits: ConnectionLimits,
+    pub pools: MemoryPools,
     open: Mutex<Open>,
     /// A logical clock that advances whenever any connection receives data.
     activity: AtomicU64,
@@ -44,9 +45,7 @@ pub struct Connection {
     registry: Arc<Connections>,
     /// The value of `Connections::activity` when data last arrived.
     activity: AtomicU64,
-    is_closed: AtomicBool,
-    /// Wakes the task that reads from it.
-    reader: AtomicWaker,
+    switch: Arc<CloseSwitch>,
     requests: AtomicUsize,
     session: Arc<Session>,
     /// The budget for received bytes.
@@ -54,6 +53,9 @@ pub struct Connection {
     /// The budget for bytes to send.
     pub outgoing: Budget,
     pub large: LargeBudgets,
+    /// Its use of the node's pools.
+    pub request_memory: Arc<Account>,
+    pub response_memory: Arc<Account>,
 }
 
 /// Counts as an open request until dropped.
@@ -67,9 +69,10 @@ impl Drop for OpenRequest {
 }
 
 impl Connections {
-    pub fn new(limits: ConnectionLimits) -> Arc<Self> {
+    pub fn new(limits: ConnectionLimits, pools: MemoryPools) -> Arc<Self> {
         Arc::new(Self {
             limits,
+            pools,
             open: Mutex::default(),
             activity: AtomicU64::new(0),
             closed: AtomicU64::new(0),
@@ -102,7 +105,7 @@ impl Connections {
         for connection in all.iter().filter(|one| one.session.has_lost_trust(authorizer)) {
             let certificate = connection.session.describe_certificate();
             tracing::info!("closing a connection: its {certificate} is no longer valid");
-            connection.close();
+            connection.switch.close();
         }
     }
 
@@ -116,19 +119,21 @@ impl Connections {
             };
             let Some((&victim, _)) = open.by_id.iter().min_by_key(priority) else { break };
             if let Some(victim) = open.by_id.remove(&victim) {
-                victim.close();
+                victim.switch.close();
                 self.closed.fetch_add(1, Relaxed);
             }
         }
         let id = open.next;
         open.next += 1;
+        let switch = Arc::default();
         let connection = Arc::new(Connection {
             id,
             accepted_at: Instant::now(),
             registry: Arc::clone(self),
             activity: AtomicU64::new(self.activity.fetch_add(1, Relaxed)),
-            is_closed: AtomicBool::new(false),
-            reader: AtomicWaker::new(),
+            request_memory: self.pools.requests.account(&switch),
+            response_memory: self.pools.responses.account(&switch),
+            switch,
             requests: AtomicUsize::new(0),
             session: Arc::new(session),
             incoming: Budget::new(self.limits.bytes),
@@ -150,15 +155,10 @@ impl Connection {
         self.activity.store(self.registry.activity.fetch_add(1, Relaxed), Relaxed);
     }
 
-    fn close(&self) {
-        self.is_closed.store(true, Relaxed);
-        self.reader.wake();
-    }
-
     /// Whether the node has closed the connection. Registers `reader` to be woken when it does.
     pub(super) fn is_closed(&self, reader: &std::task::Waker) -> bool {
-        self.reader.register(reader);
-        self.is_closed.load(Relaxed)
+        self.switch.waker.register(reader);
+        self.switch.is_closed.load(Relaxed)
     }
 
     pub(super) fn unregister(&self) {
@@ -202,7 +202,7 @@ mod tests {
 
     #[test]
     fn evicts_the_longest_idle_connection() {
-        let registry = Connections::new(limits(3));
+        let registry = Connections::new(limits(3), MemoryPools::new(usize::MAX));
         let connections: Vec<_> = (0..3).map(|_| registry.add(session())).collect();
         connections[0].touch();
         let fourth = registry.add(session());
@@ -222,7 +222,7 @@ mod tests {
 
     #[test]
     fn limits_open_requests() {
-        let registry = Connections::new(limits(1));
+        let registry = Connections::new(limits(1), MemoryPools::new(usize::MAX));
         let connection = registry.add(session());
         let first = connection.open_request().expect("one");
         let _second = connection.open_request().expect("two");

@@ -1,10 +1,11 @@
 //! Lists, describes and deletes groups.
 
 use super::{CoordinatorError, Lag, classic, coordinate, messages};
+use crate::listing::list_partitions;
 use crate::operation::{Call, Operation};
 use ottla_access::Resource;
 use ottla_coordinator::group::consumer::{GroupError, GroupId};
-use ottla_proto::{ApiError, v1};
+use ottla_proto::{ApiError, GROUPS_TOPIC, v1};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -19,22 +20,26 @@ pub enum GroupSummary {
 }
 
 impl Operation for ListGroups {
-    type Response = BTreeMap<GroupId, GroupSummary>;
+    type Response = (BTreeMap<GroupId, GroupSummary>, v1::Coverage);
 
     async fn execute(
         self,
-        Call { broker, context, .. }: Call<'_>,
+        Call { broker, context, deadline }: Call<'_>,
     ) -> Result<Self::Response, ApiError> {
-        let (consumer, classic) = tokio::join!(broker.groups.list(), broker.groups.list_classic());
-        let consumer = consumer.into_iter().map(|(id, group)| {
+        let (node, list) = ((&broker.metadata, broker.node_id), |id| broker.groups.list(id));
+        let (lists, coverage) = list_partitions(node, GROUPS_TOPIC, deadline, list).await?;
+        let (consumer, classic): (Vec<_>, Vec<_>) = lists.into_iter().unzip();
+        let consumer = consumer.into_iter().flatten().map(|(id, group)| {
             let (state, members) = (group.state(), group.members.len());
             (id, GroupSummary::Consumer { state, epoch: group.record.epoch, members })
         });
-        let mut all: Self::Response = consumer.collect();
+        let mut all: BTreeMap<_, _> = consumer.collect();
         // A classic group with offsets is in both lists.
-        all.extend(classic.into_iter().map(|(id, group)| (id, GroupSummary::Classic(group))));
+        all.extend(
+            classic.into_iter().flatten().map(|(id, group)| (id, GroupSummary::Classic(group))),
+        );
         all.retain(|id, _| context.can_list_group(id));
-        Ok(all)
+        Ok((all, coverage))
     }
 }
 
@@ -112,6 +117,7 @@ impl Operation for v1::DescribeLagRequest {
             header: call.broker.header(),
             partitions: visible.filter(is_requested).map(convert).collect(),
             left_out: lags.left_out as u64,
+            is_incomplete: lags.is_incomplete,
         })
     }
 }

@@ -4,7 +4,7 @@ use super::{
     CommittedBy, Committer, CoordinatorError, check_group, coordinate, messages, offsets_partition,
 };
 use crate::auth::Permission;
-use crate::operation::{Call, Operation};
+use crate::operation::{Call, Operation, PendingAudit};
 use crate::transaction::{Producer, TransactionRef, add_partitions};
 use futures::stream::{self, StreamExt as _, TryStreamExt as _};
 use ottla_access::Operation::Read;
@@ -48,19 +48,35 @@ impl Operation<CoordinatorError> for CommitOffsets {
         let is_outsider = matches!(self.committer, CommittedBy::Consumer(Committer::Anybody))
             && self.transaction.is_none()
             && check_group(&self.group).is_ok();
-        let reset = is_outsider.then(|| (self.group.clone(), self.offsets.clone()));
-        let errors = self.commit(call).await?;
-        if let Some((group, offsets)) = reset
-            && (principal.starts_commit_series(&group) || context.connection.is_none())
-        {
-            let rejected = errors.iter().map(Option::is_some).chain(std::iter::repeat(false));
-            let committed = offsets.iter().zip(rejected).filter(|(_, is_rejected)| !is_rejected);
-            let offsets: Vec<_> =
-                committed.map(|(one, _)| (&one.topic, one.partition, one.offset)).collect();
-            let entry = format!("CommitOffsets {{ group: {group:?}, offsets: {offsets:?} }}");
-            call.broker.authorizer.audit(principal, &entry, None);
+        let is_reset = is_outsider
+            && (principal.starts_commit_series(&self.group) || context.connection.is_none());
+        if !is_reset {
+            return self.commit(call).await;
         }
-        Ok(errors)
+        let (group, offsets) = (self.group.clone(), self.offsets.clone());
+        let entry = |errors: &[Option<ApiError>]| {
+            let kept = offsets
+                .iter()
+                .enumerate()
+                .filter(|(at, _)| errors.get(*at).is_none_or(Option::is_none));
+            let offsets: Vec<_> =
+                kept.map(|(_, one)| (&one.topic, one.partition, one.offset)).collect();
+            format!("CommitOffsets {{ group: {group:?}, offsets: {offsets:?} }}")
+        };
+        let mut audit = PendingAudit { call, entry: Some(entry(&[])) };
+        let result = self.commit(call).await;
+        audit.entry = None;
+        match &result {
+            Ok(errors) => call.audit(&entry(errors), None),
+            Err(error) => {
+                principal.end_commit_series(&group);
+                let error = ApiError::from(error.clone());
+                if error.is_indefinite() {
+                    call.audit(&entry(&[]), Some(&error));
+                }
+            }
+        }
+        result
     }
 }
 

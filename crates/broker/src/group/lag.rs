@@ -6,7 +6,7 @@ use crate::log::{Partitions, Position};
 use futures::stream::{self, StreamExt};
 use ottla_coordinator::group::consumer::GroupId;
 use ottla_metadata::image::Image;
-use ottla_proto::{Offset, PartitionId};
+use ottla_proto::{GROUPS_TOPIC, Offset, PartitionId};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::watch;
@@ -39,6 +39,8 @@ pub struct Lags {
     pub known: Vec<Lag>,
     /// The number of partitions skipped because of the limit.
     pub left_out: usize,
+    /// Whether a coordinator or a leader did not respond.
+    pub is_incomplete: bool,
 }
 
 /// Measures lags, and caches them briefly.
@@ -72,8 +74,15 @@ impl LagMeter {
         }
         let deadline = Instant::now() + MEASURE_TIMEOUT;
         let committed = tokio::time::timeout_at(deadline, self.coordinator.offsets()).await;
-        let (committed, left_out) = bounded(committed.unwrap_or_default(), self.limit);
-        let image = self.partitions.metadata.image();
+        let (committed, image) = (committed.unwrap_or_default(), self.partitions.metadata.image());
+        let expected = image.topic_by_name(GROUPS_TOPIC).map_or(0, |topic| {
+            let leaders = image.partitions_of(topic.id).map(|(_, partition)| partition.leader);
+            leaders.filter(|leader| leader.is_none_or(|it| it == self.partitions.node_id)).count()
+        });
+        let lacks_coordinator = committed.len() < expected;
+        let (committed, left_out) = bounded(committed.concat(), self.limit);
+        let existing =
+            committed.iter().filter(|(_, id, _)| image.partitions.contains_key(id)).count();
         let now_ms = crate::now_ms();
         let lags = stream::iter(committed).map(|(group, id, offset)| {
             let image = &image;
@@ -82,9 +91,17 @@ impl LagMeter {
                 lag(image, group, id, position, now_ms)
             }
         });
-        let known =
-            lags.buffered(CONCURRENT_LOOKUPS).filter_map(std::future::ready).collect().await;
-        self.latest.send_replace(Arc::new(Lags { known, left_out }));
+        let mut known: Vec<Lag> = lags
+            .buffer_unordered(CONCURRENT_LOOKUPS)
+            .take_until(tokio::time::sleep_until(deadline))
+            .filter_map(std::future::ready)
+            .collect()
+            .await;
+        known.sort_by(|a, b| {
+            (&a.group, &a.topic, a.partition).cmp(&(&b.group, &b.topic, b.partition))
+        });
+        let is_incomplete = lacks_coordinator || known.len() < existing;
+        self.latest.send_replace(Arc::new(Lags { known, left_out, is_incomplete }));
         *measured_at = Some(Instant::now());
     }
 }

@@ -2,11 +2,12 @@
 
 use super::{FetchParams, Format, filter, payload};
 use crate::auth::Permission;
-use crate::connection::{Budget, LARGE_MESSAGE_BYTES, Reservation};
+use crate::connection::{Budget, Charge, LARGE_MESSAGE_BYTES, MIN_CHARGED_BYTES, Reservation};
 use crate::metrics::RequestKind;
 use crate::operation::{Call, Operation};
 use crate::quotas::Quota;
 use crate::{Broker, RequestContext};
+use bytes::Bytes;
 use ottla_access::Operation::Read;
 use ottla_commitlog::AbortedTxn;
 use ottla_filter::Filter;
@@ -104,7 +105,7 @@ impl Consumer {
 pub(crate) struct ClientRead {
     pub(crate) fetched: Fetched,
     pub(crate) next: u64,
-    pub(crate) reservation: Option<Reservation>,
+    pub(crate) memory: Option<(Reservation, Charge)>,
 }
 
 /// Reads stored batches and charges them to the client, which was authorized before.
@@ -114,10 +115,10 @@ pub(crate) async fn read(
     params: &FetchParams,
     deadline: Instant,
 ) -> Result<ClientRead, ApiError> {
-    let (fetched, reservation) = fetch(broker, context, params, Some(deadline)).await?;
+    let (fetched, memory) = fetch(broker, context, params, Some(deadline)).await?;
     let (records, next) = payload::extent(&fetched.batches, params.offset)?;
     charge(broker, context, fetched.batches.len(), records);
-    Ok(ClientRead { fetched, next, reservation })
+    Ok(ClientRead { fetched, next, memory })
 }
 
 /// Reads a response and charges it to the client. A large response is read again if it has to wait
@@ -162,7 +163,8 @@ async fn read_once(
     max_records: u64,
     deadline: Option<Instant>,
 ) -> Result<(FetchResult, usize), ApiError> {
-    let (fetched, reservation) = fetch(broker, context, params, deadline).await?;
+    let (fetched, memory) = fetch(broker, context, params, deadline).await?;
+    let (reservation, charge) = memory.unzip();
     let Fetched { mut batches, aborted, .. } = fetched;
     let (stored, mut skipped) = (batches.len(), None);
     if let Some(filter) = selection.filter.clone().filter(|_| stored > 0) {
@@ -172,7 +174,7 @@ async fn read_once(
         skipped = Some(payload::extent(&selected, from)?.1..end);
         batches = selected;
     }
-    let (payload, aborted, bytes, records, next_offset) = match selection.format {
+    let (mut payload, aborted, bytes, records, next_offset) = match selection.format {
         Format::Batches => {
             let ((records, next), bytes) =
                 (payload::extent(&batches, params.offset)?, batches.len());
@@ -190,6 +192,12 @@ async fn read_once(
             (Payload::Records(set), Vec::new(), bytes, count, next)
         }
     };
+    if let Some(mut charge) = charge.filter(|_| bytes >= MIN_CHARGED_BYTES)
+        && let Some(field) = longest_field(&mut payload)
+    {
+        charge.resize(bytes);
+        *field = charge.in_transfer().attach(std::mem::take(field));
+    }
     let next_offset = skipped.filter(|it| it.start == next_offset).map_or(next_offset, |it| it.end);
     let response = v1::FetchResponse {
         filtered: selection.filter.is_some(),
@@ -207,34 +215,58 @@ async fn read_once(
     Ok((FetchResult { response, bytes, records, reservation }, stored))
 }
 
-/// Reads within the connection's budget.
+/// The field to which the memory of a payload is attached.
+pub fn longest_field(payload: &mut Payload) -> Option<&mut Bytes> {
+    let set = match payload {
+        Payload::RecordBatches(batches) => return Some(batches),
+        Payload::Records(set) => set,
+    };
+    let fields = set.records.iter_mut().flat_map(|record| {
+        let headers = record.headers.iter_mut().filter_map(|header| header.value.as_mut());
+        record.key.iter_mut().chain(&mut record.value).chain(headers)
+    });
+    fields.max_by_key(|field| field.len())
+}
+
+/// Reads within the connection's budget and the node's memory for responses.
 async fn fetch(
     broker: &Broker,
     context: &RequestContext,
     params: &FetchParams,
     deadline: Option<Instant>,
-) -> Result<(Fetched, Option<Reservation>), ApiError> {
-    let (mut reservation, mut large_read, mut started) = (None, None, None);
+) -> Result<(Fetched, Option<(Reservation, Charge)>), ApiError> {
+    let (mut memory, mut large_read, mut started) = (None, None, None);
     let admit = async {
         if let Some(connection) = &context.connection {
-            reservation = Some(reserve(&connection.outgoing, params.max_bytes, deadline).await?);
-            let limit = broker.catalog().max_message_bytes(&params.topic);
-            if limit.is_some_and(|limit| limit > LARGE_MESSAGE_BYTES) {
+            let reservation = reserve(&connection.outgoing, params.max_bytes, deadline).await?;
+            let max_batch = broker.catalog().max_message_bytes(&params.topic).unwrap_or(0);
+            if max_batch > LARGE_MESSAGE_BYTES {
                 large_read = Some(connection.large.reads.reserve(1).await);
             }
+            let charge = connection.response_memory.admit(params.max_bytes.max(max_batch)).await;
+            memory = Some((reservation, charge));
         }
         started = Some(Instant::now());
         Ok(())
     };
-    let fetched = broker.partitions.fetch(params, admit).await;
+    let fetched = tokio::select! {
+        biased;
+        fetched = broker.partitions.fetch(params, admit) => fetched,
+        error = broker.abandon_if_stale() => Err(error),
+    };
     drop(large_read);
     context.reauthorize(&Permission::topic(Read, &params.topic))?;
     let fetched = fetched?;
-    if let Some(started) = started {
-        broker.metrics.succeeded(RequestKind::Fetch, started.elapsed());
+    match started {
+        Some(started) => broker.metrics.succeeded(RequestKind::Fetch, started.elapsed()),
+        // Committed records stay valid, but another leader may have more.
+        None => broker.check_not_stale()?,
     }
-    let unused = params.max_bytes.saturating_sub(fetched.batches.len());
-    Ok((fetched, reservation.map(|reservation| reservation.release(unused))))
+    let memory = memory.map(|(reservation, mut charge)| {
+        charge.resize(fetched.batches.len());
+        (reservation.release(params.max_bytes.saturating_sub(fetched.batches.len())), charge)
+    });
+    Ok((fetched, memory))
 }
 
 /// Reserves memory for a response. Without a deadline it waits indefinitely.

@@ -11,7 +11,7 @@ use super::placeholders::without_placeholders;
 use super::{FetchParams, ReadFrom, Redirects, check_epoch};
 use crate::Broker;
 use crate::auth::Permission;
-use crate::connection::Reservation;
+use crate::connection::{Charge, Reservation};
 use crate::metrics::RequestKind;
 use crate::operation::{Call, Operation};
 use crate::quotas::Quota;
@@ -24,13 +24,16 @@ use ottla_replication::{Isolation, ReplicaStatus};
 use std::collections::BTreeMap;
 use std::time::Duration;
 use tokio::sync::watch;
-use tokio::time::{Instant, sleep_until, timeout_at};
+use tokio::time::{Instant, sleep, sleep_until, timeout_at};
 
 /// Shortest delay of an empty response to a client over its quota, so that it cannot spin.
 const MIN_THROTTLE: Duration = Duration::from_millis(100);
 
 /// Longest wait for the connection's memory budget.
 const BUDGET_TIMEOUT: Duration = Duration::from_secs(60);
+
+/// How often a response that waits for `min_bytes` checks whether others need its memory.
+const MEMORY_CHECK: Duration = Duration::from_millis(500);
 
 /// Waits for records until the deadline of the call.
 pub struct FetchMany<'a> {
@@ -72,7 +75,7 @@ pub struct FetchedPartition {
     is_skipped: bool,
     /// Whether its records are still on their way from the bucket.
     is_downloading: bool,
-    _reservation: Option<Reservation>,
+    _memory: Option<(Reservation, Charge)>,
 }
 
 impl FetchedPartition {
@@ -124,7 +127,10 @@ impl Operation for FetchMany<'_> {
                     bytes -= earlier.batches.len();
                 }
                 let partition = &session.entry(slot).partition;
-                let left = limit.saturating_sub(bytes);
+                // A response that holds memory must not wait for more.
+                let is_full = bytes > 0 && call.context.lacks_memory();
+                let left = if is_full { 0 } else { limit.saturating_sub(bytes) };
+                is_complete |= is_full;
                 let result = read_partition(call, partition, left, rack, redirects).await;
                 match &result {
                     Ok(fetched) => bytes += fetched.batches.len(),
@@ -157,6 +163,7 @@ impl Operation for FetchMany<'_> {
                 () = session.changed() => {}
                 _ = downloaded, if is_downloading => {}
                 () = sleep_until(call.deadline) => break,
+                () = sleep(MEMORY_CHECK), if bytes > 0 => if call.context.lacks_memory() { break },
             }
         }
         let partitions = Some(report(call.broker, session, results));
@@ -211,6 +218,13 @@ async fn read_partition(
         broker.catalog().node(broker.node_id).is_some_and(|node| node.rack.as_deref() == Some(rack))
     });
     let from = if is_nearby { ReadFrom::Replica } else { requested.from };
+    // librdkafka before 2.1 returns to the leader after this error, but not after `NOT_LEADER`.
+    if is_nearby
+        && let Some(follower) = broker.replicas.follower(&requested.topic, requested.partition)
+        && requested.offset < follower.status().log_start
+    {
+        return Err(ApiError::new(ErrorReason::OffsetOutOfRange, "the records were deleted"));
+    }
     if left == 0 {
         let not_leader =
             || ApiError::new(ErrorReason::NotLeader, "another node leads this partition");
@@ -225,7 +239,7 @@ async fn read_partition(
             let skipped = FetchedPartition::skipped(status, requested.offset);
             return Ok(FetchedPartition { is_downloading: true, ..skipped });
         }
-        let ClientRead { fetched, next, reservation } =
+        let ClientRead { fetched, next, memory } =
             read(broker, context, &params, Instant::now() + BUDGET_TIMEOUT).await?;
         check_epoch(partition.leader_epoch, fetched.leader_epoch)?;
         let last_stable_offset = match params.isolation {
@@ -253,7 +267,7 @@ async fn read_partition(
             preferred_replica: None,
             is_skipped: false,
             is_downloading: false,
-            _reservation: reservation,
+            _memory: memory,
         });
     }
 }

@@ -13,9 +13,6 @@ use ottla_proto::{LeaderEpoch, Offset};
 use ottla_replication::ReplicaStatus;
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
-/// Memory for all sessions that a node keeps between fetches: about 100,000 partitions.
-pub(crate) const SESSION_CACHE_BYTES: u32 = 64 * 1024 * 1024;
-
 /// The memory of an entry and its watch, without the topic name.
 const ENTRY_BYTES: usize = 600;
 
@@ -95,7 +92,7 @@ impl FetchSession {
     pub fn cache(&mut self, broker: &Broker) -> bool {
         if self.cached.as_ref().is_none_or(|(_, bytes)| *bytes != self.bytes) {
             self.cached = None;
-            if (1..=SESSION_CACHE_BYTES as usize).contains(&self.bytes) {
+            if (1..=broker.fetch_sessions.bytes).contains(&self.bytes) {
                 let reservation = broker.fetch_sessions.try_reserve(self.bytes);
                 self.cached = reservation.map(|reservation| (reservation, self.bytes));
             }

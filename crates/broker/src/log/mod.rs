@@ -18,7 +18,7 @@ mod redirects;
 mod search;
 
 pub use discarded::Discarded;
-pub use fetch::{Consume, Consumer, Fetch, FetchResult, Selection};
+pub use fetch::{Consume, Consumer, Fetch, FetchResult, Selection, longest_field};
 pub use fetch_many::{FetchMany, FetchManyResponse, FetchedPartition, PartitionResult};
 pub use fetch_session::{FetchPartition, FetchSession};
 pub use offsets::{EndOfEpoch, ListOffset};
@@ -32,7 +32,6 @@ pub use redirects::Redirects;
 pub use search::Search;
 
 pub(crate) use fetch::read;
-pub(crate) use fetch_session::SESSION_CACHE_BYTES;
 pub(crate) use partitions::{Partitions, Records};
 pub(crate) use positions::Position;
 

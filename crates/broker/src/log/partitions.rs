@@ -87,7 +87,7 @@ pub(crate) struct Records {
 #[derive(Clone)]
 pub(crate) struct Partitions {
     pub(crate) metadata: Metadata,
-    pub(super) node_id: NodeId,
+    pub(crate) node_id: NodeId,
     pub(super) replicas: Replicas,
     pub(super) peers: Arc<dyn Peers>,
     pub(super) decompression: Decompression,

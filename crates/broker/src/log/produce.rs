@@ -91,6 +91,7 @@ impl Operation for Produce {
         let options =
             ProduceOptions { acks, deadline, leader_epoch: None, trace_parent: span.traceparent() };
         let queued = async {
+            broker.check_not_stale()?;
             check_size(broker, &topic, &batch)?;
             broker.shares.full.check(&broker.replicas, &topic)?;
             if broker.replicas.images().borrow().check_writable(&topic).is_err() {
@@ -168,7 +169,14 @@ impl PendingAppend {
         if let Some(response) = immediate {
             return Ok(response);
         }
-        let produced = ticket.wait().await.inspect_err(|error| span.fail(error))?;
+        let produced = tokio::select! {
+            biased;
+            produced = ticket.wait() => produced,
+            error = broker.abandon_if_stale() => {
+                Err(ApiError::new(ErrorReason::LeadershipLost, error.message))
+            }
+        };
+        let produced = produced.inspect_err(|error| span.fail(error))?;
         Ok(v1::ProduceResponse {
             header: broker.header(),
             base_offset: Some(produced.base_offset),

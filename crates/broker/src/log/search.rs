@@ -69,6 +69,7 @@ async fn search<E>(
     let mut last_sent = None::<Instant>;
     while left > 0 && until.is_none_or(|until| next < until) {
         context.quota.wait_to_read().await;
+        context.admit_response(0).await;
         // A bounded search covers only existing records, so it never waits.
         let wait = if until.is_some() { Duration::ZERO } else { POLL_TIMEOUT };
         let read = broker

@@ -3,6 +3,7 @@
 use super::partition_of;
 use crate::auth::Permission;
 use crate::group::check_group;
+use crate::listing::list_partitions;
 use crate::operation::{Call, Operation};
 use crate::{Broker, RequestContext};
 use futures::future::{join_all, try_join_all};
@@ -19,7 +20,7 @@ use std::ops::Range;
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// How long leaders may take to report a backlog. Partitions without a response count as read.
+/// How long leaders may take to report a backlog.
 const MEASURE_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Lists the share groups that this node coordinates.
@@ -29,23 +30,34 @@ pub struct ListShareGroups {
 }
 
 impl Operation for ListShareGroups {
-    type Response = Vec<v1::DescribeShareGroupResponse>;
+    type Response = (Vec<v1::DescribeShareGroupResponse>, v1::Coverage);
 
     async fn execute(self, call: Call<'_>) -> Result<Self::Response, ApiError> {
-        let mut all = match self.measure {
-            true => list_measured(call.broker).await,
-            false => call.broker.shares.router.coordinator.list().await,
-        };
+        let Call { broker, deadline, .. } = call;
+        let list = |id| broker.shares.router.coordinator.list_partition(id);
+        let (lists, coverage) = list_partitions(
+            (&broker.metadata, broker.node_id),
+            ShareCoordinator::TOPIC,
+            deadline,
+            list,
+        )
+        .await?;
+        let mut all: Vec<_> = lists.into_iter().flatten().collect();
+        all.sort_by_key(|one| one.group.as_ref().map(|group| group.group.clone()));
         all.retain(|one| {
             one.group.as_ref().is_some_and(|it| call.context.can_list_group(&it.group))
         });
+        if self.measure {
+            join_all(all.iter_mut().map(|one| measure(broker, one))).await;
+        }
         all.iter_mut().for_each(|one| _ = hide_topics(call.context, one));
-        Ok(all)
+        Ok((all, coverage))
     }
 }
 
-pub(crate) async fn list_measured(broker: &Broker) -> Vec<v1::DescribeShareGroupResponse> {
-    let mut all = broker.shares.router.coordinator.list().await;
+/// The groups for the metrics, in which a missing one has no series.
+pub(crate) async fn backlog(broker: &Broker) -> Vec<v1::DescribeShareGroupResponse> {
+    let mut all = broker.shares.router.coordinator.list_available().await;
     join_all(all.iter_mut().map(|one| measure(broker, one))).await;
     all
 }
@@ -304,7 +316,10 @@ async fn measure(broker: &Broker, described: &mut v1::DescribeShareGroupResponse
     let backlogs = join_all(backlogs).await;
     let group = described.group.get_or_insert_default();
     for (queue, backlog) in described.partitions.iter_mut().zip(backlogs) {
-        let Some((unread, oldest_ms)) = backlog else { continue };
+        let Some((unread, oldest_ms)) = backlog else {
+            group.unmeasured_partitions += u32::from(image.topic_by_name(&queue.topic).is_some());
+            continue;
+        };
         queue.unread = unread;
         group.unread += unread;
         group.oldest_ms = [group.oldest_ms, oldest_ms].into_iter().flatten().min();

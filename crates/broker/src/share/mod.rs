@@ -27,7 +27,7 @@ pub use ottla_coordinator::share::{
 pub use routing::{PushCheck, PushTarget, PushTargets};
 pub use worker::{Leases, Settled, Worker};
 
-pub(crate) use admin::{list_measured, send};
+pub(crate) use admin::{backlog, send};
 pub(crate) use records::JobRecords;
 
 use crate::forward::Router;

@@ -136,11 +136,11 @@ impl PushTarget {
     /// Creates a worker with the permissions and quota of the user who set the destination. It gets
     /// jobs only while this node coordinates the queue, so stale settings never receive any.
     pub async fn worker(&self, deadline: Instant) -> Result<Worker, ApiError> {
-        let wire::ShareUser { name, host, has_password } =
-            self.stored.user.clone().unwrap_or_default();
-        let principal = match has_password {
-            true => Principal::delegated_login(&name, &host, &self.broker.metadata.image().access),
-            false => Some(Principal::delegated(&name, &host)),
+        let user @ wire::ShareUser { name, host, .. } =
+            &self.stored.user.clone().unwrap_or_default();
+        let principal = match user.has_password {
+            true => Principal::delegated_login(user, &self.broker.metadata.image().access),
+            false => Some(Principal::delegated(name, host)),
         };
         let deleted = || ApiError::new(R::AccessDenied, format!("user `{name}` was deleted"));
         let context =

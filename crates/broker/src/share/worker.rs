@@ -208,6 +208,7 @@ impl Worker {
         // Wait before leasing jobs, so that other workers can take them in the meantime.
         while Instant::now() < deadline
             && timeout_at(deadline, self.context.quota.wait_to_read()).await.is_ok()
+            && timeout_at(deadline, self.context.admit_response(0)).await.is_ok()
         {
             let member = Arc::clone(&self.id);
             let request =
@@ -256,6 +257,7 @@ impl Worker {
         let limit = self.context.quota.limit_read(MAX_TAKE_BYTES);
         let (mut jobs, mut count, mut bytes) = (Vec::new(), 0, 0);
         while bytes < limit
+            && (bytes == 0 || !self.context.lacks_memory())
             && let Some(job) = reads.try_next().await?
         {
             count += 1;

@@ -1,5 +1,6 @@
 //! Lists, describes, aborts and pauses transactions.
 
+use crate::listing::list_partitions;
 use crate::operation::{Call, Operation};
 use crate::{Broker, Routing};
 use ottla_access::Resource;
@@ -14,15 +15,10 @@ use ottla_replication::leader_in;
 use regex::{Regex, RegexBuilder};
 use std::collections::BTreeSet;
 use std::time::Duration;
-use tokio::time::{Instant, sleep, timeout_at};
+use tokio::time::{Instant, timeout_at};
 
 /// Well below the request timeouts of clients, so that a pause only delays their commits.
 const MAX_PAUSE_MS: u32 = 5_000;
-
-/// How long a listing is retried while a coordinator changes. Longer than a failover.
-const LIST_RETRY_TIMEOUT: Duration = Duration::from_secs(2);
-
-const LIST_RETRY_BACKOFF: Duration = Duration::from_millis(50);
 
 /// Largest compiled pattern. Usual ones are hundreds of times smaller.
 const MAX_PATTERN_BYTES: usize = 256 * 1024;
@@ -31,8 +27,12 @@ impl Operation for v1::ListTransactionsRequest {
     type Response = v1::ListTransactionsResponse;
 
     async fn execute(self, call: Call<'_>) -> Result<Self::Response, ApiError> {
-        let transactions = ListTransactions { pattern: None }.execute(call).await?;
-        Ok(v1::ListTransactionsResponse { header: call.broker.header(), transactions })
+        let (transactions, coverage) = ListTransactions { pattern: None }.execute(call).await?;
+        Ok(v1::ListTransactionsResponse {
+            header: call.broker.header(),
+            transactions,
+            coverage: Some(coverage),
+        })
     }
 }
 
@@ -43,17 +43,17 @@ pub struct ListTransactions {
 }
 
 impl Operation for ListTransactions {
-    type Response = Vec<v1::ListedTransaction>;
+    type Response = (Vec<v1::ListedTransaction>, v1::Coverage);
 
     async fn execute(self, call: Call<'_>) -> Result<Self::Response, ApiError> {
         let pattern = self.pattern.as_deref().map(compile).transpose()?;
-        let mut all = list_local(call.broker, call.deadline).await?;
+        let (mut all, coverage) = list_local(call.broker, call.deadline).await?;
         all.retain(|one| {
             let id = &one.transactional_id;
             call.context.can_describe(Resource::transactional_id(id))
                 && pattern.as_ref().is_none_or(|pattern| pattern.is_match(id))
         });
-        Ok(all)
+        Ok((all, coverage))
     }
 }
 
@@ -64,33 +64,18 @@ fn compile(pattern: &str) -> Result<Regex, ApiError> {
         .map_err(|error| ApiError::new(R::InvalidSubscription, format!("invalid pattern: {error}")))
 }
 
-/// Lists all transactional ids that this node coordinates. Callers merge the lists of all nodes and
-/// act on what is missing, so it fails if a partition of this node fails, or any has no leader.
+/// Lists all transactional ids that this node coordinates, sorted.
 pub(super) async fn list_local(
     broker: &Broker,
     deadline: Instant,
-) -> Result<Vec<v1::ListedTransaction>, ApiError> {
-    let retry_until = deadline.min(Instant::now() + LIST_RETRY_TIMEOUT);
-    loop {
-        let image = broker.metadata.current_image(deadline).await?;
-        let mut partitions = Vec::new();
-        for (id, leader) in coordinators(&image) {
-            if leader.is_none_or(|leader| leader.node_id == broker.node_id) {
-                partitions.push(id);
-            }
-        }
-        let list = broker.transactions.router.coordinator.list(&partitions);
-        let cause = match timeout_at(deadline, list).await {
-            Ok(Ok(all)) => return Ok(all.iter().map(|(id, one)| listed(id, one)).collect()),
-            Ok(Err(error)) => error.message,
-            Err(_) => "a coordinator did not respond in time".to_owned(),
-        };
-        if Instant::now() + LIST_RETRY_BACKOFF >= retry_until {
-            let message = format!("cannot list all transactions: {cause}");
-            return Err(ApiError::new(R::CoordinatorNotAvailable, message));
-        }
-        sleep(LIST_RETRY_BACKOFF).await;
-    }
+) -> Result<(Vec<v1::ListedTransaction>, v1::Coverage), ApiError> {
+    let list = |id| broker.transactions.router.coordinator.list(id);
+    let (lists, coverage) =
+        list_partitions((&broker.metadata, broker.node_id), TRANSACTIONS_TOPIC, deadline, list)
+            .await?;
+    let mut all: Vec<_> = lists.iter().flatten().map(|(id, one)| listed(id, one)).collect();
+    all.sort_unstable_by(|a, b| a.transactional_id.cmp(&b.transactional_id));
+    Ok((all, coverage))
 }
 
 /// Returns the partitions of the transaction coordinators, with their leaders.

@@ -121,7 +121,7 @@ async fn candidates(
             continue;
         }
         let listed = if leader.node_id == broker.node_id {
-            list_local(broker, deadline).await?
+            list_local(broker, deadline).await?.0
         } else {
             let (request, timeout) = (v1::ListTransactionsRequest {}, deadline - Instant::now());
             let response = broker.peers.list_transactions(leader, request, timeout);

@@ -1,6 +1,7 @@
 //! `ottla cluster`: nodes, health, membership and options.
 
 mod bundle;
+mod check;
 mod config;
 mod disk;
 mod drain;
@@ -14,8 +15,9 @@ mod restart;
 use crate::connection::Connection;
 use clap::Subcommand;
 use ottla_cli::failure::diagnose;
-use ottla_cli::output::{self, Format, list};
+use ottla_cli::output::{self, Format};
 use ottla_client::{Admin, ClientError, Probe, v1};
+use ottla_proto::health::{CONDITIONS, NODE_DOWN, name_nodes};
 use serde_json::{Value, json};
 use std::process::ExitCode;
 use std::time::{Duration, Instant};
@@ -30,14 +32,12 @@ const WATCH_PATIENCE: Duration = Duration::from_secs(3);
 /// less than a second.
 const HEALTH_PATIENCE: Duration = Duration::from_secs(5);
 
-/// Most partitions named in text output. JSON has them all.
-const PARTITIONS_SHOWN: usize = 8;
-
 /// Inspect the cluster, and manage its membership and configuration.
 #[derive(Subcommand)]
 pub(crate) enum Command {
     Info(Info),
     Health(Health),
+    Check(check::Check),
     Config(config::Config),
     Disk(disk::Disk),
     Add(members::Add),
@@ -104,6 +104,7 @@ pub(crate) async fn run(command: Command) -> anyhow::Result<ExitCode> {
             args.connection.format.print(|| status.text(), || status.json())?;
             return Ok(if status.is_healthy() { ExitCode::SUCCESS } else { ExitCode::FAILURE });
         }
+        Command::Check(args) => return check::run(&args).await,
         Command::Config(args) => config::run(args).await?,
         Command::Disk(args) => return disk::run(&args).await,
         Command::Add(args) => members::add(&args).await?,
@@ -243,50 +244,54 @@ impl Status {
         self.health.healthy && self.unreachable().is_empty()
     }
 
+    /// The cluster's conditions, and those that only this program sees.
+    fn conditions(&self) -> Vec<v1::HealthCondition> {
+        let unreachable = name_nodes("unreachable nodes", &self.unreachable());
+        let mut all = Vec::from_iter(unreachable.map(|message| NODE_DOWN.with(message)));
+        // Without a majority, or from an older release, the response has no conditions.
+        match self.health.conditions.is_empty() {
+            true => all.extend(self.health.cluster_conditions()),
+            false => all.extend(self.health.conditions.iter().cloned()),
+        }
+        // This program may reach a node that is cut off from the others.
+        let has_reported = |id| self.health.integrity.iter().any(|node| node.node_id == id);
+        let others = self.nodes.iter().filter(|probe| !has_reported(probe.node.node_id));
+        all.extend(others.flat_map(|probe| &probe.answer).flat_map(|it| it.conditions.clone()));
+        all.sort_by_key(|it| {
+            (!it.is_error, CONDITIONS.iter().position(|known| known.name == it.name))
+        });
+        all
+    }
+
     fn text(&self) -> String {
         let mut lines = vec![if self.is_healthy() { "healthy" } else { "unhealthy" }.to_owned()];
-        if self.health.controller_id.is_none() {
-            lines.push("  no active controller confirmed by a majority".to_owned());
+        for same in self.conditions().chunk_by(|a, b| a.name == b.name) {
+            lines.extend(same.iter().map(|it| match it.node_id {
+                Some(node) => format!("  node {node}: {}", it.message),
+                None => format!("  {}", it.message),
+            }));
+            let label = if same[0].is_error { "" } else { " (warning)" };
+            lines.push(format!("    {}{label}: {}", same[0].name, same[0].remedy));
         }
-        let nodes: [(&str, &[u64]); 6] = [
-            ("unreachable nodes", &self.unreachable()),
-            ("fenced nodes", &self.health.fenced_nodes),
-            ("nodes that are starting", &self.health.starting_nodes),
-            ("nodes that never registered", &self.health.unregistered_nodes),
-            ("voters that are unresponsive", &self.health.silent_voters),
-            ("learners that have not caught up", &self.health.learners_behind),
-        ];
-        for (what, ids) in nodes {
-            if !ids.is_empty() {
-                lines.push(format!("  {what}: {}", list(ids)));
-            }
-        }
-        let partitions = [
-            ("partitions without leader", &self.health.leaderless_partitions),
-            ("partitions below min.insync.replicas", &self.health.under_min_isr_partitions),
-            ("under-replicated partitions", &self.health.under_replicated_partitions),
-        ];
-        for (what, refs) in partitions {
-            if !refs.is_empty() {
-                lines.push(format!("  {what} ({}): {}", refs.len(), names(refs)));
-            }
-        }
-        lines.extend(self.nodes.iter().flat_map(bad_directories));
+        // Notices, and the problems of older releases.
         let problems = self.health.address_problems.iter().chain(&self.health.stuck_coordinators);
-        lines.extend(problems.map(|problem| format!("  {problem}")));
-        lines.extend(self.health.integrity.iter().flat_map(integrity::lines));
+        let mut others = Vec::from_iter(problems.map(|problem| format!("  {problem}")));
+        others.extend(self.health.integrity.iter().flat_map(integrity::lines));
         for probe in &self.nodes {
-            lines.extend(
+            others.extend(bad_directories(probe));
+            others.extend(
                 warnings(probe).map(|text| format!("  node {}: {text}", probe.node.node_id)),
             );
         }
-        lines.join("\n")
+        others.retain(|other| !lines.iter().any(|line| line.ends_with(other.trim_start())));
+        [lines, others].concat().join("\n")
     }
 
     fn json(&self) -> Value {
         let names = |refs: &[v1::PartitionRef]| refs.iter().map(name).collect::<Vec<_>>();
         json!({
             "healthy": self.is_healthy(),
+            "conditions": self.conditions().iter().map(condition_json).collect::<Vec<_>>(),
             "controller": self.health.controller_id,
             "unreachable_nodes": self.unreachable(),
             "fenced_nodes": self.health.fenced_nodes,
@@ -309,10 +314,15 @@ fn name(partition: &v1::PartitionRef) -> String {
     format!("{}-{}", partition.topic, partition.partition)
 }
 
-fn names(refs: &[v1::PartitionRef]) -> String {
-    let shown: Vec<String> = refs.iter().take(PARTITIONS_SHOWN).map(name).collect();
-    let dots = if refs.len() > PARTITIONS_SHOWN { ", …" } else { "" };
-    shown.join(", ") + dots
+fn condition_json(condition: &v1::HealthCondition) -> Value {
+    json!({
+        "name": condition.name,
+        "severity": if condition.is_error { "error" } else { "warning" },
+        "node": condition.node_id,
+        "message": condition.message,
+        "remedy": condition.remedy,
+        "alert": condition.alert,
+    })
 }
 
 /// Prints the health whenever it changes. Only `--exit-when-healthy` ends it.
@@ -381,18 +391,11 @@ mod tests {
         };
         let mut status = Status { health, nodes: vec![probe(1, true), probe(2, false)] };
         assert!(!status.is_healthy());
-        assert_eq!(status.text(), "unhealthy\n  unreachable nodes: 2");
+        assert!(
+            status.text().starts_with("unhealthy\n  unreachable nodes: 2\n    NODE_DOWN: start")
+        );
         assert_eq!(status.json()["nodes"][1]["reachable"], false);
         status.nodes.pop();
         assert_eq!((status.is_healthy(), status.text()), (true, "healthy".to_owned()));
-    }
-
-    #[test]
-    fn a_few_partitions_are_named() {
-        let refs: Vec<_> = (0..100)
-            .map(|partition| v1::PartitionRef { topic: "t".to_owned(), partition })
-            .collect();
-        assert_eq!(names(&refs[..2]), "t-0, t-1");
-        assert!(names(&refs).ends_with("t-7, …"));
     }
 }

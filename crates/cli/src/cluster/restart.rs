@@ -3,7 +3,7 @@
 //!
 //! Not its job: restarting nodes, or other problems of the cluster (`health`).
 
-use super::{HEALTH_PATIENCE, WATCH_INTERVAL, WATCH_PATIENCE, name, names};
+use super::{HEALTH_PATIENCE, WATCH_INTERVAL, WATCH_PATIENCE, name};
 use crate::connection::Connection;
 use crate::unconfirmed::may_pass;
 use anyhow::Context as _;
@@ -11,6 +11,7 @@ use ottla_cli::failure::diagnose;
 use ottla_cli::output::{self, Format, count};
 use ottla_client::ClientError;
 use ottla_client::v1::CheckRestartResponse;
+use ottla_proto::health::abbreviate;
 use serde_json::{Value, json};
 use std::process::ExitCode;
 use tokio::time::timeout;
@@ -119,7 +120,7 @@ fn impact_text(check: &CheckRestartResponse) -> String {
     for (what, refs) in partitions {
         if !refs.is_empty() {
             let partitions = count(refs.len() as u64, "partition");
-            lines.push(format!("  {partitions} {what}: {}", names(refs)));
+            lines.push(format!("  {partitions} {what}: {}", abbreviate(refs.iter().map(name))));
         }
     }
     if check.without_quorum {
@@ -159,7 +160,10 @@ fn recovery_text(check: &CheckRestartResponse) -> String {
     }
     if !behind.is_empty() {
         let count = behind.len();
-        lines.push(format!("  {count} of {replicas} replicas not in sync: {}", names(behind)));
+        lines.push(format!(
+            "  {count} of {replicas} replicas not in sync: {}",
+            abbreviate(behind.iter().map(name))
+        ));
     }
     lines.join("\n")
 }

@@ -70,7 +70,7 @@ pub(crate) fn names(nodes: &[HostPort]) -> Vec<String> {
 pub(crate) fn warn_of_silent(nodes: &[HostPort], what: &str, format: Format) {
     if !nodes.is_empty() {
         let nodes = names(nodes).join(", ");
-        warn(&format!("no response from {nodes}: {what} coordinated there are missing"), format);
+        warn(&format!("no list from {nodes}: {what} coordinated there are missing"), format);
     }
 }
 
@@ -102,7 +102,8 @@ fn text(groups: &[Behind]) -> String {
     if groups.len() > 1 {
         let members: u32 = groups.iter().map(|(group, _)| group.members).sum();
         let records: u64 = groups.iter().filter_map(|(_, lag)| Some(lag.as_ref()?.0)).sum();
-        let total = ["total", "", &members.to_string(), &records.to_string()];
+        let more = if groups.iter().all(|(_, lag)| lag.is_some()) { "" } else { " or more" };
+        let total = ["total", "", &members.to_string(), &format!("{records}{more}")];
         rows.push(total.map(str::to_owned).to_vec());
     }
     table(&heading, rows)
@@ -133,8 +134,8 @@ mod tests {
         let groups =
             [(group("a"), Some((7, 1.25))), (group("b"), None), (group("c"), Some((1, 0.0)))];
         let text = text(&groups);
-        assert!(text.contains("b      stable  2        -    -\n"), "{text}");
-        assert!(text.ends_with("total          6        8"), "{text}");
+        assert!(text.contains("b      stable  2        -          -\n"), "{text}");
+        assert!(text.ends_with("total          6        8 or more"), "{text}");
         assert_eq!(with_lag(&groups)["groups"][0]["lag"], 7);
     }
 }

@@ -5,7 +5,7 @@ use bytes::Bytes;
 use ottla_cli::output::Format;
 use ottla_node::inspect::{
     BatchHeader, FileKind, Item, RealVfs, Shown, Target, decode_marker, decode_records, dump_file,
-    dump_log, has_credentials, logs,
+    dump_log, logs, secrets_in,
 };
 use std::io::Write;
 use std::ops::{ControlFlow, Range};
@@ -157,8 +157,8 @@ impl<W: Write> Dump<'_, W> {
             if !self.range().contains(&record.offset) {
                 continue;
             }
-            if has_credentials(&record) {
-                record.value = Some(Bytes::from_static(b"(hidden: contains mirror credentials)"));
+            if let Some(secrets) = secrets_in(&record) {
+                record.value = Some(format!("(hidden: contains {secrets})").into());
             }
             self.line(|| render::record_text(&record), || render::record_json(&record))?;
             if self.counted().is_break() {

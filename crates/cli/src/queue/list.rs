@@ -94,6 +94,7 @@ fn text(queues: &[v1::ListedShareGroup]) -> String {
 fn problems(queue: &v1::ListedShareGroup) -> impl Iterator<Item = String> {
     let full = queue.full.then(|| "full, so writes to its topics are rejected".to_owned());
     let counts = [
+        (queue.unmeasured_partitions.into(), "partitions whose waiting jobs are unknown"),
         (queue.lost, "offsets that were deleted from the log before they were done"),
         (queue.unparsable, "records that were skipped because the value is not a JSON object"),
     ];
@@ -115,35 +116,41 @@ fn to_json(queue: &v1::ListedShareGroup) -> Value {
         "skipped": queue.skipped,
         "unparsable": queue.unparsable,
         "lost": queue.lost,
+        "unmeasured_partitions": queue.unmeasured_partitions,
         "full": queue.full,
         "problems": queue.problems,
     })
 }
 
+/// Without the push, whose URL may contain a secret.
+pub(crate) fn described_json(found: &v1::DescribeShareGroupResponse) -> Value {
+    let options = super::set::shown(&found.options.clone().unwrap_or_default());
+    let mut described = to_json(&found.group.clone().unwrap_or_default());
+    described["options"] = json!(options);
+    described["coordinator"] = found.coordinator_id.into();
+    described["workers"] = found
+        .workers
+        .iter()
+        .map(|one| json!({ "worker": one.member_id, "client_id": one.client_id, "host": one.host }))
+        .collect();
+    described["partitions"] = found.partitions.iter().map(partition).collect();
+    let binding = |one: &v1::TopicBindings| {
+        let filters: Value = one.filters.iter().map(filter::to_json).collect();
+        json!({ "topic": one.topic, "filters": filters })
+    };
+    described["bindings"] = found.bindings.iter().map(binding).collect();
+    described
+}
+
 pub(super) async fn describe(args: &Named) -> anyhow::Result<()> {
     let found = args.connection.client().await?.admin().describe_share_group(&args.queue).await?;
+    if args.connection.format == Format::Json {
+        let mut described = described_json(&found);
+        described["push"] = json!(found.push.as_ref().map(push::to_json));
+        return Ok(output::json(&described)?);
+    }
     let queue = found.group.unwrap_or_default();
     let options = super::set::shown(&found.options.unwrap_or_default());
-    if args.connection.format == Format::Json {
-        let mut told = to_json(&queue);
-        told["options"] = json!(options);
-        told["coordinator"] = found.coordinator_id.into();
-        told["workers"] = found
-            .workers
-            .iter()
-            .map(|one| {
-                json!({ "worker": one.member_id, "client_id": one.client_id, "host": one.host })
-            })
-            .collect();
-        told["partitions"] = found.partitions.iter().map(partition).collect();
-        let binding = |one: &v1::TopicBindings| {
-            let filters: Value = one.filters.iter().map(filter::to_json).collect();
-            json!({ "topic": one.topic, "filters": filters })
-        };
-        told["bindings"] = found.bindings.iter().map(binding).collect();
-        told["push"] = json!(found.push.as_ref().map(push::to_json));
-        return Ok(output::json(&told)?);
-    }
     let oldest = oldest_seconds(&queue);
     let oldest = oldest.map_or_else(String::new, |seconds| format!(" (oldest {seconds:.1} s)"));
     output::line(&format!(

@@ -1,7 +1,7 @@
 //! `ottla queue`: share groups, whose workers take records one by one, as jobs.
 
 mod bind;
-mod list;
+pub(crate) mod list;
 mod peek;
 mod push;
 mod redrive;

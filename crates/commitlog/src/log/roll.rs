@@ -45,6 +45,12 @@ impl Log {
         if too_large || too_far || index_full || too_old { self.roll() } else { Ok(active) }
     }
 
+    /// The size of the segment that is being written.
+    #[must_use]
+    pub fn active_segment_bytes(&self) -> u64 {
+        self.state.read().active().size
+    }
+
     /// Finishes the active segment and begins the next, unless it is empty: retention and
     /// compaction handle only finished ones. Returns whether it did.
     ///

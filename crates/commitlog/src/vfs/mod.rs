@@ -142,6 +142,14 @@ pub trait VfsFile: Send + Sync {
     /// The system's error.
     fn set_len(&self, len: u64) -> io::Result<()>;
 
+    /// Extends the file to `len` bytes that occupy space on the disk.
+    ///
+    /// # Errors
+    /// The system's error.
+    fn allocate(&self, _len: u64) -> io::Result<()> {
+        Err(io::ErrorKind::Unsupported.into())
+    }
+
     /// Makes bytes and length durable (fdatasync). Never retry a failed call: the second one
     /// may return `Ok` for lost data.
     ///

@@ -197,27 +197,30 @@ impl GroupCoordinator {
         .await
     }
 
-    /// Returns all groups.
-    pub async fn list(&self) -> Vec<(GroupId, Group)> {
-        self.collect(|shard| {
+    /// Returns the groups of one partition, and those of them that have classic members.
+    pub async fn list(
+        &self,
+        id: PartitionId,
+    ) -> Result<(Vec<(GroupId, Group)>, Vec<(GroupId, classic::Described)>), ApiError> {
+        let list = self.runtime.call(id, |shard, batch, reply| {
             shard.current.reveals_state = true;
-            shard.groups.iter().map(|(id, group)| (id.clone(), group.clone())).collect()
-        })
-        .await
+            let groups = shard.groups.iter().map(|(id, group)| (id.clone(), group.clone()));
+            let lists =
+                batch.check_capacity().map(|()| (groups.collect(), shard.classic.describe_all()));
+            batch.respond(reply, lists);
+        });
+        list.await
     }
 
-    /// Returns the classic groups that have members.
-    pub async fn list_classic(&self) -> Vec<(GroupId, classic::Described)> {
-        self.collect(|shard| {
-            shard.current.reveals_state = true;
-            shard.classic.describe_all()
-        })
-        .await
-    }
-
-    /// Returns all committed offsets, without confirming leadership.
-    pub async fn offsets(&self) -> Vec<(GroupId, PartitionId, Offset)> {
-        self.collect(|shard| shard.groups.committed().collect()).await
+    /// Returns the committed offsets of each partition that responds, without confirming leadership.
+    pub async fn offsets(&self) -> Vec<Vec<(GroupId, PartitionId, Offset)>> {
+        let all = self.runtime.call_all(|shard, batch, reply| {
+            batch.respond(
+                reply,
+                batch.check_capacity().map(|()| shard.groups.committed().collect()),
+            );
+        });
+        all.await
     }
 
     /// Returns the committed offsets of one partition's groups, or fails if it is not loaded here.
@@ -297,12 +300,5 @@ impl GroupCoordinator {
             shard.respond(batch, reply, result);
         })
         .await
-    }
-
-    async fn collect<T: Send + 'static>(&self, read: fn(&mut Shard) -> Vec<T>) -> Vec<T> {
-        let all = self.runtime.call_all(move |shard, batch, reply| {
-            batch.respond(reply, batch.check_capacity().map(|()| read(shard)));
-        });
-        all.await.into_iter().flatten().collect()
     }
 }

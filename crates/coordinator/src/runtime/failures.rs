@@ -26,7 +26,9 @@ pub(super) struct Failures(Mutex<BTreeMap<u32, Series>>);
 impl Failures {
     /// Records a failed load or write. Missing replicas and leader changes show in health anyway.
     pub(super) fn record(&self, index: u32, error: &ApiError) {
-        if error.is_retriable() && error.reason != ErrorReason::DiskFull {
+        if error.is_retriable()
+            && !matches!(error.reason, ErrorReason::DiskFull | ErrorReason::PartitionOffline)
+        {
             return;
         }
         let mut all = self.current();

@@ -183,11 +183,9 @@ fn stopped() -> ApiError {
     ApiError::new(R::LeadershipLost, "the coordinator stopped before it responded")
 }
 
-/// Returns the partition of a key, or `None` while the topic does not exist. The hash is FNV-1a,
-/// so that clients can compute it and save a request.
+/// Returns the partition of a key, or `None` while the topic does not exist.
 pub(crate) fn partition_of(image: &Image, topic: &str, key: &str) -> Option<PartitionId> {
     let topic = image.topic_by_name(topic)?;
-    let step = |hash: u32, byte: &u8| (hash ^ u32::from(*byte)).wrapping_mul(0x0100_0193);
-    let index = key.as_bytes().iter().fold(0x811c_9dc5, step) % topic.partitions.max(1);
+    let index = ottla_proto::coordinator_partition(key, topic.partitions);
     Some(PartitionId { topic: topic.id, index })
 }

@@ -13,9 +13,13 @@ use ottla_replication::LocalPartition;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::{mpsc, watch};
+use tokio::time::timeout;
 
 /// Backoff after a partition failed to load, or a write failed.
 const RETRY_BACKOFF: Duration = Duration::from_millis(100);
+
+/// The limit of that backoff while loading keeps failing.
+pub(super) const MAX_LOAD_BACKOFF: Duration = Duration::from_secs(2);
 
 /// Serves whenever this node leads the partition. Returns when the node no longer hosts it.
 pub(super) async fn run<S: Shard>(
@@ -27,6 +31,7 @@ pub(super) async fn run<S: Shard>(
 ) {
     let mut mailbox =
         Mailbox { queue, received: Vec::new(), limit: S::BATCH_REQUESTS, is_closed: false };
+    let mut backoff = RETRY_BACKOFF;
     while !mailbox.is_closed
         && let Some(mut replica) = writer.watch()
     {
@@ -39,12 +44,20 @@ pub(super) async fn run<S: Shard>(
         let status = log.status(&replica);
         if let Err(error) = loaded {
             if status.is_some() {
-                tracing::warn!(topic = S::TOPIC, partition = %id, %error, "a coordinator failed to load");
+                if backoff == RETRY_BACKOFF {
+                    tracing::warn!(topic = S::TOPIC, partition = %id, %error, "a coordinator failed to load");
+                }
                 failures.record(id.index, &error);
+                let message =
+                    format!("{}-{} cannot be loaded: {}", S::TOPIC, id.index, error.message);
+                let _elapsed = timeout(backoff, reject_all(&mut mailbox, &message)).await;
+                backoff = MAX_LOAD_BACKOFF.min(2 * backoff);
+            } else {
+                tokio::time::sleep(RETRY_BACKOFF).await;
             }
-            tokio::time::sleep(RETRY_BACKOFF).await;
             continue;
         }
+        backoff = RETRY_BACKOFF;
         let Some(status) = status else { continue };
         let mut batch = WriteBatch::new(S::SPLIT_BYTES);
         let mut shard = S::start(&context, state, &log, status.log_end, &mut batch);
@@ -61,6 +74,13 @@ pub(super) async fn run<S: Shard>(
             tokio::time::sleep(RETRY_BACKOFF).await;
         }
     }
+}
+
+async fn reject_all<S>(mailbox: &mut Mailbox<S>, message: &str) {
+    while let Some(request) = mailbox.queue.recv().await {
+        request.reject(super::not_available(message));
+    }
+    mailbox.is_closed = true;
 }
 
 /// Waits until this node leads the partition, or returns `None` if it never will. Until then,

@@ -63,8 +63,8 @@ impl ShareCoordinator {
             .await
     }
 
-    /// Returns all groups that this node coordinates, sorted by name.
-    pub async fn list(&self) -> Vec<DescribeShareGroupResponse> {
+    /// Returns the groups of the partitions that respond, sorted by name.
+    pub async fn list_available(&self) -> Vec<DescribeShareGroupResponse> {
         let all = self
             .runtime
             .call_all(|shard, batch, reply: Reply<_>| batch.respond(reply, Ok(shard.list())));

@@ -7,7 +7,7 @@ use super::markers::MarkerWriter;
 use super::open::Open;
 use super::shard::{Attempt, Context, Handler, TransactionShard};
 use crate::runtime::Runtime;
-use futures::future::{BoxFuture, try_join_all};
+use futures::future::BoxFuture;
 use ottla_metadata::Metadata;
 use ottla_proto::v1::{CommitProgress, ErrorReason as R};
 use ottla_proto::{ApiError, PartitionId};
@@ -69,22 +69,15 @@ impl TransactionCoordinator {
         self.runtime.call_all(move |shard, batch, reply| shard.pause(batch, until, reply)).await
     }
 
-    /// Returns all transactional ids of these partitions, sorted. Waits while one is loading.
+    /// Returns the transactional ids of one partition. Waits while it is loading.
     ///
     /// # Errors
-    /// This node does not coordinate one of them, or cannot confirm that it does.
+    /// This node does not coordinate it, or cannot confirm that it does.
     pub async fn list(
         &self,
-        partitions: &[PartitionId],
+        id: PartitionId,
     ) -> Result<Vec<(TransactionalId, Transaction)>, ApiError> {
-        let mut calls = Vec::new();
-        for id in partitions {
-            calls.push(self.runtime.call(*id, TransactionShard::list));
-        }
-        let all = try_join_all(calls).await?;
-        let mut all: Vec<_> = all.into_iter().flatten().collect();
-        all.sort_unstable_by(|(one, _), (other, _)| one.cmp(other));
-        Ok(all)
+        self.runtime.call(id, TransactionShard::list).await
     }
 
     /// Executes a request, and repeats it with a new producer id if it needs one.

@@ -74,13 +74,18 @@ where
             return Box::pin(std::future::ready(Ok(rejection)));
         };
         request.extensions_mut().insert(Arc::clone(connection.session()));
-        let call = Call::new(connection, open);
+        // Replication and the quorum must not wait for clients, and have limits of their own.
+        let is_pooled = !request.uri().path().starts_with("/ottla.internal.");
+        let call = Call::new(connection, open, is_pooled);
         let is_streaming = is_client_streaming(request.uri().path());
         let request =
             request.map(|body| Body::new(Incoming::new(body, call.clone(), is_streaming)));
         let pending = self.0.call(request);
         Box::pin(async move {
             let mut response = pending.await?;
+            if !is_streaming {
+                call.release_request();
+            }
             let unencoded = response.extensions_mut().remove::<Encoded>();
             Ok(response.map(|body| Body::new(Outgoing::new(body, call, unencoded))))
         })

@@ -5,11 +5,17 @@ use bytes::{Buf as _, Bytes};
 use futures::FutureExt as _;
 use futures::future::BoxFuture;
 use http_body::{Frame, SizeHint};
-use ottla_broker::connection::{Budget, Connection, LARGE_MESSAGE_BYTES, OpenRequest, Reservation};
+use ottla_broker::connection::{
+    Charge, Connection, LARGE_MESSAGE_BYTES, MIN_CHARGED_BYTES, OpenRequest, Reservation,
+};
+use ottla_proto::ApiError;
+use ottla_proto::v1::ErrorReason;
 use parking_lot::Mutex;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll, ready};
+use std::time::Duration;
+use tokio::time::timeout;
 use tonic::Status;
 use tonic::body::Body;
 
@@ -17,25 +23,56 @@ use tonic::body::Body;
 /// <https://github.com/grpc/grpc/blob/master/doc/PROTOCOL-HTTP2.md>).
 pub(super) const HEADER_BYTES: usize = 5;
 
-/// Data that waits for a reservation.
-pub(super) type Waiting = (Bytes, BoxFuture<'static, Reservation>);
+/// How long a unary request waits for memory. Unread requests fill the connection's HTTP/2 window, and
+/// could keep an admitted one from completing.
+const UNARY_WAIT: Duration = Duration::from_secs(3);
 
-pub(super) fn wait(chunk: Bytes, budget: &Budget, bytes: usize) -> Waiting {
-    let budget = budget.clone();
-    (chunk, async move { budget.reserve(bytes).await }.boxed())
-}
+/// A message's share of its connection's budget, and of the node's pool.
+type Memory = (Option<Reservation>, Option<Charge>);
+
+/// A received chunk whose message is waiting for memory.
+type Waiting = (Bytes, BoxFuture<'static, Result<Memory, Status>>);
 
 /// The state of a call, shared by its body and its handler.
 pub(super) struct Call {
     pub(super) connection: Arc<Connection>,
     pub(super) _open: OpenRequest,
     /// Covers the message that is being received or handled.
-    reservation: Mutex<Option<Reservation>>,
+    memory: Mutex<Memory>,
+    /// Whether it uses the node's pools.
+    pub(super) is_pooled: bool,
 }
 
 impl Call {
-    pub(super) fn new(connection: Arc<Connection>, open: OpenRequest) -> Arc<Self> {
-        Arc::new(Self { connection, _open: open, reservation: Mutex::new(None) })
+    pub(super) fn new(
+        connection: Arc<Connection>,
+        open: OpenRequest,
+        is_pooled: bool,
+    ) -> Arc<Self> {
+        Arc::new(Self { connection, _open: open, memory: Mutex::default(), is_pooled })
+    }
+
+    pub(super) fn release_request(&self) {
+        *self.memory.lock() = Memory::default();
+    }
+
+    async fn reserve(self: Arc<Self>, len: usize, is_streaming: bool) -> Result<Memory, Status> {
+        let (connection, mut memory) = (&self.connection, Memory::default());
+        // `Screened` has reserved a large message.
+        if len <= LARGE_MESSAGE_BYTES {
+            memory.0 = Some(connection.incoming.reserve(len).await);
+        }
+        if self.is_pooled && len >= MIN_CHARGED_BYTES {
+            let admit = connection.request_memory.admit(len);
+            let charge =
+                if is_streaming { Ok(admit.await) } else { timeout(UNARY_WAIT, admit).await };
+            let full = |_| {
+                ApiError::new(ErrorReason::Overloaded, "the node's memory for requests is full")
+                    .with_retry_after(super::RETRY_BACKOFF)
+            };
+            memory.1 = Some(charge.map_err(full)?);
+        }
+        Ok(memory)
     }
 }
 
@@ -56,7 +93,6 @@ pub(super) struct Incoming {
     call: Arc<Call>,
     /// Whether reading the next message releases the previous one.
     is_streaming: bool,
-    /// A received chunk whose message is waiting for its reservation.
     waiting: Option<Waiting>,
 }
 
@@ -98,18 +134,22 @@ impl Incoming {
 
     fn admit(&mut self, chunk: Bytes) -> Result<Bytes, Waiting> {
         let Some(len) = self.advance(&chunk) else { return Ok(chunk) };
-        let mut reservation = self.call.reservation.lock();
+        let mut memory = self.call.memory.lock();
         // Release the previous message first, or this one might wait for it.
-        *reservation = None;
-        // `Screened` has reserved a large message.
-        if len > LARGE_MESSAGE_BYTES {
-            return Ok(chunk);
+        *memory = Memory::default();
+        if len < MIN_CHARGED_BYTES {
+            memory.0 = self.call.connection.incoming.try_reserve(len);
         }
-        *reservation = self.call.connection.incoming.try_reserve(len);
-        if reservation.is_some() {
-            return Ok(chunk);
+        match memory.0 {
+            Some(_) => Ok(chunk),
+            None => Err((chunk, Arc::clone(&self.call).reserve(len, self.is_streaming).boxed())),
         }
-        Err(wait(chunk, &self.call.connection.incoming, len))
+    }
+
+    /// Passes a chunk on. The peer is not to blame for the time until the next one is requested.
+    fn deliver(&self, chunk: Bytes) -> Poll<Option<Result<Frame<Bytes>, Status>>> {
+        self.call.memory.lock().1.iter_mut().for_each(Charge::end_transfer);
+        Poll::Ready(Some(Ok(Frame::data(chunk))))
     }
 }
 
@@ -123,15 +163,19 @@ impl http_body::Body for Incoming {
     ) -> Poll<Option<Result<Frame<Bytes>, Status>>> {
         let this = &mut *self;
         if this.is_streaming && this.position == START && this.waiting.is_none() {
-            *this.call.reservation.lock() = None;
+            this.call.release_request();
+        }
+        if this.position != START {
+            let charge = &mut this.call.memory.lock().1;
+            *charge = charge.take().map(Charge::in_transfer);
         }
         loop {
-            if let Some((_, reserving)) = &mut this.waiting {
-                let reservation = ready!(reserving.poll_unpin(context));
-                *this.call.reservation.lock() = Some(reservation);
-            }
-            if let Some((chunk, _)) = this.waiting.take() {
-                return Poll::Ready(Some(Ok(Frame::data(chunk))));
+            if let Some((chunk, reserving)) = &mut this.waiting {
+                let (memory, chunk) =
+                    (ready!(reserving.poll_unpin(context)), std::mem::take(chunk));
+                this.waiting = None;
+                *this.call.memory.lock() = memory?;
+                return this.deliver(chunk);
             }
             let frame = match ready!(Pin::new(&mut this.body).poll_frame(context)) {
                 Some(Ok(frame)) => frame,
@@ -140,7 +184,7 @@ impl http_body::Body for Incoming {
             match frame.into_data() {
                 Err(frame) => return Poll::Ready(Some(Ok(frame))),
                 Ok(chunk) => match this.admit(chunk) {
-                    Ok(chunk) => return Poll::Ready(Some(Ok(Frame::data(chunk)))),
+                    Ok(chunk) => return this.deliver(chunk),
                     Err(waiting) => this.waiting = Some(waiting),
                 },
             }

@@ -1,9 +1,10 @@
 //! Response bodies. Bytes stay reserved until the socket accepts them. Small chunks need no
 //! reservation, and are split so that the writes of several calls can be coalesced.
 
-use super::request::{Call, Waiting, wait};
+use super::request::Call;
 use bytes::Bytes;
 use futures::FutureExt as _;
+use futures::future::BoxFuture;
 use http_body::{Frame, SizeHint};
 use ottla_broker::connection::{Connection, LARGE_MESSAGE_BYTES, Reservation};
 use ottla_host::joinable;
@@ -16,6 +17,9 @@ use tonic::body::Body;
 /// Smaller frames are not reserved: at most one per open request is in flight, and each costs a
 /// fraction of the stream's own overhead.
 const MIN_RESERVED_BYTES: usize = 4096;
+
+/// A chunk that waits for its reservation.
+type Waiting = (Bytes, BoxFuture<'static, Reservation>);
 
 /// A response extension that keeps a reservation until the response is encoded or, if it is large,
 /// sent.
@@ -47,8 +51,8 @@ fn admit(connection: &Connection, chunk: Bytes) -> Result<Bytes, Waiting> {
     match connection.outgoing.try_reserve(chunk.len()) {
         Some(reservation) => Ok(reservation.attach(chunk)),
         None => {
-            let bytes = chunk.len();
-            Err(wait(chunk, &connection.outgoing, bytes))
+            let (budget, bytes) = (connection.outgoing.clone(), chunk.len());
+            Err((chunk, async move { budget.reserve(bytes).await }.boxed()))
         }
     }
 }
@@ -79,7 +83,11 @@ impl http_body::Body for Outgoing {
             // The data is encoded now, and must not wait for its own reservation.
             let is_large = frame.data_ref().is_some_and(|chunk| chunk.len() > LARGE_MESSAGE_BYTES);
             let kept = this.unencoded.take().filter(|_| is_large);
-            match frame.into_data() {
+            let charge = |chunk: Bytes| match this.call.is_pooled {
+                true => this.call.connection.response_memory.sending(chunk.len(), chunk),
+                false => chunk,
+            };
+            match frame.into_data().map(charge) {
                 Err(frame) => return Poll::Ready(Some(Ok(frame))),
                 // Its read has reserved it, or its stream queues nothing behind it.
                 Ok(chunk) if is_large => {

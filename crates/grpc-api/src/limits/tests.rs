@@ -7,7 +7,7 @@ use futures::FutureExt as _;
 use http_body::{Body as _, Frame};
 use ottla_broker::auth::Session;
 use ottla_broker::connection::{
-    Budget, Connection, ConnectionLimits, Connections, LARGE_MESSAGE_BYTES,
+    Budget, Connection, ConnectionLimits, Connections, LARGE_MESSAGE_BYTES, MemoryPools,
 };
 use std::collections::VecDeque;
 use std::pin::Pin;
@@ -38,7 +38,7 @@ pub(super) fn chunks(chunks: impl IntoIterator<Item = Vec<u8>>) -> Body {
 /// A connection with a budget of 100 bytes in each direction.
 pub(super) fn connection() -> Arc<Connection> {
     let limits = ConnectionLimits { connections: 1, requests: 10, bytes: 100 };
-    Connections::new(limits).add(Session::new(
+    Connections::new(limits, MemoryPools::new(usize::MAX)).add(Session::new(
         ottla_host::Peer::Open,
         std::net::Ipv4Addr::LOCALHOST.into(),
         Default::default(),
@@ -46,7 +46,7 @@ pub(super) fn connection() -> Arc<Connection> {
 }
 
 fn call(connection: &Arc<Connection>) -> Arc<Call> {
-    Call::new(Arc::clone(connection), connection.open_request().expect("one of ten"))
+    Call::new(Arc::clone(connection), connection.open_request().expect("one of ten"), true)
 }
 
 fn free(connection: &Connection, incoming: bool, bytes: usize) -> bool {
@@ -114,8 +114,8 @@ fn a_stream_holds_one_message_at_a_time() {
 
 /// A message waits at its header, then continues unchanged. A large one passes, because it has
 /// another budget.
-#[test]
-fn message_waits_for_its_reservation() {
+#[tokio::test]
+async fn message_waits_for_its_reservation() {
     let connection = connection();
     let reservation = connection.incoming.try_reserve(50).expect("room");
     let mut incoming = Incoming::new(chunks([message(60)[..5].to_vec()]), call(&connection), false);
@@ -133,7 +133,7 @@ fn message_waits_for_its_reservation() {
 #[test]
 fn response_is_reserved_until_written() {
     let limits = ConnectionLimits { connections: 1, requests: 10, bytes: 10_000 };
-    let connection = Connections::new(limits).add(Session::new(
+    let connection = Connections::new(limits, MemoryPools::new(usize::MAX)).add(Session::new(
         ottla_host::Peer::Open,
         std::net::Ipv4Addr::LOCALHOST.into(),
         Default::default(),

@@ -2,10 +2,10 @@
 
 use super::{isolation, read_from};
 use crate::service::{Api, ResponseSender};
-use bytes::Bytes;
+
 use ottla_broker::connection::{LARGE_MESSAGE_BYTES, Reservation};
 use ottla_broker::group::topic_id;
-use ottla_broker::log::{Consume, Consumer, FetchParams, Format, Selection};
+use ottla_broker::log::{Consume, Consumer, FetchParams, Format, Selection, longest_field};
 use ottla_broker::metrics::RequestKind;
 use ottla_broker::{Broker, RequestContext};
 use ottla_proto::ApiError;
@@ -118,18 +118,6 @@ async fn deliver(
             return Ok(());
         }
     }
-}
-
-fn longest_field(payload: &mut fetch_response::Payload) -> Option<&mut Bytes> {
-    let set = match payload {
-        fetch_response::Payload::RecordBatches(batches) => return Some(batches),
-        fetch_response::Payload::Records(set) => set,
-    };
-    let fields = set.records.iter_mut().flat_map(|record| {
-        let headers = record.headers.iter_mut().filter_map(|header| header.value.as_mut());
-        record.key.iter_mut().chain(&mut record.value).chain(headers)
-    });
-    fields.max_by_key(|field| field.len())
 }
 
 fn start(first: v1::ConsumeRequest) -> Result<Consume, ApiError> {

@@ -25,9 +25,6 @@ use tokio_util::sync::CancellationToken;
 
 const MAX_BODY_BYTES: usize = 16 * 1024 * 1024;
 
-/// The bodies that a node holds in each direction.
-const BUDGET_BYTES: u32 = 64 * 1024 * 1024;
-
 /// Time to receive a body, and to execute a request apart from its wait for jobs.
 const TIMEOUT: Duration = Duration::from_secs(30);
 
@@ -50,9 +47,15 @@ struct Call<T> {
     reservation: Reservation,
 }
 
-/// The server must add the `Arc<Session>` of its connection to each request.
-pub fn router(broker: Arc<Broker>, requires_certificate: bool, stop: CancellationToken) -> Router {
-    let (requests, responses) = (Budget::new(BUDGET_BYTES), Budget::new(BUDGET_BYTES));
+/// The server must add the `Arc<Session>` of its connection to each request. Requests and
+/// responses may each use `budget_bytes`.
+pub fn router(
+    broker: Arc<Broker>,
+    requires_certificate: bool,
+    budget_bytes: u32,
+    stop: CancellationToken,
+) -> Router {
+    let (requests, responses) = (Budget::new(budget_bytes), Budget::new(budget_bytes));
     let api = Arc::new(Api { broker, requires_certificate, requests, responses, stop });
     let unknown = async || {
         let error = ApiError::invalid("unknown path or method; see GET /v1/openapi.json");
@@ -119,7 +122,7 @@ impl Api {
             .await
             .ok_or_else(overloaded)?;
         let late = |_| ApiError::invalid("the body did not arrive in time");
-        let body = timeout(TIMEOUT, to_bytes(body, length))
+        let body = timeout(TIMEOUT + ottla_host::transfer_time(length), to_bytes(body, length))
             .await
             .map_err(late)?
             .map_err(|_| too_large())?;

@@ -59,7 +59,9 @@ impl Client {
             let kept = if is_oversized { HEADER_LEN } else { len };
             // Once the batch is queued, the node's produce memory covers it.
             let _reservation = self.connection.incoming.reserve(kept).await;
-            let batch = unread.take(kept).await?;
+            unread.count(kept)?;
+            let (batch, _charge) =
+                unread.socket.charged_frame(kept, &self.connection.request_memory).await?;
             unread.skip(len - kept).await?;
             let records = records_len.is_some().then_some(batch);
             let partitions = vec![ProducePartition { index, records }];
@@ -110,11 +112,6 @@ impl Unread<'_> {
     /// Consumes the last window, except for its `rest`.
     async fn advance_to(&mut self, rest: &Bytes) -> Result<(), CloseReason> {
         self.skip(self.window - rest.len()).await
-    }
-
-    async fn take(&mut self, bytes: usize) -> Result<Bytes, CloseReason> {
-        self.count(bytes)?;
-        Ok(self.socket.frame(bytes).await?)
     }
 
     async fn skip(&mut self, bytes: usize) -> Result<(), CloseReason> {

@@ -26,7 +26,10 @@ fn options(grace: Duration) -> ChannelOptions {
 /// A separate connection to `peer`, made on first use and again after it broke. If it is
 /// refused, the waiting call fails at once.
 pub(crate) fn lazy(network: &Arc<dyn Network>, peer: &Peer) -> Result<Channel, ConnectError> {
-    options(Duration::ZERO).connect_lazy(network, &peer.host, peer.port)
+    // These outlive any change of the grace, and must survive a starved peer.
+    options(Duration::ZERO)
+        .keep_alive(KEEPALIVE_INTERVAL, 3 * KEEPALIVE_TIMEOUT)
+        .connect_lazy(network, &peer.host, peer.port)
 }
 
 /// Opens a separate connection to `peer` now. `grace` extends its timeouts.

@@ -18,10 +18,10 @@ use openraft::raft::{
     VoteRequest, VoteResponse,
 };
 use openraft::storage::Snapshot;
-use ottla_host::Network;
+use ottla_host::{Network, transfer_time};
 use ottla_proto::internal::v1 as wire;
 use ottla_proto::internal::v1::raft_service_client::RaftServiceClient;
-use ottla_proto::service_client;
+use ottla_proto::{NodeId, service_client};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use std::future::Future;
@@ -63,6 +63,9 @@ pub(crate) struct SnapshotHeader {
     pub(crate) len: u64,
 }
 
+/// Returns the time that a call to a node needs in addition, for a slow network or a lack of CPU.
+pub(crate) type Slack = Arc<dyn Fn(NodeId) -> Duration + Send + Sync>;
+
 /// Opens connections for openraft.
 pub(crate) struct Connections {
     pub(crate) network: Arc<dyn Network>,
@@ -71,6 +74,7 @@ pub(crate) struct Connections {
     /// The configured addresses. They take precedence over those in the membership, which date
     /// from each node's admission: an operator may have moved a node since.
     pub(crate) endpoints: Endpoints,
+    pub(crate) slack: Slack,
 }
 
 impl RaftNetworkFactory<TypeConfig> for Connections {
@@ -86,6 +90,7 @@ impl RaftNetworkFactory<TypeConfig> for Connections {
             identity: Arc::clone(&self.identity),
             target,
             client,
+            slack: Arc::clone(&self.slack),
         }
     }
 }
@@ -96,6 +101,7 @@ pub(crate) struct Connection {
     identity: Arc<NodeIdentity>,
     target: u64,
     client: Result<RaftServiceClient<Channel>, String>,
+    slack: Slack,
 }
 
 impl Connection {
@@ -111,6 +117,7 @@ impl Connection {
         within: Duration,
         call: impl Future<Output = Result<Response<T>, Status>>,
     ) -> Result<T, RPCError<TypeConfig>> {
+        let within = within + (self.slack)(NodeId(self.target));
         match tokio::time::timeout(within, call).await {
             Ok(Ok(response)) => Ok(response.into_inner()),
             Ok(Err(status)) => Err(unreachable(&status)),
@@ -171,6 +178,7 @@ impl RaftNetworkV2<TypeConfig> for Connection {
             sender: self.identity.sender(self.target),
             payload: packed(&rpc)?.into(),
         };
+        let timeout = timeout + transfer_time(request.payload.len());
         let call = client.append_entries(request);
         unpacked(&self.bounded(RPCTypes::AppendEntries, timeout, call).await?.payload)
     }
@@ -199,6 +207,7 @@ impl RaftNetworkV2<TypeConfig> for Connection {
         option: RPCOption,
     ) -> Result<SnapshotResponse<TypeConfig>, StreamingError<TypeConfig>> {
         let mut client = self.client()?;
+        let timeout = option.soft_ttl() + transfer_time(snapshot.snapshot.0.len());
         let header = packed(&SnapshotHeader {
             vote,
             meta: snapshot.meta,
@@ -225,7 +234,7 @@ impl RaftNetworkV2<TypeConfig> for Connection {
         let exchange = async { tokio::join!(send, call).1 };
         tokio::select! {
             closed = cancel => Err(closed.into()),
-            response = self.bounded(RPCTypes::InstallSnapshot, option.soft_ttl(), exchange) => {
+            response = self.bounded(RPCTypes::InstallSnapshot, timeout, exchange) => {
                 Ok(unpacked(&response?.payload)?)
             }
         }

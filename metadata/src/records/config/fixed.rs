@@ -205,10 +205,24 @@ pub(super) const FIXED: &[NodeOption] = &[
          one per partition. Further requests fail with OVERLOADED.",
     ),
     fixed(
+        "memory_limit_bytes",
+        NodeValue::Limit(128 << 20, MAX_LONG),
+        NodeDefault::Number(0),
+        "The memory from which the node derives its budgets for requests and responses. Below 2 GiB, \
+         the defaults of its caches shrink too. With 0, only the limit of its cgroup or machine applies.",
+    ),
+    fixed(
         "metrics_users",
         NodeValue::List,
         NodeDefault::None,
         "Users that may read the metrics without an ACL. ANONYMOUS allows everyone.",
+    ),
+    fixed(
+        "network_round_trip_ms",
+        NodeValue::Number(0, 2_000),
+        NodeDefault::Number(0),
+        "The longest round trip between nodes. Set it on every node if that exceeds 50 ms. It extends \
+         the timeouts between nodes, and the defaults for sessions and elections.",
     ),
     fixed(
         "node_id",

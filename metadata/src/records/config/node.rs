@@ -148,6 +148,9 @@ dynamic_options! {
     /// more than this. Below half of it, replication to the disk stops too. Capped at 5 % of the
     /// disk. With 0, writes continue until the disk is full.
     disk_refuse_free_bytes: u64 = DISK_ROOM, NodeDefault::Number(GIB);
+    /// A node gives up its roles if a sync takes this long, or if every sync takes a fifth of it,
+    /// provided that the other nodes can take over. 0 disables the check.
+    disk_timeout_ms: u64 = NodeValue::Limit(500, MAX_NODE_MS), NodeDefault::Number(5_000);
     /// How long after its start a node waits for absent replicas, before a partition without
     /// in-sync replicas elects a leader among those that are up.
     election_wait_ms: u64 = NodeValue::Number(0, YEAR_MS), NodeDefault::Number(5_000);

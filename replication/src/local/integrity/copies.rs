@@ -16,8 +16,8 @@ use tonic::transport::Channel;
 
 const FETCH_BYTES: u32 = 256 * 1024;
 
-/// Enough for the largest batch at 1 MB/s. Pings detect a dead peer earlier.
-const FETCH_TIMEOUT: Duration = Duration::from_secs(90);
+/// Enough for the largest batch on a slow link. Pings detect a dead peer earlier.
+const FETCH_TIMEOUT: Duration = ottla_host::transfer_time(ottla_proto::MAX_BATCH_BYTES);
 
 const CHANNEL: ChannelOptions = ChannelOptions::new(Duration::from_secs(2))
     .keep_alive(Duration::from_secs(2), Duration::from_secs(5))

@@ -6,10 +6,11 @@ mod postponed;
 use crate::local::Context;
 use crate::local::maintenance::{held, pause, settle};
 use crate::local::partition::Partition;
+use crate::log_config::COORDINATOR_SEGMENT_BYTES;
 use crate::options::Limits;
 use ottla_commitlog::{Cleaner, Dirtiness, Log, LogError};
 use ottla_host::blocking;
-use ottla_proto::Offset;
+use ottla_proto::{COORDINATOR_TOPICS, Offset};
 use postponed::Postponed;
 use std::ops::ControlFlow;
 use std::sync::Arc;
@@ -21,6 +22,17 @@ use tokio_util::sync::CancellationToken;
 /// noticed.
 const MAX_PAUSE: Duration = Duration::from_millis(100);
 
+/// A busy coordinator writes tens of megabytes in the default interval, which a failover would load.
+const COORDINATOR_BACKOFF: Duration = Duration::from_secs(1);
+const COORDINATOR_KEY_MAP_BYTES: usize = 4 * 1024 * 1024;
+
+/// The logs of one cleaner. The coordinators have their own, because a topic can take hours.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Logs {
+    Topics,
+    Coordinators,
+}
+
 struct Due {
     partition: Arc<Partition>,
     log: Arc<Log>,
@@ -29,12 +41,20 @@ struct Due {
 }
 
 /// Compacts all logs that are due, then waits for the next check, until the node stops.
-pub(super) async fn run(context: Arc<Context>) {
+pub(super) async fn run(context: Arc<Context>, logs: Logs) {
+    let (max_backoff, max_memory) = match logs {
+        Logs::Topics => (Duration::MAX, usize::MAX),
+        Logs::Coordinators => (COORDINATOR_BACKOFF, COORDINATOR_KEY_MAP_BYTES),
+    };
     let mut cleaner = None;
     let mut postponed = Postponed::default();
-    while pause(&context, tokio::time::Instant::now(), |limits| limits.cleaner_backoff).await {
+    while pause(&context, tokio::time::Instant::now(), |limits| {
+        limits.cleaner_backoff.min(max_backoff)
+    })
+    .await
+    {
         let looking = Arc::clone(&context);
-        let Ok(due) = blocking(move || all_due(&looking)).await else { continue };
+        let Ok(due) = blocking(move || all_due(&looking, logs)).await else { continue };
         for Due { partition, log, up_to, .. } in due {
             if context.stop.is_cancelled() {
                 return;
@@ -43,7 +63,7 @@ pub(super) async fn run(context: Arc<Context>) {
                 continue;
             }
             let Some(now_ms) = context.cluster.clock().confirmed_ms() else { break };
-            let memory = context.limits().cleaner_key_map_bytes;
+            let memory = context.limits().cleaner_key_map_bytes.min(max_memory);
             let same = cleaner.take().filter(|(known, _)| *known == memory);
             let (_, mut lent) = same.unwrap_or_else(|| (memory, Cleaner::new(memory)));
             let mut pace = Pace::new(context.limits.subscribe(), context.stop.clone());
@@ -64,12 +84,21 @@ pub(super) async fn run(context: Arc<Context>) {
 }
 
 /// The dirtiest first, but those past `max.compaction.lag.ms` before all others.
-fn all_due(context: &Context) -> Vec<Due> {
-    let mut all: Vec<Due> = context
-        .all_partitions()
-        .into_iter()
-        .filter_map(|partition| due(context, partition))
-        .collect();
+fn all_due(context: &Context, logs: Logs) -> Vec<Due> {
+    let image = context.image();
+    let of_coordinators = COORDINATOR_TOPICS.map(|name| image.topic_by_name(name).map(|it| it.id));
+    let mut partitions = context.all_partitions();
+    partitions
+        .retain(|it| of_coordinators.contains(&Some(it.id.topic)) == (logs == Logs::Coordinators));
+    for log in partitions.iter().filter(|_| logs == Logs::Coordinators).filter_map(|it| it.log()) {
+        // Earlier releases wrote larger segments, and an idle log would keep its last one.
+        if log.active_segment_bytes() > COORDINATOR_SEGMENT_BYTES
+            && let Err(error) = log.finish_segment()
+        {
+            tracing::debug!(%error, "failed to finish a coordinator's segment");
+        }
+    }
+    let mut all: Vec<Due> = partitions.into_iter().filter_map(|it| due(context, it)).collect();
     all.sort_by_key(|due| std::cmp::Reverse((due.dirt.overdue, due.dirt.ratio_permille)));
     all
 }

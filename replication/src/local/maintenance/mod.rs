@@ -10,11 +10,12 @@ mod cleaner;
 use crate::local::Context;
 use crate::local::partition::{Message, Partition};
 use crate::options::Limits;
+use cleaner::Logs;
 use ottla_commitlog::{Held, Log, LogError, Retention};
 use ottla_host::blocking;
 use ottla_metadata::image::Image;
 use ottla_metadata::records::Tiering;
-use ottla_proto::{GROUPS_TOPIC, Offset, PartitionId, SHARES_TOPIC, TRANSACTIONS_TOPIC};
+use ottla_proto::{COORDINATOR_TOPICS, Offset, PartitionId, SHARES_TOPIC};
 use std::ops::ControlFlow::{Break, Continue};
 use std::sync::Arc;
 use std::time::Duration;
@@ -23,6 +24,9 @@ use tokio_util::sync::CancellationToken;
 
 /// Longest wait before the first check, as Kafka's. Logs are opened first.
 const MAX_INITIAL_DELAY: Duration = Duration::from_secs(30);
+
+/// The interval of retention while a disk is full, so that a lower retention takes effect promptly.
+const FULL_DISK_CHECK: Duration = Duration::from_secs(5);
 
 /// Maintains the logs until the node stops. Work in progress is finished first, so nothing
 /// here touches a log after this returns.
@@ -34,7 +38,10 @@ pub(crate) async fn run(context: Arc<Context>) {
     );
     let retaining = every(
         &context,
-        |limits| limits.retention_check,
+        |limits| match context.has_full_disk() {
+            true => limits.retention_check.min(FULL_DISK_CHECK),
+            false => limits.retention_check,
+        },
         |partition, log| retain(&context, partition, log),
     );
     let forgetting = every(
@@ -42,7 +49,14 @@ pub(crate) async fn run(context: Arc<Context>) {
         |limits| limits.producer_check,
         |partition, log| forget(&context, partition, log),
     );
-    tokio::join!(flushing, retaining, forgetting, cleaner::run(Arc::clone(&context)));
+    let cleaning = |logs| cleaner::run(Arc::clone(&context), logs);
+    tokio::join!(
+        flushing,
+        retaining,
+        forgetting,
+        cleaning(Logs::Topics),
+        cleaning(Logs::Coordinators)
+    );
 }
 
 /// Waits until `length` has passed since `since`, and follows changes of the limits meanwhile.
@@ -58,6 +72,8 @@ pub(super) async fn pause(
         tokio::select! {
             () = context.stop.cancelled() => return false,
             () = tokio::time::sleep_until(until) => return true,
+            // The length may depend on the free space.
+            () = tokio::time::sleep(FULL_DISK_CHECK) => {}
             // The sender lives as long as the node.
             _ = limits.changed() => {}
         }
@@ -169,7 +185,7 @@ pub(crate) fn held(context: &Context, id: PartitionId) -> Option<Held> {
     let image = context.image();
     // The coordinators' own topics must be compacted even while a report is missing.
     let name = &*image.topics.get(&id.topic)?.name;
-    if [GROUPS_TOPIC, SHARES_TOPIC, TRANSACTIONS_TOPIC].contains(&name) {
+    if COORDINATOR_TOPICS.contains(&name) {
         return None;
     }
     let coordinators = image.topic_by_name(SHARES_TOPIC).map_or(0, |it| it.partitions);

@@ -221,7 +221,10 @@ fn carry_out(log: &Log, op: Op, now_ms: i64) -> Done {
     let (stage, result) = match op {
         Op::Write(stage, epoch, writes) => return write(log, stage, epoch, writes, now_ms),
         Op::Copy(stage, copies) => return copy(log, stage, copies),
-        Op::RaiseStart(_, to) => return raise_start(log, to),
+        Op::RaiseStart(stage, to) => match log.delete_before(to) {
+            Ok(()) => return Done::StartRaised,
+            failed => (stage, failed),
+        },
         Op::Inspect(stage) => (stage, Ok(())),
         Op::StartEpoch(stage, epoch, ref remote) => {
             (stage, lead(log, epoch, remote.as_deref(), now_ms))
@@ -290,23 +293,6 @@ fn write(log: &Log, stage: Stage, epoch: LeaderEpoch, writes: Vec<Write>, now_ms
         Err(error) if is_full(&error) => {
             let ids = places.into_iter().map(|(id, ..)| id).collect();
             Done::WriteRejected { stage, ids }
-        }
-        Err(error) => Done::Failed(error.to_string()),
-    }
-}
-
-/// On a full disk the records stay for now, and the partition goes on. The next call or
-/// retention deletes them; a caller that waits for it gets a timeout.
-fn raise_start(log: &Log, to: Offset) -> Done {
-    match log.delete_before(to) {
-        Ok(()) => Done::StartRaised,
-        Err(error) if is_full(&error) => {
-            tracing::warn!(
-                dir = %log.dir().display(),
-                %error,
-                "failed to delete old records: the disk is full"
-            );
-            Done::StartRaised
         }
         Err(error) => Done::Failed(error.to_string()),
     }

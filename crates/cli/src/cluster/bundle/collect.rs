@@ -5,7 +5,7 @@ use super::archive::Archive;
 use super::http;
 use crate::cluster::{Status, config, features, info};
 use crate::connection::Connection;
-use crate::{group, mirror, topic};
+use crate::{group, mirror, queue, topic, transaction};
 use ottla_cli::http::HttpClient;
 use ottla_client::{Admin, Client, HostPort, Probe, Reached, v1};
 use serde_json::{Value, json};
@@ -17,7 +17,7 @@ use tokio::time::{Instant, timeout, timeout_at};
 /// Longest wait for one answer: a cluster in trouble may never give some of them.
 const PATIENCE: Duration = Duration::from_secs(3);
 
-/// Longest wait for everything together. What is not there by then is named as missing.
+/// The time for the whole bundle during an outage. If all nodes respond, `--timeout` extends it.
 const PATIENCE_IN_ALL: Duration = Duration::from_secs(9);
 
 /// Longest wait for a controller, which an election delays. Without one, nothing is asked that
@@ -44,7 +44,7 @@ pub(super) struct Collector {
 impl Collector {
     pub(super) async fn all(&mut self, connection: &Connection) -> anyhow::Result<()> {
         self.here(connection)?;
-        let end = Instant::now() + PATIENCE_IN_ALL;
+        let (started, limit) = (Instant::now(), connection.timeout.max(PATIENCE_IN_ALL));
         let patience = connection.timeout.min(PATIENCE);
         let connection = Connection { timeout: patience, ..connection.clone() };
         let client = match connection.client().await {
@@ -56,6 +56,8 @@ impl Collector {
         };
         let admin = client.admin();
         let (nodes, is_confirmed) = self.cluster(&admin).await?;
+        let is_up = is_confirmed && nodes.iter().all(|node| node.answer.is_ok());
+        let end = started + if is_up { limit } else { PATIENCE_IN_ALL };
         let done = timeout_at(end, self.nodes(Some(&admin), nodes, is_confirmed)).await;
         self.came("node-local diagnostics", done)?;
         let done = timeout_at(end, self.topics(&admin, is_confirmed)).await;
@@ -63,7 +65,15 @@ impl Collector {
         let done = timeout_at(end, self.groups(&client)).await;
         self.came("groups", done)?;
         let done = timeout_at(end, self.mirrors(&admin, is_confirmed)).await;
-        self.came("mirrors", done)
+        self.came("mirrors", done)?;
+        if !is_confirmed {
+            self.archive.missing("queues and transactions", NO_CONTROLLER);
+            return Ok(());
+        }
+        let done = timeout_at(end, self.queues(&admin)).await;
+        self.came("queues", done)?;
+        let done = timeout_at(end, self.transactions(&admin)).await;
+        self.came("transactions", done)
     }
 
     /// Names a part that was not there in time.
@@ -73,8 +83,7 @@ impl Collector {
         done: Result<anyhow::Result<()>, Elapsed>,
     ) -> anyhow::Result<()> {
         done.unwrap_or_else(|_| {
-            let why = format!("not completed within {} s", PATIENCE_IN_ALL.as_secs());
-            self.archive.missing(what, why);
+            self.archive.missing(what, "not completed in time");
             Ok(())
         })
     }
@@ -263,6 +272,26 @@ impl Collector {
         }
         self.note_rest("groups", listed.len());
         self.archive.json("groups/described.json", json!({ "groups": described }))
+    }
+
+    async fn queues(&mut self, admin: &Admin) -> anyhow::Result<()> {
+        let describe = async {
+            let listed = admin.list_share_groups().await?;
+            let mut queues = Vec::new();
+            for one in listed.iter().take(MAX_DESCRIBED) {
+                queues.push(queue::list::described_json(
+                    &admin.describe_share_group(&one.group).await?,
+                ));
+            }
+            anyhow::Ok(json!({ "total": listed.len(), "queues": queues }))
+        };
+        self.answer("queues/described.json", describe.await.map_err(|error| error.to_string()))
+    }
+
+    async fn transactions(&mut self, admin: &Admin) -> anyhow::Result<()> {
+        let listed = admin.list_transactions().await.map_err(|error| error.to_string());
+        let listed = listed.map(|all| Vec::from_iter(all.iter().map(transaction::to_json)));
+        self.answer("transactions/list.json", listed.map(|all| json!({ "transactions": all })))
     }
 
     async fn mirrors(&mut self, admin: &Admin, is_confirmed: bool) -> anyhow::Result<()> {

@@ -70,11 +70,18 @@ async fn a_new_epoch_loads_the_log_and_reports_repeated_failures() {
 
     *fixture.partition.failure.lock().unwrap() = Some(R::Internal);
     fixture.partition.update(|it| (it.leader_epoch, it.high_watermark) = (LeaderEpoch(2), 1));
-    let mut second = fixture.increment();
-    assert!(stays_pending(&mut second).await);
+    // Requests do not wait for a log that may never load.
+    for _ in 0..3 {
+        assert_eq!(fixture.increment().await, Err(R::CoordinatorNotAvailable));
+        tokio::time::advance(super::task::MAX_LOAD_BACKOFF).await;
+        tokio::task::yield_now().await;
+    }
     assert_eq!(fixture.failures.stuck("t"), ["the coordinator of t-0 is stuck: injected"]);
 
     *fixture.partition.failure.lock().unwrap() = None;
+    tokio::time::advance(super::task::MAX_LOAD_BACKOFF).await;
+    tokio::task::yield_now().await;
+    let second = fixture.increment();
     let commit = fixture.next().await;
     assert_eq!(commit.epoch, LeaderEpoch(2));
     commit.complete(Ok(()));

@@ -51,6 +51,7 @@ impl<T> Entry<T> {
         v1::DescribeShareGroupResponse {
             header: None,
             group: Some(v1::ListedShareGroup {
+                unmeasured_partitions: 0,
                 group: id.to_owned(),
                 workers: u32::try_from(workers.len()).unwrap_or(u32::MAX),
                 ready,

@@ -1,0 +1,125 @@
+//! The health of the cluster: what the metadata shows, and what each node reports.
+
+use super::addresses;
+use super::cluster::{QUORUM_TIMEOUT, members};
+use crate::NodeInfo;
+use crate::operation::{Call, Operation};
+use futures::future::join_all;
+use ottla_metadata::controller::MAX_MEMBER_LAG;
+use ottla_metadata::image::{Image, Partition};
+use ottla_proto::health::{NODE_DOWN, name_nodes};
+use ottla_proto::{ApiError, Leader, LeaderEpoch, NodeId, PartitionId, v1};
+use tokio::time::{Instant, timeout_at};
+
+impl Operation for v1::GetClusterHealthRequest {
+    type Response = v1::GetClusterHealthResponse;
+
+    async fn execute(self, call: Call<'_>) -> Result<Self::Response, ApiError> {
+        let (broker, metadata) = (call.broker, &call.broker.metadata);
+        let image = metadata.current_image(call.deadline).await?;
+        let deadline = call.deadline.min(Instant::now() + QUORUM_TIMEOUT + metadata.slack());
+        let mut reports = Vec::new();
+        for node in image.brokers.values() {
+            reports.push(report_of(Call { deadline, ..call }, node));
+        }
+        let described = metadata.administer(v1::DescribeQuorumRequest {}, deadline);
+        let (described, reports) = tokio::join!(described, join_all(reports));
+        let quorum = metadata.quorum();
+        let controller_id = quorum.leader.filter(|_| described.is_ok()).map(|id| id.0);
+        let mut health = v1::GetClusterHealthResponse {
+            header: broker.header(),
+            controller_id,
+            ..of_metadata(&image, &members(&quorum), &described.unwrap_or_default())
+        };
+        health.conditions = health.cluster_conditions();
+        let mut silent = Vec::new();
+        for (node, report) in image.brokers.values().zip(reports) {
+            let Some(report) = report else {
+                silent.extend((!node.fenced).then_some(node.node_id.0));
+                continue;
+            };
+            let stuck = report.stuck_coordinators.iter();
+            health
+                .stuck_coordinators
+                .extend(stuck.map(|it| format!("node {}: {it}", node.node_id)));
+            health.integrity.extend(report.integrity);
+            health.conditions.extend(report.conditions);
+        }
+        let silent = name_nodes("nodes that do not report their health", &silent);
+        health.conditions.extend(silent.map(|message| NODE_DOWN.with(message)));
+        // Older releases report the last two without conditions.
+        health.healthy = health.conditions.iter().all(|condition| !condition.is_error)
+            && health.stuck_coordinators.is_empty()
+            && health.address_problems.is_empty();
+        Ok(health)
+    }
+}
+
+async fn report_of(call: Call<'_>, node: &NodeInfo) -> Option<v1::GetClusterInfoResponse> {
+    let request = v1::GetClusterInfoRequest { local: true };
+    if node.node_id == call.broker.node_id {
+        return request.execute(call).await.ok();
+    }
+    let (node_id, host, port) = (node.node_id, node.host.clone(), node.port);
+    let peer = Leader { node_id, epoch: LeaderEpoch(0), host, port };
+    let response =
+        call.broker.peers.get_cluster_info(&peer, request, call.deadline - Instant::now());
+    timeout_at(call.deadline, response).await.ok()?.ok()
+}
+
+fn of_metadata(
+    image: &Image,
+    members: &[NodeId],
+    quorum: &v1::DescribeQuorumResponse,
+) -> v1::GetClusterHealthResponse {
+    let members_where = |matches: fn(&v1::QuorumMember) -> bool| {
+        quorum.members.iter().filter(|one| matches(one)).map(|one| one.node_id).collect()
+    };
+    let unregistered = members.iter().filter(|id| !image.brokers.contains_key(*id));
+    let listeners = image.brokers.iter().map(|(id, node)| (*id, node.all_listeners()));
+    v1::GetClusterHealthResponse {
+        fenced_nodes: image
+            .brokers
+            .values()
+            .filter(|it| it.fenced)
+            .map(|it| it.node_id.0)
+            .collect(),
+        unregistered_nodes: unregistered.map(|id| id.0).collect(),
+        starting_nodes: starting(image, quorum.brokers_heard.as_ref()),
+        silent_voters: members_where(|one| one.voter && !one.up),
+        learners_behind: members_where(|one| !one.voter && (!one.up || one.lag > MAX_MEMBER_LAG)),
+        leaderless_partitions: select(image, |_, it| it.leader.is_none()),
+        under_replicated_partitions: select(image, |_, it| it.isr.len() < it.replication_factor()),
+        under_min_isr_partitions: select(image, |id, it| {
+            image.effective_min_isr(id).is_some_and(|min| it.isr.len() < min)
+        }),
+        address_problems: addresses::problems(listeners),
+        ..Default::default()
+    }
+}
+
+/// Returns the unfenced brokers that have not registered again. The metadata alone cannot show
+/// this: it only changes when a controller commits a record.
+fn starting(image: &Image, registered: Option<&v1::BrokersHeard>) -> Vec<u64> {
+    let Some(registered) = registered else { return vec![] };
+    let is_serving = |id: NodeId| {
+        registered.brokers.iter().any(|broker| broker.node_id == id.0 && !broker.starting)
+    };
+    let unfenced = image.brokers.values().filter(|broker| !broker.fenced);
+    unfenced.map(|broker| broker.node_id).filter(|id| !is_serving(*id)).map(|id| id.0).collect()
+}
+
+fn select(
+    image: &Image,
+    matches: impl Fn(PartitionId, &Partition) -> bool,
+) -> Vec<v1::PartitionRef> {
+    image
+        .partitions
+        .iter()
+        .filter(|(id, partition)| matches(**id, partition))
+        .filter_map(|(id, _)| {
+            let topic = image.topics.get(&id.topic)?;
+            Some(v1::PartitionRef { topic: topic.name.clone(), partition: id.index })
+        })
+        .collect()
+}

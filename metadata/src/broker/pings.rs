@@ -1,0 +1,75 @@
+//! Pings every other broker, to find broken links and to learn whether the others have a controller.
+
+use crate::context::Context;
+use crate::context::controller_connection::{Client, connect};
+use crate::health::standing::PingResult;
+use crate::image::Broker;
+use crate::quorum::types::Peer;
+use futures::future::join_all;
+use ottla_proto::internal::v1::PingRequest;
+use std::collections::BTreeMap;
+use std::io::ErrorKind;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::time::{MissedTickBehavior, interval, timeout};
+use tonic::Code;
+
+const INTERVAL: Duration = Duration::from_secs(1);
+
+/// Runs until the node shuts down.
+pub(crate) async fn run(context: Arc<Context>) {
+    context.stop.run_until_cancelled(ping_forever(&context)).await;
+}
+
+async fn ping_forever(context: &Context) {
+    let (mut ticks, mut clients) = (interval(INTERVAL), BTreeMap::new());
+    ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    loop {
+        ticks.tick().await;
+        let image = context.image();
+        context.self_check.lock().peers.retain(|node, _| image.brokers.contains_key(node));
+        let mut pings = Vec::new();
+        for peer in image.brokers.values().filter(|it| it.node_id != context.options.node_id) {
+            let client = clients.remove(&peer.epoch);
+            pings.push(async move {
+                let pinged = timeout(INTERVAL + context.slack(), ping(context, peer, client)).await;
+                let (result, client) = pinged.unwrap_or((PingResult::TimedOut, None));
+                context.self_check.lock().pinged(peer.node_id, result, peer.fenced);
+                Some((peer.epoch, client?))
+            });
+        }
+        clients = join_all(pings).await.into_iter().flatten().collect();
+    }
+}
+
+/// Also returns the connection, if it works.
+async fn ping(
+    context: &Context,
+    peer: &Broker,
+    client: Option<Client>,
+) -> (PingResult, Option<Client>) {
+    let (network, address) =
+        (&context.options.network, Peer { host: peer.host.clone(), port: peer.port });
+    let client = match client {
+        Some(client) => Ok(client),
+        None => {
+            let grace = INTERVAL + context.slack();
+            connect(network, context.identity.cluster(), peer.node_id, &address, grace).await
+        }
+    };
+    if let Ok(mut client) = client {
+        let has_controller =
+            match client.ping(PingRequest { node_id: context.options.node_id.0 }).await {
+                Ok(response) => Some(response.get_ref().has_controller),
+                // An older release.
+                Err(status) => (status.code() == Code::Unimplemented).then_some(true),
+            };
+        if let Some(has_controller) = has_controller {
+            return (PingResult::Responded { has_controller }, Some(client));
+        }
+    }
+    match network.connect(&address.host, address.port).await {
+        Err(error) if error.kind() == ErrorKind::ConnectionRefused => (PingResult::Refused, None),
+        _ => (PingResult::Failed, None),
+    }
+}
