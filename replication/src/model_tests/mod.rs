@@ -14,6 +14,7 @@ mod said;
 mod situations;
 mod world;
 
+use ottla_metadata::records::FeatureLevel;
 use proptest::prelude::*;
 use proptest::test_runner::{Config, TestRunner};
 use std::cell::Cell;
@@ -32,12 +33,22 @@ const EVENTS: usize = 1000;
 /// are back, all replicas are equal and take a write.
 #[test]
 fn three_replicas_keep_what_they_acknowledged() {
+    walk(FeatureLevel::NEWEST);
+}
+
+/// Elections do not wait for log reports here, so followers often miss that their leader was away.
+#[test]
+fn three_replicas_keep_what_they_acknowledged_at_level_5() {
+    walk(FeatureLevel(5));
+}
+
+fn walk(level: FeatureLevel) {
     let (acknowledged, truncations) = (Cell::new(0), Cell::new(0));
     let config = Config { cases: HISTORIES, failure_persistence: None, ..Config::default() };
     let mut runner = TestRunner::new(config);
     let choices = proptest::collection::vec(any::<u32>(), EVENTS / 4..EVENTS);
     let outcome = runner.run(&(any::<bool>(), choices), |(memory, choices)| {
-        let mut world = World::new(memory, RETRY_BACKOFF);
+        let mut world = World::new(memory, RETRY_BACKOFF, level);
         for choice in choices {
             world.happen(choice);
         }

@@ -48,7 +48,7 @@ impl Situation {
     pub(super) fn world(self) -> World {
         // Refused requests are repeated at once: no time passes but on purpose.
         let memory = matches!(self, Self::Cached | Self::JoiningAgain | Self::Hardened);
-        let mut world = World::new(memory, 0);
+        let mut world = World::new(memory, 0, ottla_metadata::records::FeatureLevel::NEWEST);
         world.act(Action::Rounds(QUIET));
         let order: Vec<usize> = world.partition().replicas.iter().map(|n| index_of(*n)).collect();
         let [leader, second, third] = order[..] else { panic!("three replicas") };

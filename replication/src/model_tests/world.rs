@@ -11,7 +11,7 @@ use ottla_metadata::controller::{
     Heartbeat, IsrProposal, MAX_REPORTED_EPOCHS, RegisterBroker, Reply, ReportLogs,
 };
 use ottla_metadata::image::Image;
-use ottla_metadata::records::FeatureLevels;
+use ottla_metadata::records::{FeatureLevel, FeatureLevels};
 use ottla_proto::{
     ApiError, BrokerEpoch, IncarnationId, LeaderEpoch, MetadataOffset, NodeId, Offset, PartitionId,
     TopicId,
@@ -59,12 +59,12 @@ pub(super) struct World {
 
 impl World {
     /// Three replicas in sync of a topic with a minimum of two, just started.
-    pub(super) fn new(memory: bool, retry_backoff: Millis) -> Self {
+    pub(super) fn new(memory: bool, retry_backoff: Millis, level: FeatureLevel) -> Self {
         let options = ControllerOptions {
             new_identity: ottla_proto::ClusterIdentity(uuid::Uuid::from_u128(1)),
             cluster_id: "c".to_owned(),
             session_timeout_ms: 1000,
-            levels: FeatureLevels::SUPPORTED,
+            levels: FeatureLevels { max: level, ..FeatureLevels::SUPPORTED },
         };
         let image = Image::default();
         let mut world = Self {
@@ -280,7 +280,9 @@ impl World {
     }
 
     pub(super) fn collect(&mut self) {
-        (0..3).for_each(|index| self.report_log(index));
+        if self.image().feature_level >= FeatureLevel::SAFE_RECOVERY {
+            (0..3).for_each(|index| self.report_log(index));
+        }
         for index in 0..3 {
             let said = std::mem::take(&mut self.nodes[index].outbox);
             self.network.extend(said);
