@@ -203,6 +203,7 @@ async fn each_node_writes_the_audit_log(cluster: &Cluster, alice: TlsFiles) -> a
                     (&event["user"], &event["outcome"]),
                     (&"alice".into(), &"refused".into())
                 );
+                assert_eq!(event["request"], "DeleteTopicRequest");
                 nodes.insert(event["node"].as_u64());
             }
         }

@@ -20,8 +20,9 @@ const PART_BYTES: usize = 8 * 1024;
 
 /// The kinds have separate limits, so that a flood of denials cannot displace a change.
 #[derive(Clone, Copy)]
-pub(crate) enum EventKind {
-    Denial,
+pub(crate) enum EventKind<'a> {
+    /// With the name of the request, if that is a change.
+    Denial(Option<&'a str>),
     Change,
 }
 
@@ -36,6 +37,8 @@ struct Event<'a> {
     user: &'a str,
     host: &'a str,
     action: &'a str,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    request: Option<&'a str>,
     /// Such as `2/3`, if the action is split.
     #[serde(skip_serializing_if = "Option::is_none")]
     part: Option<String>,
@@ -64,7 +67,7 @@ impl AuditLog {
 
     pub(crate) fn append(
         &self,
-        kind: EventKind,
+        kind: EventKind<'_>,
         user: &str,
         host: &str,
         action: &str,
@@ -73,16 +76,21 @@ impl AuditLog {
         let Some(events) = &self.events else { return };
         let (id, parts) = (&format!("{:032x}", rand::random::<u128>()), split(action));
         let time_ms = now_ms();
+        let (queue, request) = match kind {
+            EventKind::Denial(request) => (0, request),
+            EventKind::Change => (1, None),
+        };
         for (index, action) in parts.iter().enumerate() {
             let part = (parts.len() > 1).then(|| format!("{}/{}", index + 1, parts.len()));
-            let event = Event { id, time_ms, node: self.node, user, host, action, part, outcome };
+            let event =
+                Event { id, time_ms, node: self.node, user, host, action, request, part, outcome };
             let record = v1::Record {
                 key: Some(user.to_owned().into()),
                 value: serde_json::to_vec(&event).ok().map(Into::into),
                 timestamp_ms: Some(time_ms),
                 ..Default::default()
             };
-            let memory = Arc::clone(&self.memory[kind as usize]);
+            let memory = Arc::clone(&self.memory[queue]);
             let permit = memory.try_acquire_many_owned(record.encoded_len() as u32);
             let is_full = !permit.is_ok_and(|permit| events.send((record, permit)).is_ok());
             if !self.is_full.swap(is_full, Relaxed) && is_full {
@@ -111,7 +119,7 @@ mod tests {
     fn a_long_change_is_complete_despite_a_flood_of_denials() {
         let (log, mut queue) = AuditLog::new(NodeId(1), true);
         for _ in 0..2 * QUEUE_BYTES / PART_BYTES {
-            log.append(EventKind::Denial, "eve", "", &"x".repeat(PART_BYTES), "refused");
+            log.append(EventKind::Denial(None), "eve", "", &"x".repeat(PART_BYTES), "refused");
         }
         let change = "€".repeat(PART_BYTES);
         log.append(EventKind::Change, "admin", "", &change, "done");

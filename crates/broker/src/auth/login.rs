@@ -50,7 +50,7 @@ impl Authorizer {
         }
         let action = format!("anonymous access to listener `{}`", session.listener().name);
         let error = failed(format!("{action} is not allowed by its option `authentication`"));
-        self.fail_if_enforced(principal, &action, error)
+        self.fail_if_enforced(principal, &action, None, error)
     }
 
     /// The `authorization` header with which this node makes a call for a principal.

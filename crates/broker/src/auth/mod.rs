@@ -226,7 +226,7 @@ impl Authorizer {
         }
         let action =
             format!("{call} with {}, which is not a node's", session.describe_certificate());
-        self.fail_if_enforced(principal, &action, only_for_nodes(principal))
+        self.fail_if_enforced(principal, &action, None, only_for_nodes(principal))
     }
 
     /// Whether an ACL allows the operation, and the login is still valid.
@@ -281,8 +281,7 @@ impl Authorizer {
             .with("user", name)
             .with("operation", operation)
             .with("resource", on.kind);
-        let action = request.map(|request| format!("{action}, for {request}")).unwrap_or(action);
-        self.fail_if_enforced(principal, &action, error)
+        self.fail_if_enforced(principal, &action, request, error)
     }
 
     /// Records a denial. In `observe` mode the request passes.
@@ -290,14 +289,19 @@ impl Authorizer {
         &self,
         principal: &Principal,
         action: &str,
+        request: Option<&str>,
         error: ApiError,
     ) -> Result<(), ApiError> {
         // In `observe` mode all clients may be anonymous, and every missing ACL must show.
         let is_limited = self.is_enforced() && principal.is_anonymous();
         let (user, host) = (principal.name(), principal.host());
         let unverified = is_limited.then_some(Unverified::Anonymous);
-        if let Some(action) = self.denials.record(user, host, action, unverified) {
-            self.log_denial(user, host, action, self.is_enforced());
+        // Different requests that lack the same permission are not repetitions.
+        let key = [request.unwrap_or_default(), action].concat();
+        if let Some(recorded) = self.denials.record(user, host, &key, unverified) {
+            let (action, request) =
+                if recorded == key { (action, request) } else { (recorded, None) };
+            self.log_denial(user, host, action, request, self.is_enforced());
         }
         if self.is_enforced() { Err(error) } else { Ok(()) }
     }
@@ -306,21 +310,27 @@ impl Authorizer {
         let kind = user.map_or(Unverified::Anonymous, |_| Unverified::WrongPassword);
         let (user, action) = (user.unwrap_or(ANONYMOUS), format!("a login: {cause}"));
         if let Some(action) = self.denials.record(user, host, &action, Some(kind)) {
-            self.log_denial(user, host, action, true);
+            self.log_denial(user, host, action, None, true);
         }
     }
 
-    fn log_denial(&self, user: &str, host: &str, action: &str, is_enforced: bool) {
+    fn log_denial(
+        &self,
+        user: &str,
+        host: &str,
+        action: &str,
+        request: Option<&str>,
+        is_enforced: bool,
+    ) {
         let (prefix, outcome) =
             if is_enforced { ("refused", "refused") } else { ("would be refused", "observed") };
-        tracing::warn!(target: "ottla_audit", ?user, host, "{prefix}: {action}");
-        self.audit.append(EventKind::Denial, user, host, action, outcome);
+        tracing::warn!(target: "ottla_audit", ?user, host, request, "{prefix}: {action}");
+        self.audit.append(EventKind::Denial(request), user, host, action, outcome);
     }
 
     /// Writes a change and its outcome to the audit log.
     pub(crate) fn audit(&self, principal: &Principal, change: &str, outcome: &str) {
         let (user, host) = (principal.name(), principal.host());
-
         tracing::info!(target: "ottla_audit", ?user, host, outcome, "{change}");
         self.audit.append(EventKind::Change, user, host, change, outcome);
     }
