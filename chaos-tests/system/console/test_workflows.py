@@ -17,7 +17,7 @@ from selenium.webdriver.common.keys import Keys
 from system.harness.dev import DevCluster
 
 from .browser import Browser
-from .pages import at, produce_json
+from .pages import at, post, produce_json
 from .proxy import prefixed
 
 pytestmark = pytest.mark.console
@@ -82,8 +82,10 @@ def prepare(cluster: DevCluster) -> None:
     cluster.cli("produce", "a.orders", "--input", "json", stdin=lines)
     cluster.cli("topic", "create", "a.mails", "--partitions", "2")
     cluster.cli("produce", "a.mails", stdin="".join(f"hello {number}\n" for number in range(12)))
-    reject = ["sh", "-c", "echo 'the mailbox is <b>full</b>' >&2; exit 65"]
-    cluster.cli("queue", "work", "a.mails", "--max=12", "--", *reject)
+    verdict = {"verdict": "reject", "cause": "the mailbox is <b>full</b>"}
+    for _ in range(12):
+        [job] = post(cluster, "queues/a.mails/take", max=1, wait_ms=30_000)["jobs"]
+        post(cluster, "queues/a.mails/settle", settlements=[verdict | {"receipt": job["receipt"]}])
     many = [f"a.many-{number:02}" for number in range(MANY)]
     cluster.cli("topic", "create", *many, "--replication-factor", "1")
 
@@ -505,7 +507,9 @@ def test_sorts_topics(browser: Browser, cluster: DevCluster) -> None:
     browser.until("the largest first", lambda: browser.column(1)[0] == "a.wide")
     browser.press("Partitions")
     browser.until("the smallest first", lambda: browser.column(2)[0] == "1")
-    assert set(browser.requested_methods()) <= {"ListTopics", "GetMetadata", "DescribeLogs"}
+    # GetClusterInfo determines which pages a user may see.
+    expected = {"GetClusterInfo", "ListTopics", "GetMetadata", "DescribeLogs"}
+    assert set(browser.requested_methods()) <= expected
     browser.fill("Filter topics", "a.mails")
     browser.until("the size", lambda: re.search(r" \d+ [\d.]+ k?B$", browser.row("a.mails")))
     browser.check("topics")

@@ -99,11 +99,10 @@ async fn who_stood_still_does_not_answer_from_before() -> anyhow::Result<()> {
         let error = ApiError::from_status(&status);
         assert!(error.is_retriable() && expected.contains(&error.reason), "{error:?}");
     };
-    let elsewhere = [R::NotCoordinator, R::CoordinatorNotAvailable];
-    match commit.await? {
-        Ok(_) => {}
-        // The node may append the commit before it learns of its successor.
-        Err(status) => moved(status, &[&elsewhere[..], &[R::LeadershipLost]].concat()),
+    // The node may append the commit before it learns of its successor. Reads in that batch share its error.
+    let elsewhere = [R::NotCoordinator, R::CoordinatorNotAvailable, R::LeadershipLost];
+    if let Err(status) = commit.await? {
+        moved(status, &elsewhere);
     }
     match fetch.await? {
         Ok(found) => assert!(found.into_inner().offsets[0].offset >= 2, "from before"),

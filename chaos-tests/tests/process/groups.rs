@@ -190,7 +190,10 @@ async fn members_share_partitions_whoever_dies() -> anyhow::Result<()> {
     let refused = commit(&cluster, &all, Some(reader), PARTITIONS, 5).await;
     assert_eq!(refused.expect_err("no such partition").reason, R::UnknownPartition);
     assert!(!ottla(&cluster, &["group", "delete", "billing"], b"")?.status.success());
+    // On a busy machine, these steps together outlast a session.
+    settle(&cluster, &all, &mut members).await?;
     wrong_calls_change_nothing(&cluster).await?;
+    settle(&cluster, &all, &mut members).await?;
     let written = ottla(&cluster, &["produce", "__consumer_offsets"], b"mine\n")?;
     assert!(!written.status.success(), "only nodes write to internal topics");
 
