@@ -69,9 +69,14 @@ impl Degradation {
         Self::AllLinksCut,
     ];
 
-    /// Whether clients must make progress.
-    pub(super) fn leaves_a_majority(self) -> bool {
-        !matches!(self, Self::AllDisksHung | Self::AllDisksFull | Self::AllLinksCut)
+    /// The longest stall of any client. `None` if they cannot make progress.
+    pub(super) fn max_stall(self) -> Option<Duration> {
+        match self {
+            Self::AllDisksHung | Self::AllDisksFull | Self::AllLinksCut => None,
+            // No majority is healthy, and a single commit takes several seconds.
+            Self::AllDisksSlow => Some(Duration::from_secs(30)),
+            _ => Some(Duration::from_secs(15)),
+        }
     }
 
     pub(crate) fn disk(self, is_target: bool) -> Option<DiskFault> {

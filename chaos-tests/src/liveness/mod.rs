@@ -69,7 +69,7 @@ impl Monitor {
     /// Judges the time since the reset, and returns the longest stall.
     pub fn check(&self, fault: Degradation) -> anyhow::Result<Duration> {
         let (started, seen) = &*self.0.lock();
-        seen.check(started.elapsed(), fault.leaves_a_majority())
+        seen.check(started.elapsed(), fault.max_stall())
             .with_context(|| format!("during {fault:?}"))
     }
 

@@ -5,9 +5,6 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 use std::time::Duration;
 
-/// The longest stall while a healthy majority exists.
-const MAX_STALL: Duration = Duration::from_secs(15);
-
 /// The longest stall of a cluster that calls itself healthy.
 const MAX_UNREPORTED_STALL: Duration = Duration::from_secs(30);
 
@@ -28,21 +25,21 @@ pub(super) struct Observations {
 
 impl Observations {
     /// Returns the longest stall.
-    pub(super) fn check(&self, end: Duration, has_majority: bool) -> anyhow::Result<Duration> {
+    pub(super) fn check(&self, end: Duration, limit: Option<Duration>) -> anyhow::Result<Duration> {
         let mut longest = Duration::ZERO;
         for (probe, times) in &self.successes {
             for (&from, &to) in [Duration::ZERO].iter().chain(times).zip(times.iter().chain([&end]))
             {
                 longest = longest.max(to - from);
                 let stall = format_args!("{probe} stalled from {from:.1?} to {to:.1?}");
-                ensure!(!has_majority || to - from <= MAX_STALL, "{stall}");
+                ensure!(limit.is_none_or(|limit| to - from <= limit), "{stall}");
                 for (node, call) in &self.healthy {
                     let is_false = from + MAX_UNREPORTED_STALL <= call.start && call.end <= to;
                     ensure!(!is_false, "{stall}, but node {node} reported `healthy` at {call:.1?}");
                 }
             }
         }
-        ensure!(has_majority || longest > MAX_UNREPORTED_STALL, "the fault stopped no client");
+        ensure!(limit.is_some() || longest > MAX_UNREPORTED_STALL, "the fault stopped no client");
         for node in self.fenced.values().flatten() {
             let mut states = Vec::from_iter(self.fenced.values().map(|all| all.contains(node)));
             states.dedup();
@@ -67,7 +64,8 @@ mod tests {
                 .zip(fenced.chars().map(|it| Vec::from_iter((it == 'f').then_some(2))))
                 .collect(),
         };
-        seen.check(at(40), has_majority).map_or_else(|it| it.to_string(), |it| format!("{it:?}"))
+        seen.check(at(40), has_majority.then(|| at(15)))
+            .map_or_else(|it| it.to_string(), |it| format!("{it:?}"))
     }
 
     #[test]

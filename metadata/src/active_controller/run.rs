@@ -173,13 +173,12 @@ impl Active {
     /// The commands that are due. No session expires while most voters are silent too.
     fn due(&mut self, now_ms: u64) -> Vec<Command> {
         let context = &self.context;
-        let hears_majority = || {
-            let (roster, within) = (context.roster(), 2 * context.options.timings.broker_heartbeat);
-            context.arbiter.lock().hears_majority(&roster, millis(within))
-        };
+        let margin_ms = millis(2 * context.options.timings.broker_heartbeat);
         let mut due = self.controller.tick(&context.image(), now_ms);
         due.retain(|command| {
-            !matches!(command, Command::SessionExpired { .. }) || hears_majority()
+            let Command::SessionExpired { node_id, .. } = command else { return true };
+            let roster = context.roster();
+            context.arbiter.lock().confirms_silence(&roster, *node_id, margin_ms)
         });
         due
     }

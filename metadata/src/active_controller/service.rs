@@ -7,7 +7,7 @@ use crate::context::Context;
 use crate::context::controller_connection::IDENTITY_HEADER;
 use crate::context::heartbeat_streams::OpenStream;
 use crate::controller::{Command, Heartbeat, Reply};
-use crate::health::sidelining::Fitness;
+use crate::health::sidelining::{DiskState, Fitness};
 use crate::quorum::config::millis;
 use crate::records::FeatureLevel;
 use openraft::errors::{LinearizableReadError, RaftError};
@@ -294,8 +294,10 @@ impl ControllerService for ControllerRpc {
             return Err(Status::unavailable("this node is starting or shutting down"));
         }
         let slack_ms = self.context.roster().slack_ms;
-        let has_controller = self.context.self_check.lock().has_controller(slack_ms);
-        Ok(Response::new(internal::PingResponse { has_controller }))
+        let check = self.context.self_check.lock();
+        let (has_controller, has_slow_disk) =
+            (check.has_controller(slack_ms), check.disks == DiskState::Slow);
+        Ok(Response::new(internal::PingResponse { has_controller, has_slow_disk }))
     }
 
     async fn administer(

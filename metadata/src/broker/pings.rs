@@ -6,7 +6,7 @@ use crate::health::standing::PingResult;
 use crate::image::Broker;
 use crate::quorum::types::Peer;
 use futures::future::join_all;
-use ottla_proto::internal::v1::PingRequest;
+use ottla_proto::internal::v1::{PingRequest, PingResponse};
 use std::collections::BTreeMap;
 use std::io::ErrorKind;
 use std::sync::Arc;
@@ -58,14 +58,14 @@ async fn ping(
         }
     };
     if let Ok(mut client) = client {
-        let has_controller =
-            match client.ping(PingRequest { node_id: context.options.node_id.0 }).await {
-                Ok(response) => Some(response.get_ref().has_controller),
-                // An older release.
-                Err(status) => (status.code() == Code::Unimplemented).then_some(true),
-            };
-        if let Some(has_controller) = has_controller {
-            return (PingResult::Responded { has_controller }, Some(client));
+        let response = match client.ping(PingRequest { node_id: context.options.node_id.0 }).await {
+            Ok(response) => Some(response.into_inner()),
+            // An older release.
+            Err(status) => (status.code() == Code::Unimplemented)
+                .then_some(PingResponse { has_controller: true, has_slow_disk: false }),
+        };
+        if let Some(PingResponse { has_controller, has_slow_disk }) = response {
+            return (PingResult::Responded { has_controller, has_slow_disk }, Some(client));
         }
     }
     match network.connect(&address.host, address.port).await {

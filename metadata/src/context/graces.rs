@@ -10,6 +10,7 @@ use crate::quorum::config::{Timings, millis};
 use ottla_proto::NodeId;
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
 use tokio::time::Instant;
 
@@ -18,13 +19,19 @@ pub(crate) struct Graces {
     local: Mutex<LocalHealth>,
     /// Milliseconds, of registered brokers that request any.
     requested: Mutex<BTreeMap<NodeId, u64>>,
+    min_ms: AtomicU64,
 }
 
 impl Graces {
     pub(crate) fn new(timings: Timings) -> Self {
         let session_ms = millis(timings.broker_session_timeout);
         let local = Mutex::new(LocalHealth::new(millis(timings.broker_heartbeat), session_ms));
-        Self { started: Instant::now(), local, requested: Mutex::default() }
+        Self {
+            started: Instant::now(),
+            local,
+            requested: Mutex::default(),
+            min_ms: AtomicU64::new(0),
+        }
     }
 
     /// Reads the clock under the lock, so that time never goes back for the state.
@@ -38,9 +45,16 @@ impl Graces {
         self.started + Duration::from_millis(self.with_local(LocalHealth::probe))
     }
 
+    /// Selects the longest grace, whatever the CPU does.
+    pub(crate) fn set_longest(&self, is_on: bool) {
+        self.min_ms.store(if is_on { MAX_GRACE_MS } else { 0 }, Relaxed);
+    }
+
     /// How much longer this node waits for any other.
     pub(crate) fn own(&self) -> Duration {
-        Duration::from_millis(self.with_local(|local, now_ms| local.grace_ms(now_ms)))
+        Duration::from_millis(
+            self.with_local(|local, now_ms| local.grace_ms(now_ms)).max(self.min_ms.load(Relaxed)),
+        )
     }
 
     /// How much longer this node waits for `node`.
@@ -62,6 +76,7 @@ impl Graces {
         // After a stall the heartbeat may run before the probe does.
         self.probe();
         self.with_local(|local, now_ms| local.requested_grace_ms(now_ms))
+            .max(self.min_ms.load(Relaxed))
     }
 
     pub(crate) fn heartbeat_acknowledged(&self) {

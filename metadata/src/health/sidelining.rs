@@ -131,8 +131,16 @@ impl Arbiter {
         });
     }
 
-    /// If not, the controller is more likely at fault than the brokers that it does not hear.
-    pub(crate) fn hears_majority(&self, roster: &Roster, within_ms: u64) -> bool {
+    /// Whether a majority was heard recently, and `margin_ms` after the node fell silent. If not, the
+    /// controller is more likely at fault than the node.
+    pub(crate) fn confirms_silence(&self, roster: &Roster, node: NodeId, margin_ms: u64) -> bool {
+        let heard_ms = |node: &NodeId| self.reports.get(node).map(|(at_ms, _)| *at_ms);
+        let since_ms = heard_ms(&node).map(|at_ms| at_ms + margin_ms);
+        self.hears_majority(roster, margin_ms)
+            && roster.is_majority(|it| *it == roster.controller || heard_ms(it) >= since_ms)
+    }
+
+    fn hears_majority(&self, roster: &Roster, within_ms: u64) -> bool {
         let within_ms = within_ms + roster.slack_ms;
         roster.is_majority(|it| *it == roster.controller || self.report(*it, within_ms).is_some())
     }
@@ -238,6 +246,19 @@ mod tests {
         assert_eq!(decide(".....", &[(2, 3), (4, 5)]), (vec![3, 5], false));
         assert_eq!(decide(".....", &[(1, 2), (2, 1), (1, 3), (3, 1)]), (vec![1], true));
         assert_eq!(decide("...dd", &[(2, 3)]), (vec![], false));
+    }
+
+    #[test]
+    fn nodes_that_fall_silent_together_are_not_blamed_whatever_the_slack() {
+        let voters = [1, 2, 3].map(NodeId).to_vec();
+        let roster =
+            Roster { controller: NodeId(1), voters, brokers: BTreeMap::new(), slack_ms: 5_000 };
+        let mut arbiter = Arbiter::default();
+        roster.voters.iter().for_each(|node| arbiter.receive(*node, Fitness::default()));
+        (0..10).for_each(|_| arbiter.tick(&roster));
+        assert!(!arbiter.confirms_silence(&roster, NodeId(2), 200));
+        arbiter.receive(NodeId(3), Fitness::default());
+        assert!(arbiter.confirms_silence(&roster, NodeId(2), 200));
     }
 
     #[test]

@@ -18,6 +18,9 @@ const CUT_OFF_MS: u64 = 3_000;
 /// disk.
 const APPLY_STALL_MS: u64 = 5_000;
 
+/// Time in which peers report that their disks have become slow too.
+const SLOW_ALONE_MS: u64 = 3_500;
+
 /// How a node stands with its cluster.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub enum Standing {
@@ -47,6 +50,7 @@ impl Standing {
 pub(crate) enum PingResult {
     Responded {
         has_controller: bool,
+        has_slow_disk: bool,
     },
     /// Its port is closed.
     Refused,
@@ -104,7 +108,11 @@ impl SelfCheck {
         let is_stalled = seen.applied == self.applied && seen.applied < self.announced;
         self.applied = seen.applied;
         self.stalled.update(is_stalled, APPLY_STALL_MS + seen.slack_ms, self.now_ms);
-        self.slow.update(self.disks == DiskState::Slow && !seen.is_starved, 0, self.now_ms);
+        self.slow.update(
+            self.disks == DiskState::Slow && !seen.is_starved,
+            SLOW_ALONE_MS,
+            self.now_ms,
+        );
         self.hung.update(self.disks == DiskState::Hung, seen.slack_ms, self.now_ms);
     }
 
@@ -114,6 +122,15 @@ impl SelfCheck {
 
     pub(crate) fn has_controller(&self, slack_ms: u64) -> bool {
         self.was_acknowledged(CONTROLLER_LOST_MS + slack_ms)
+    }
+
+    /// Raft's heartbeats wait for syncs. If peers are slow too, nobody can take over, and all need more time.
+    pub(crate) fn shares_slow_disk(&self) -> bool {
+        self.disks == DiskState::Slow
+            && self
+                .peers
+                .values()
+                .any(|it| matches!(it, PingResult::Responded { has_slow_disk: true, .. }))
     }
 
     pub(crate) fn fitness(&self) -> Fitness {
@@ -133,7 +150,7 @@ impl SelfCheck {
             return Standing::Sidelined(self.sidelined.clone());
         }
         let may_have_controller = |voter: &&NodeId| match self.peers.get(voter) {
-            Some(PingResult::Responded { has_controller }) => *has_controller,
+            Some(PingResult::Responded { has_controller, .. }) => *has_controller,
             Some(PingResult::Refused) => false,
             _ => **voter != node,
         };
@@ -160,8 +177,10 @@ mod tests {
 
     #[test]
     fn a_node_is_cut_off_unless_no_other_can_have_a_controller() {
-        let (with, without) =
-            (Responded { has_controller: true }, Responded { has_controller: false });
+        let (with, without) = (
+            Responded { has_controller: true, has_slow_disk: false },
+            Responded { has_controller: false, has_slow_disk: false },
+        );
         let cases: [([&[PingResult]; 2], Standing); 6] = [
             ([&[TimedOut], &[TimedOut]], Standing::CutOff),
             ([&[with], &[TimedOut]], Standing::CutOff),
@@ -199,7 +218,7 @@ mod tests {
     fn starvation_is_not_a_slow_disk() {
         let mut check = SelfCheck { disks: DiskState::Slow, ..SelfCheck::default() };
         for (is_starved, expected) in [(true, DiskState::Responsive), (false, DiskState::Slow)] {
-            run(&mut check, 1_000, 0, is_starved);
+            run(&mut check, 4_000, 0, is_starved);
             assert_eq!(check.fitness().disks, expected);
         }
     }

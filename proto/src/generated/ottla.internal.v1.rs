@@ -470,6 +470,8 @@ pub struct PingResponse {
     /// Whether a controller responds to this node's heartbeats.
     #[prost(bool, tag = "1")]
     pub has_controller: bool,
+    #[prost(bool, tag = "2")]
+    pub has_slow_disk: bool,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct BrokerClock {

@@ -87,7 +87,10 @@ impl PartitionWriter for ReplicaWriter {
     ) -> BoxFuture<'_, Result<Confirmation, ApiError>> {
         let options = ProduceOptions {
             leader_epoch: Some(epoch),
-            ..ProduceOptions::new(Acks::All, Instant::now() + COMMIT_TIMEOUT)
+            ..ProduceOptions::new(
+                Acks::All,
+                Instant::now() + COMMIT_TIMEOUT + self.replicas.slack(),
+            )
         };
         Box::pin(async move {
             let ticket = self.replicas.produce(self.topic, self.id.index, batch, options).await?;
