@@ -94,7 +94,8 @@ fn a_node_with_a_blocked_port_steps_aside() -> anyhow::Result<()> {
 #[test]
 fn completely_full_disks_are_unhealthy_but_ready_and_can_be_freed() -> anyhow::Result<()> {
     in_a_world(async |world| {
-        let cluster = Cluster::start_in(&world, 3, "disk_refuse_free_bytes = 8388608\n").await?;
+        let options = "disk_refuse_free_bytes = 8388608\nsession_timeout_ms = 60000\n";
+        let mut cluster = Cluster::start_in(&world, 3, options).await?;
         let value =
             || record(v1::Record { value: Some(vec![7; 1_000_000].into()), ..Default::default() });
         let remedies: [&[&str]; 3] = [
@@ -109,11 +110,19 @@ fn completely_full_disks_are_unhealthy_but_ready_and_can_be_freed() -> anyhow::R
                 produce(&cluster, cluster.leader(topic, 0).await?, topic, value()).await?;
             }
             wait_until("the space is reserved", async || {
-                ensure!(cluster.members().all(|it| it.data_dir().join("reserved-space").exists()));
+                for node in cluster.members() {
+                    ensure!(node.data_dir().join("reserved-space").metadata()?.len() == 2 << 20);
+                }
                 Ok(())
             })
             .await?;
-            let _full = Degraded::start(&world, cluster.members(), Degradation::AllDisksFull, 1)?;
+            for id in 1..=3 {
+                // Otherwise the ballast could take the released space too, and the node would need a restart.
+                let node = cluster.node(id);
+                node.pause()?;
+                node.disk()?.fill()?;
+                node.resume()?;
+            }
             until_reported(&cluster, &DISK_FULL).await?;
             for node in cluster.members() {
                 node.get("/readyz").await?;
@@ -121,6 +130,7 @@ fn completely_full_disks_are_unhealthy_but_ready_and_can_be_freed() -> anyhow::R
             assert!(!fetch(&cluster, cluster.leader(topic, 0).await?, topic, 0).await?.is_empty());
             cluster.ottla(&[&["topic"], remedy].concat())?;
             cluster.wait_healthy().await.with_context(|| format!("{remedy:?}"))?;
+            cluster.members().try_for_each(|node| node.disk()?.free())?;
         }
         Ok(())
     })
