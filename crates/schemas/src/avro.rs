@@ -10,6 +10,7 @@ use apache_avro::{BigDecimal, Schema, util};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use serde::ser::{Error as _, Serialize, Serializer};
+use serde_json::Value as Json;
 
 /// The memory for one decoded record.
 const MAX_ALLOCATION_BYTES: usize = 64 * 1024 * 1024;
@@ -28,8 +29,9 @@ impl AvroSchema {
         // Both limits are global, and only the first call sets them.
         util::max_allocation_bytes(MAX_ALLOCATION_BYTES);
         util::max_decode_recursion_depth(MAX_DEPTH);
-        let texts = references.iter().map(|(_, text)| text);
-        let (root, references) = Schema::parse_str_with_list(root, texts)?;
+        let texts: Vec<_> =
+            references.iter().map(|(_, text)| relaxed(text)).collect::<Result<_, _>>()?;
+        let (root, references) = Schema::parse_str_with_list(&relaxed(root)?, texts)?;
         Ok(Self { root, references })
     }
 
@@ -48,6 +50,49 @@ impl AvroSchema {
             Datum { value: &value, schema: &self.root, names: &names }.serialize(out)
         })
     }
+}
+
+/// Removes what this library validates, Confluent's does not, and decoding does not need.
+fn relaxed(text: &str) -> serde_json::Result<String> {
+    let mut schema = serde_json::from_str(text)?;
+    relax(&mut schema);
+    Ok(schema.to_string())
+}
+
+fn relax(schema: &mut Json) {
+    match schema {
+        Json::String(name) => *name = name.split('.').map(valid_name).collect::<Vec<_>>().join("."),
+        Json::Array(union) => union.iter_mut().for_each(relax),
+        Json::Object(object) => {
+            // A UUID is shown as its text in any case, even if it is malformed.
+            let is_string = object.get("type").is_some_and(|it| it == "string");
+            object.retain(|key, _| {
+                !(key == "default" || key == "aliases" || (is_string && key == "logicalType"))
+            });
+            for key in ["name", "namespace", "type", "items", "values"] {
+                object.get_mut(key).into_iter().for_each(relax);
+            }
+            let fields =
+                object.get_mut("fields").and_then(Json::as_array_mut).into_iter().flatten();
+            for field in fields.filter_map(Json::as_object_mut) {
+                field.retain(|key, _| key != "default");
+                field.get_mut("type").into_iter().for_each(relax);
+            }
+        }
+        _ => {}
+    }
+}
+
+/// Escapes a part of a type's name, which the JSON never shows.
+fn valid_name(part: &str) -> String {
+    let escape = |(at, c): (usize, char)| match c.is_ascii_alphabetic()
+        || c == '_'
+        || (at > 0 && c.is_ascii_digit())
+    {
+        true => c.to_string(),
+        false => format!("_{:x}_", u32::from(c)),
+    };
+    part.char_indices().map(escape).collect()
 }
 
 /// Replaces messages that are addressed to the library's callers.
@@ -164,6 +209,14 @@ mod tests {
         let schema = AvroSchema::parse(order, &[("Money".into(), money.into())]).expect("valid");
         let json = schema.decode(b"\x02\x04\x04\xd2\0\0\xc0\x7f").expect("decoded");
         assert_eq!(json, r#"{"total":{"amount":"12.34"},"rate":"NaN"}"#);
+    }
+
+    #[test]
+    fn invalid_namespaces_defaults_and_uuids_are_tolerated() {
+        let schema = r#"{"type": "record", "name": "Row", "namespace": "my-server.1db", "fields": [
+            {"name": "id", "type": {"type": "string", "logicalType": "uuid"}, "default": null},
+            {"name": "next", "type": ["null", "my-server.1db.Row"]}]}"#;
+        assert_eq!(decode(schema, b"\x02x\0").unwrap(), r#"{"id":"x","next":null}"#);
     }
 
     #[test]

@@ -5,7 +5,7 @@ use serde_json::ser::Formatter;
 use std::io;
 
 const MAX_BYTES: usize = 8 * 1024 * 1024;
-const MAX_DEPTH: usize = 64;
+pub(crate) const MAX_DEPTH: usize = 64;
 
 pub(crate) type JsonSerializer = Serializer<Output, Nesting>;
 
