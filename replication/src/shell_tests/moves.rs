@@ -84,6 +84,7 @@ async fn who_leaves_the_assignment_deletes_its_log() {
 
     three.take(away).die().await;
     reassign(&three, &[leader]);
+    three.until_isr(id, &[leader]).await;
     until_gone(&dirs[1]).await;
     assert!(dirs[0].exists(), "nobody was there to delete it");
     three.restart(away).await;

@@ -77,6 +77,8 @@ async fn a_reassignment_is_limited() {
     let [stays, comes] = three.quorum.followers(id)[..] else { panic!("two followers") };
     three.until_isr(id, &[leader, stays, comes]).await;
     reassign(&three, &[leader, stays]);
+    // Removing a replica starts a new leader epoch, which fails the writes in flight.
+    three.until_isr(id, &[leader, stays]).await;
     until_gone(&log_dir(&three, comes, id)).await;
     let large = "x".repeat(LARGE);
     let node = three.node(leader);
