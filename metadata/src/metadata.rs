@@ -184,7 +184,7 @@ impl Metadata {
         Box::pin(scrub::run(&self.context))
     }
 
-    /// How far failure detection has backed off because this node lacks CPU.
+    /// How far failure detection has backed off for a lack of CPU, bandwidth or disk speed.
     #[must_use]
     pub fn grace(&self) -> Duration {
         self.context.graces.own()

@@ -79,8 +79,7 @@ fn clients_transfer_a_large_record_at_50_kb_a_second() -> anyhow::Result<()> {
 fn replicas_copy_a_large_record_at_50_kb_a_second() -> anyhow::Result<()> {
     in_a_world(async |world| {
         // A saturated link queues packets for half a second in each direction.
-        let (cluster, (value, limit)) =
-            (start(&world, "network_round_trip_ms = 1000\n").await?, large_value()?);
+        let (cluster, (value, limit)) = (start(&world, "").await?, large_value()?);
         between_nodes(&world, slow);
         write(&cluster, &value, limit).await?;
         cluster.wait_healthy().await

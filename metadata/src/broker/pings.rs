@@ -1,4 +1,4 @@
-//! Pings every other broker, to find broken links and to learn whether the others have a controller.
+//! Pings every other broker, to find broken or congested links, and to learn whether the others have a controller.
 
 use crate::context::Context;
 use crate::context::controller_connection::{Client, connect};
@@ -11,7 +11,7 @@ use std::collections::BTreeMap;
 use std::io::ErrorKind;
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::time::{MissedTickBehavior, interval, timeout};
+use tokio::time::{Instant, MissedTickBehavior, interval, timeout};
 use tonic::Code;
 
 const INTERVAL: Duration = Duration::from_secs(1);
@@ -58,6 +58,7 @@ async fn ping(
         }
     };
     if let Ok(mut client) = client {
+        let due = Instant::now() + network.round_trip();
         let response = match client.ping(PingRequest { node_id: context.options.node_id.0 }).await {
             Ok(response) => Some(response.into_inner()),
             // An older release.
@@ -65,6 +66,7 @@ async fn ping(
                 .then_some(PingResponse { has_controller: true, has_slow_disk: false }),
         };
         if let Some(PingResponse { has_controller, has_slow_disk }) = response {
+            context.graces.ping_responded(peer.node_id, due.elapsed());
             return (PingResult::Responded { has_controller, has_slow_disk }, Some(client));
         }
     }

@@ -4,6 +4,7 @@
 //! them back. So followers know how slow their leader is, and a new controller knows how slow each
 //! broker is before it hears from it.
 
+use crate::health::congestion::Congestion;
 use crate::health::{LocalHealth, MAX_GRACE_MS};
 use crate::image::Image;
 use crate::quorum::config::{Timings, millis};
@@ -17,6 +18,7 @@ use tokio::time::Instant;
 pub(crate) struct Graces {
     started: Instant,
     local: Mutex<LocalHealth>,
+    congestion: Mutex<Congestion>,
     /// Milliseconds, of registered brokers that request any.
     requested: Mutex<BTreeMap<NodeId, u64>>,
     min_ms: AtomicU64,
@@ -29,6 +31,7 @@ impl Graces {
         Self {
             started: Instant::now(),
             local,
+            congestion: Mutex::default(),
             requested: Mutex::default(),
             min_ms: AtomicU64::new(0),
         }
@@ -45,9 +48,15 @@ impl Graces {
         self.started + Duration::from_millis(self.with_local(LocalHealth::probe))
     }
 
-    /// Selects the longest grace, whatever the CPU does.
-    pub(crate) fn set_longest(&self, is_on: bool) {
-        self.min_ms.store(if is_on { MAX_GRACE_MS } else { 0 }, Relaxed);
+    /// Records how much longer than the configured round trip a peer took to respond to a ping.
+    pub(crate) fn ping_responded(&self, peer: NodeId, delay: Duration) {
+        self.congestion.lock().responded(peer, millis(delay), millis(self.started.elapsed()));
+    }
+
+    /// Updates the part of the grace that is due to links and disks rather than the CPU.
+    pub(crate) fn update_minimum(&self, shares_slow_disk: bool) {
+        let for_links = self.congestion.lock().grace_ms(millis(self.started.elapsed()));
+        self.min_ms.store(if shares_slow_disk { MAX_GRACE_MS } else { for_links }, Relaxed);
     }
 
     /// How much longer this node waits for any other.

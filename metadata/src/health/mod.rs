@@ -15,6 +15,7 @@
 //!
 //! All times are milliseconds of a monotonic clock.
 
+pub(crate) mod congestion;
 mod latch;
 pub(crate) mod sidelining;
 pub(crate) mod standing;

@@ -73,7 +73,7 @@ pub(super) fn encode(
     to.gauge(("raft_voters", "Voters of the metadata quorum", None), quorum.voters.len() as u64)?;
     let help = "Metadata records applied on this node";
     to.gauge(("metadata_applied_offset", help, None), image.offset.0)?;
-    let help = "Extension of failure detection timeouts because this node lacks CPU";
+    let help = "Extension of failure detection timeouts for a lack of CPU, bandwidth or disk speed";
     to.gauge(("broker_grace_seconds", help, None), metadata.grace().as_secs_f64())?;
     let changes = changes.so_far();
     let help = "Replicas that left the ISR of leader partitions";
