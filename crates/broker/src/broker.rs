@@ -102,6 +102,11 @@ impl Broker {
         self.metadata.quorum().leader
     }
 
+    /// The extension of timeouts while nodes lack CPU, bandwidth or disk speed.
+    pub fn slack(&self) -> Duration {
+        self.metadata.slack()
+    }
+
     /// Completes once this node's metadata is no longer from before its process started.
     pub async fn until_started(&self) {
         self.until(|standing| *standing != Standing::Starting).await;
@@ -117,7 +122,8 @@ impl Broker {
         let _ = self.standing.clone().wait_for(condition).await;
     }
 
-    pub(crate) fn check_not_stale(&self) -> Result<(), ApiError> {
+    /// Fails with `NOT_LEADER` while this node is cut off or sidelined.
+    pub fn check_not_stale(&self) -> Result<(), ApiError> {
         if !self.standing.borrow().is_stale() {
             return Ok(());
         }
@@ -126,7 +132,7 @@ impl Broker {
     }
 
     /// Completes when a request should stop waiting, and be sent to another node.
-    pub(crate) async fn abandon_if_stale(&self) -> ApiError {
+    pub async fn abandon_if_stale(&self) -> ApiError {
         loop {
             self.until_stale().await;
             Box::pin(tokio::time::sleep(STALE_WAIT)).await;

@@ -2,7 +2,9 @@
 
 import collections
 import functools
+import http.client
 import itertools
+import json
 import os
 import signal
 import time
@@ -31,6 +33,7 @@ pytestmark = pytest.mark.clients
 
 PARTITIONS = 3
 MAX_STALL_SECONDS = 15
+REST_PORT = 7601
 
 
 class Load:
@@ -55,6 +58,27 @@ class Load:
         producer.send(topic, f"{partition}:{self.written[topic, partition]}")
         self.written[topic, partition] += 1
         self.times["write", topic, partition].append(time.monotonic())
+
+    def start_rest(self, cluster):
+        """Each writer stays with its node for as long as that accepts its records."""
+        cluster.cli("topic", "create", "rest", f"--partitions={PARTITIONS}")
+        hosts = collections.deque(node.host for node in cluster.nodes.values())
+        for _ in cluster.nodes:
+            hosts.rotate()
+            self.start(self.post, hosts.copy(), self.times.setdefault(("REST", hosts[0]), []))
+        self.await_progress(time.monotonic())
+
+    def post(self, hosts, times):
+        body = {"records": [{"partition": it, "value": "v"} for it in range(PARTITIONS)]}
+        headers = {"Content-Type": "application/json"}
+        with closing(http.client.HTTPConnection(hosts[0], REST_PORT, timeout=60)) as connection:
+            connection.request("POST", "/v1/topics/rest/records", json.dumps(body), headers)
+            response = connection.getresponse()
+            if response.status == 200:
+                times.append(time.monotonic())
+            else:
+                assert response.status in (503, 504), response.read()
+                hosts.rotate()
 
     def consume(self, consumer, topic):
         if records := consumer.poll():
@@ -150,10 +174,11 @@ def test_clients_leave_a_partly_broken_node(stack, tmp_path, fault):
         host.run("mkfs.ext4", "-q", image, "1G")
         host.run("mount", "-o", "loop,X-mount.mkdir", image, disk)
         node.prefix, node.data = host.prefix(), disk / "data"
-        node.options["data_dir"] = node.data
+        node.options |= {"data_dir": node.data, "rest_listen": f"{node.host}:{REST_PORT}"}
     stack.enter_context(sandbox.inside.entered())
     stack.enter_context(cluster)
     load = start_load(stack, cluster, tmp_path, CURRENT)
+    load.start_rest(cluster)
 
     node = cluster.nodes[cluster.cli.json("cluster", "info")["controller"]]
     peers = [peer.host for peer in cluster.nodes.values() if peer != node]

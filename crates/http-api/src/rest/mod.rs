@@ -7,6 +7,7 @@ mod records;
 use axum::Router;
 use axum::body::to_bytes;
 use axum::extract::{Path, Request, State};
+use axum::middleware::{self, Next};
 use axum::response::{IntoResponse as _, Response};
 use axum::routing::{get, post};
 use error::Failure;
@@ -65,9 +66,23 @@ pub fn router(
         .route("/v1/topics/{topic}/records", post(records::produce))
         .route("/v1/queues/{queue}/take", post(jobs::take))
         .route("/v1/queues/{queue}/settle", post(jobs::settle))
+        .route_layer(middleware::from_fn_with_state(Arc::clone(&api), reject_if_stale))
         .route("/v1/openapi.json", get(async || ([(header::CONTENT_TYPE, JSON)], OPENAPI)))
         .fallback(unknown)
         .with_state(api)
+}
+
+/// Also closes the connection, so that a load balancer selects another node for the retry.
+async fn reject_if_stale(State(api): State<Arc<Api>>, request: Request, next: Next) -> Response {
+    let error = match api.broker.check_not_stale() {
+        Err(error) => error,
+        Ok(()) => tokio::select! {
+            biased;
+            response = next.run(request) => return response,
+            error = api.broker.abandon_if_stale() => ApiError::new(R::LeadershipLost, error.message),
+        },
+    };
+    ([(header::CONNECTION, "close")], Failure::from(error)).into_response()
 }
 
 type Named = (State<Arc<Api>>, Path<String>);
