@@ -66,7 +66,7 @@ impl Handler {
         &self,
         operation: O,
     ) -> Result<O::Response, E> {
-        self.call_until(operation, Instant::now() + DEFAULT_TIMEOUT).await
+        self.call_until(operation, Instant::now() + DEFAULT_TIMEOUT + self.broker.slack()).await
     }
 
     async fn call_until<O: Dispatch<E>, E: From<ApiError> + Into<ApiError> + Clone>(

@@ -62,12 +62,6 @@ fn stopped() -> ApiError {
 }
 
 impl Replicas {
-    /// The extra time that the cluster needs for slow links, slow disks or a lack of CPU.
-    #[must_use]
-    pub fn slack(&self) -> Duration {
-        self.context.cluster.slack()
-    }
-
     /// Checks that this node still leads a partition in `epoch`. A deposed leader that was
     /// paused or is cut off may not know it. Its end of the log, and its "no such offset",
     /// would be stale.

@@ -72,8 +72,11 @@ async fn fetch_anywhere(
     loop {
         let mut result = fetch_here(call, request).await;
         if let Err(ApiError { leader: Some(coordinator), .. }) = &result {
-            let forwarded =
-                call.broker.peers.fetch_offsets(coordinator, request.clone(), FORWARD_TIMEOUT);
+            let forwarded = call.broker.peers.fetch_offsets(
+                coordinator,
+                request.clone(),
+                FORWARD_TIMEOUT + call.broker.slack(),
+            );
             result = forwarded
                 .await
                 .map_err(|error| ApiError::new(R::CoordinatorNotAvailable, error.message));

@@ -24,8 +24,10 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::{Instant, sleep, timeout};
 
-/// Timeout for one leader. The coordinator then retries with the current leader.
-const TIMEOUT: Duration = Duration::from_secs(5);
+/// A retry writes the marker again, so this must exceed a commit on slow disks or links.
+const TIMEOUT: Duration = Duration::from_secs(30);
+
+const CONTROLLER_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Backoff while the metadata has no space for a marker. The coordinator keeps the outcome meanwhile.
 const FULL_BACKOFF: Duration = Duration::from_secs(5);
@@ -70,7 +72,7 @@ impl Markers {
         let is_known = |image: &Image, id: &PartitionId| image.partitions.contains_key(id);
         if !partitions.iter().all(|id| is_known(&image, id)) {
             // Either deleted, or this node's metadata is stale.
-            let Ok(current) = self.metadata.current_image(Instant::now() + TIMEOUT).await else {
+            let Ok(current) = self.metadata.current_image(self.controller_deadline()).await else {
                 return partitions;
             };
             image = current;
@@ -104,7 +106,7 @@ impl Markers {
         }
         let event = DeletionEvent::TransactionEnded(marker.encode_to_vec().into());
         let request = UpdateDeletedTopic { id, offset: deleted.offset, event };
-        match Box::pin(self.metadata.administer(request, Instant::now() + TIMEOUT)).await {
+        match Box::pin(self.metadata.administer(request, self.controller_deadline())).await {
             Err(error) if error.reason == R::RecordTooLarge => {
                 let topic = &deleted.topic.name;
                 tracing::warn!(topic, %error, "a transaction waits for a deleted topic");
@@ -113,6 +115,10 @@ impl Markers {
             }
             result => result.is_ok(),
         }
+    }
+
+    fn controller_deadline(&self) -> Instant {
+        Instant::now() + CONTROLLER_TIMEOUT + self.metadata.slack()
     }
 
     /// Writes the stored markers of a restored topic, in order. Returns whether all are written.
@@ -150,7 +156,7 @@ impl Markers {
             if leader.node_id == self.node_id {
                 return self.write_here(marker, partitions).await;
             }
-            match self.write_at(&leader, marker, &partitions).await {
+            match self.write_at(image, &leader, marker, &partitions).await {
                 Ok(left) => left,
                 Err(error) => {
                     tracing::debug!(node = %leader.node_id, %error, "markers are sent again");
@@ -162,15 +168,28 @@ impl Markers {
         left
     }
 
+    /// Stops waiting for a leader that has been replaced since `before`.
     async fn write_at(
         &self,
+        before: &Image,
         leader: &Leader,
         marker: Marker,
         partitions: &BTreeSet<PartitionId>,
     ) -> Result<BTreeSet<PartitionId>, ApiError> {
-        decode_partitions(
-            self.peers.write_marker(leader, marker.encode(partitions), TIMEOUT).await?.left,
-        )
+        let mut images = self.metadata.images();
+        let is_replaced = |now: &Arc<Image>| {
+            partitions.iter().any(|id| {
+                let epoch = |image: &Image| image.partitions.get(id).map(|it| it.leader_epoch);
+                epoch(now) != epoch(before)
+            })
+        };
+        tokio::select! {
+            biased;
+            response = self.peers.write_marker(leader, marker.encode(partitions), TIMEOUT) => {
+                decode_partitions(response?.left)
+            }
+            _ = images.wait_for(is_replaced) => Ok(partitions.clone()),
+        }
     }
 
     /// Writes a marker to partitions that this node leads. Returns those that need a retry.

@@ -15,9 +15,9 @@ use tokio::time::Instant;
 /// Bytes per read: tens of thousands of records.
 const READ_BYTES: usize = 1024 * 1024;
 
-/// How long a write may take to commit. Members wait longer (a session), and the next coordinator
-/// finds the outcome in the log.
-const COMMIT_TIMEOUT: Duration = Duration::from_secs(5);
+/// A timeout reloads the partition. So this exceeds a commit on slow disks or links, and the time in
+/// which a lagging follower leaves the ISR. Requests have their own deadlines.
+const COMMIT_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Completes when a write is committed or leadership is confirmed.
 pub(super) type Confirmation = BoxFuture<'static, Result<(), ApiError>>;
@@ -87,10 +87,7 @@ impl PartitionWriter for ReplicaWriter {
     ) -> BoxFuture<'_, Result<Confirmation, ApiError>> {
         let options = ProduceOptions {
             leader_epoch: Some(epoch),
-            ..ProduceOptions::new(
-                Acks::All,
-                Instant::now() + COMMIT_TIMEOUT + self.replicas.slack(),
-            )
+            ..ProduceOptions::new(Acks::All, Instant::now() + COMMIT_TIMEOUT)
         };
         Box::pin(async move {
             let ticket = self.replicas.produce(self.topic, self.id.index, batch, options).await?;
