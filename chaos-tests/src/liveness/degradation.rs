@@ -73,8 +73,8 @@ impl Degradation {
     pub(super) fn max_stall(self) -> Option<Duration> {
         match self {
             Self::AllDisksHung | Self::AllDisksFull | Self::AllLinksCut => None,
-            // No majority is healthy, and a single commit takes several seconds.
-            Self::AllDisksSlow => Some(Duration::from_secs(30)),
+            // Nobody is sidelined, the load exceeds the capacity, and one commit takes up to 10 s.
+            Self::AllDisksSlow | Self::SlowLinks => Some(Duration::from_secs(30)),
             _ => Some(Duration::from_secs(15)),
         }
     }

@@ -200,6 +200,8 @@ async fn deletion_and_retention_reach_the_bucket() -> anyhow::Result<()> {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_missing_object_is_a_named_error_and_a_queue_skips_no_job() -> anyhow::Result<()> {
     let (dir, cluster, client) = start(1).await?;
+    let nothing = cluster.ottla(&["bucket", "verify"]).unwrap_err();
+    assert!(nothing.to_string().contains("nothing was verified"), "{nothing}");
     cluster.create_topic(JOBS, 1, &TIERED).await?;
     write(&client, JOBS, 0..12).await?;
     until_offloaded(&client, JOBS).await?;

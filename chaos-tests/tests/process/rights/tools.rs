@@ -73,6 +73,8 @@ async fn a_bundle_has_the_metrics_that_its_user_may_read() -> anyhow::Result<()>
     let (report, files) = bundle("alice")?;
     assert_eq!(report["missing"], json!([]));
     assert!(files["nodes/1/metrics.txt"].contains("\nottla_partitions_led "));
+    assert!(files["queues/described.json"].contains("\"queues\""));
+    assert!(files["transactions/list.json"].contains("\"transactions\""));
 
     let (report, files) = bundle("eve")?;
     assert!(report["missing"].to_string().contains("403 Forbidden"), "{report}");
