@@ -487,7 +487,7 @@ impl Admin {
         let call = |connection: Connection| async move {
             connection.cluster().get_cluster_info(request).await.map(Response::into_inner)
         };
-        self.client.attempt(endpoint, PROBE_TIMEOUT, call).await
+        self.client.pool().attempt(endpoint, PROBE_TIMEOUT, call).await
     }
 
     pub(crate) fn client(&self) -> &Client {

@@ -26,6 +26,7 @@ use std::time::Duration;
 use tokio::time::Instant;
 use tonic::service::interceptor::InterceptedService;
 use tonic::transport::Channel;
+use tonic::{Code, Status};
 
 /// Interval of HTTP/2 pings on an open connection. Together with [`KEEPALIVE_TIMEOUT`] it
 /// bounds how long a call can hang on a host that vanished silently.
@@ -33,6 +34,10 @@ const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(1);
 
 /// How long a ping's answer may take: well above a pause of a busy node.
 const KEEPALIVE_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// How much longer than the node the client waits: the node's own, more specific error should
+/// arrive first.
+pub(crate) const ANSWER_GRACE: Duration = Duration::from_millis(500);
 
 /// A connection to one endpoint. Its clones share it.
 #[derive(Clone, Debug)]
@@ -105,7 +110,11 @@ impl Connection {
     }
 }
 
-/// The connections of one client.
+fn is_timeout(status: &Status) -> bool {
+    matches!(status.code(), Code::Cancelled | Code::DeadlineExceeded)
+}
+
+/// At most one connection to each node.
 pub(crate) struct ChannelPool {
     network: Arc<dyn Network>,
     identity: Identity,
@@ -139,6 +148,35 @@ impl ChannelPool {
             .keep_alive(KEEPALIVE_INTERVAL, KEEPALIVE_TIMEOUT)
             .bulk();
         Self { network, identity, slots, options, next_id }
+    }
+
+    /// One attempt at one endpoint.
+    pub(crate) async fn attempt<T, F>(
+        &self,
+        endpoint: &HostPort,
+        patience: Duration,
+        call: impl FnOnce(Connection) -> F,
+    ) -> Result<T, ClientError>
+    where
+        F: Future<Output = Result<T, Status>>,
+    {
+        let connection = self.get(endpoint).await?;
+        let patience = patience + ANSWER_GRACE;
+        let error = match tokio::time::timeout(patience, call(connection.clone())).await {
+            Ok(Ok(answer)) => return Ok(answer),
+            Ok(Err(status)) => match ClientError::from_status(&status, endpoint) {
+                // The transport enforces the timeout too.
+                ClientError::Disconnected { .. } if is_timeout(&status) => {
+                    ClientError::NoAnswer { endpoint: endpoint.clone(), waited: patience }
+                }
+                error => error,
+            },
+            Err(_) => ClientError::NoAnswer { endpoint: endpoint.clone(), waited: patience },
+        };
+        if error.is_transport() {
+            self.discard(&connection).await;
+        }
+        Err(error)
     }
 
     /// Returns the open connection to `endpoint`, or opens one. If this fails, nothing was

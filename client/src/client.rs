@@ -4,7 +4,7 @@
 mod watch;
 
 use crate::backoff::{Backoff, Deadline};
-use crate::channel::{ChannelPool, Connection};
+use crate::channel::{ANSWER_GRACE, ChannelPool, Connection};
 use crate::client::watch::Watcher;
 use crate::error::{timed_out, unknown_topic};
 use crate::login::Identity;
@@ -23,7 +23,7 @@ use std::collections::BTreeSet;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 use tokio::time::Instant;
-use tonic::{Code, Request, Status};
+use tonic::{Request, Status};
 
 type AnyResponse = Box<dyn Any + Send>;
 type AnyAttempt<'a> = BoxFuture<'a, Result<Result<AnyResponse, ClientError>, Status>>;
@@ -31,10 +31,6 @@ type AnyAttempt<'a> = BoxFuture<'a, Result<Result<AnyResponse, ClientError>, Sta
 /// Longest wait for the answer to a request that any node can serve. After that the next one
 /// is asked.
 pub(crate) const QUESTION_TIMEOUT: Duration = Duration::from_secs(2);
-
-/// How much longer than the node the client waits: the node's own, more specific error should
-/// arrive first.
-pub(crate) const ANSWER_GRACE: Duration = Duration::from_millis(500);
 
 /// Connections with TLS, with these files.
 async fn secure(files: TlsFiles) -> Result<Arc<dyn Network>, ClientError> {
@@ -56,6 +52,8 @@ struct Shared {
     options: ClientOptions,
     bootstrap: Vec<HostPort>,
     pool: ChannelPool,
+    /// On a slow link, heartbeats would otherwise wait behind fetched records until the session expires.
+    group_pool: ChannelPool,
     metadata: MetadataCache,
     /// The node that answered last, which is asked first next time.
     preferred: Mutex<Option<HostPort>>,
@@ -152,6 +150,11 @@ impl Client {
         let deadline = Deadline::after(options.bootstrap_timeout);
         let client = Self {
             shared: Arc::new(Shared {
+                group_pool: ChannelPool::new(
+                    Arc::clone(&network),
+                    identity.clone(),
+                    options.connect_timeout,
+                ),
                 pool: ChannelPool::new(network, identity, options.connect_timeout),
                 options,
                 bootstrap: bootstrap.to_vec(),
@@ -179,6 +182,10 @@ impl Client {
 
     pub(crate) fn pool(&self) -> &ChannelPool {
         &self.shared.pool
+    }
+
+    pub(crate) fn group_pool(&self) -> &ChannelPool {
+        &self.shared.group_pool
     }
 
     pub(crate) fn metadata(&self) -> &MetadataCache {
@@ -321,9 +328,8 @@ impl Client {
             let mut backoff = Backoff::default();
             let mut last = None;
             let mut in_doubt = false;
-            let mut attempt_timeout = QUESTION_TIMEOUT;
+            let (mut attempt_timeout, mut was_too_short) = (QUESTION_TIMEOUT, false);
             loop {
-                let mut was_too_short = false;
                 for endpoint in self.endpoints() {
                     let patience = match asked {
                         Asked::SlowChange => deadline.remaining(),
@@ -333,8 +339,18 @@ impl Client {
                         break;
                     }
                     let started = Instant::now();
-                    let attempt = self.attempt(&endpoint, patience, |c| call(c, patience)).await;
-                    was_too_short |= started.elapsed() >= attempt_timeout * 3 / 4;
+                    let attempt = self.pool().attempt(&endpoint, patience, |c| call(c, patience));
+                    let attempt = tokio::select! {
+                        biased;
+                        result = attempt => result,
+                        error = self.fenced_after(&endpoint, QUESTION_TIMEOUT), if asked != Asked::SlowChange => Err(error),
+                    };
+                    // One timeout may be due to a node. After more, the disks, links or CPUs are slow.
+                    if started.elapsed() >= attempt_timeout * 3 / 4
+                        && std::mem::replace(&mut was_too_short, true)
+                    {
+                        attempt_timeout = attempt_timeout.saturating_mul(2);
+                    }
                     let error = match attempt.flatten() {
                         Ok(answer) => {
                             *self.shared.preferred.lock() = Some(endpoint);
@@ -361,42 +377,19 @@ impl Client {
                 if deadline.is_over() {
                     return Err(timed_out(what, deadline, in_doubt, last));
                 }
-                // On a slow link or a starved cluster, every node needs longer.
-                if was_too_short {
-                    attempt_timeout = attempt_timeout.saturating_mul(2);
-                }
                 deadline.sleep(backoff.next()).await;
             }
         })
     }
 
-    /// One attempt at one endpoint.
-    pub(crate) async fn attempt<T, F>(
-        &self,
-        endpoint: &HostPort,
-        patience: Duration,
-        call: impl FnOnce(Connection) -> F,
-    ) -> Result<T, ClientError>
-    where
-        F: Future<Output = Result<T, Status>>,
-    {
-        let connection = self.pool().get(endpoint).await?;
-        let patience = patience + ANSWER_GRACE;
-        let error = match tokio::time::timeout(patience, call(connection.clone())).await {
-            Ok(Ok(answer)) => return Ok(answer),
-            Ok(Err(status)) => match ClientError::from_status(&status, endpoint) {
-                // The transport enforces the timeout too.
-                ClientError::Disconnected { .. } if is_timeout(&status) => {
-                    ClientError::NoAnswer { endpoint: endpoint.clone(), waited: patience }
-                }
-                error => error,
-            },
-            Err(_) => ClientError::NoAnswer { endpoint: endpoint.clone(), waited: patience },
-        };
-        if error.is_transport() {
-            self.pool().discard(&connection).await;
+    /// Completes once `timeout` has passed and the node is fenced: only a working node is worth more time.
+    pub(crate) async fn fenced_after(&self, endpoint: &HostPort, timeout: Duration) -> ClientError {
+        let started = Instant::now();
+        tokio::time::sleep(timeout + ANSWER_GRACE).await;
+        if !self.metadata().is_fenced(endpoint) {
+            self.metadata().until_fenced(endpoint).await;
         }
-        Err(error)
+        ClientError::NoAnswer { endpoint: endpoint.clone(), waited: started.elapsed() }
     }
 
     /// The endpoints to try, in order: the one that answered last, all known nodes, then the
@@ -440,8 +433,4 @@ pub(crate) fn with_timeout<T>(message: T, timeout: Duration) -> Request<T> {
     let mut request = Request::new(message);
     request.set_timeout(timeout);
     request
-}
-
-fn is_timeout(status: &Status) -> bool {
-    matches!(status.code(), Code::Cancelled | Code::DeadlineExceeded)
 }

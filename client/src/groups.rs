@@ -200,7 +200,7 @@ impl Admin {
             let (call, request) = (&call, with_timeout(request.clone(), LIST_TIMEOUT));
             async move {
                 let call = |connection| call(connection, request);
-                let answer = self.client().attempt(&endpoint, LIST_TIMEOUT, call).await;
+                let answer = self.client().pool().attempt(&endpoint, LIST_TIMEOUT, call).await;
                 (endpoint, answer.map(Response::into_inner))
             }
         };

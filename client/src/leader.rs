@@ -235,7 +235,7 @@ impl Client {
                 Err(error) => return Err(search.conclude(what, error, last)),
             };
             let patience = deadline.remaining();
-            let answer = self.attempt(&leader.endpoint, patience, |c| call(c, patience));
+            let answer = self.pool().attempt(&leader.endpoint, patience, |c| call(c, patience));
             match self.while_leading(topic, partition, &leader, answer).await {
                 Ok(answer) => return Ok(answer),
                 Err(error) if !error.is_retriable() => return Err(error),

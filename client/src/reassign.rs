@@ -113,7 +113,7 @@ impl Admin {
         let call = |connection: Connection| async move {
             connection.topics().list_reassignments(request).await.map(Response::into_inner)
         };
-        Ok(self.client().attempt(leader, PROGRESS_TIMEOUT, call).await?.reassignments)
+        Ok(self.client().pool().attempt(leader, PROGRESS_TIMEOUT, call).await?.reassignments)
     }
 }
 

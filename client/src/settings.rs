@@ -64,7 +64,7 @@ impl Admin {
         let call = |connection: Connection| async move {
             connection.cluster().describe_config(request).await.map(Response::into_inner)
         };
-        let answer = self.client().attempt(&endpoint, NODE_TIMEOUT, call).await;
+        let answer = self.client().pool().attempt(&endpoint, NODE_TIMEOUT, call).await;
         Ok(answer.ok().map(|answer| answer.options))
     }
 

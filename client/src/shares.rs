@@ -237,7 +237,7 @@ impl Admin {
                 let request = with_timeout(request.clone(), timeout);
                 connection.shares().redrive_dead_letters(request).await.map(Response::into_inner)
             };
-            let error = match self.client().attempt(&endpoint, timeout, call).await {
+            let error = match self.client().pool().attempt(&endpoint, timeout, call).await {
                 Err(error) if error.is_retriable() && !error.is_unknown() => error,
                 response => return response,
             };

@@ -105,6 +105,7 @@ async fn open(
     topics: Vec<String>,
 ) -> Result<Streaming<v1::WatchMetadataResponse>, ClientError> {
     client
+        .pool()
         .attempt(endpoint, QUESTION_TIMEOUT, |connection| async move {
             let request = v1::WatchMetadataRequest { topics };
             Ok(connection.metadata().watch_metadata(request).await?.into_inner())

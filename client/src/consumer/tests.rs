@@ -428,3 +428,18 @@ async fn what_makes_no_sense_is_refused() {
         assert!(matches!(refused, ConsumerError::Invalid(_)), "{refused}");
     }
 }
+
+#[tokio::test]
+async fn reading_continues_after_an_error_while_records_are_buffered() {
+    let cluster = cluster(1, 1).await;
+    let denied = Consume::Refuse(ApiError::new(R::AccessDenied, "for a moment"));
+    cluster.state.lock().consume.extend([Consume::BreakAfter(1), denied]);
+    let consumer = Consumer::builder(&cluster.client().await).assign([partition(0)]);
+    let consumer = consumer.build().await.expect("built");
+    consumer.pause([&partition(0)]).expect("assigned");
+    consumer.next_record().await.expect_err("the second stream is rejected");
+    consumer.resume([&partition(0)]).expect("assigned");
+    assert_eq!(next(&consumer).await.offset, 0);
+    cluster.write(0, ["1".to_owned()]);
+    assert_eq!(next(&consumer).await.offset, 1);
+}

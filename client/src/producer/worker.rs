@@ -15,7 +15,7 @@ use super::throttle::throttled;
 use super::transaction::Transactions;
 use super::{Acks, ProducerOptions, ProducerStats};
 use crate::backoff::Deadline;
-use crate::client::ANSWER_GRACE;
+use crate::channel::ANSWER_GRACE;
 use crate::leader::LeaderSearch;
 use crate::metadata::{FoundLeader, LeaderLookup};
 use crate::{Client, ClientError};

@@ -78,7 +78,7 @@ pub struct PartitionReader {
     /// A stream has worked, so the topic exists, or did.
     has_begun: bool,
     /// Credit of records from [`Self::next_kept`] that was not returned yet.
-    kept: Credit,
+    pub(crate) kept: Credit,
 }
 
 impl PartitionReader {

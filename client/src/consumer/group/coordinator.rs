@@ -11,25 +11,27 @@ use ottla_proto::v1::{self, ErrorReason as R};
 use parking_lot::Mutex;
 use std::sync::Arc;
 use std::time::Duration;
+use tokio::time::Instant;
 use tonic::{Response, Status};
 
 /// Redirects followed in a row. More would be a circle.
 const REDIRECTS: u32 = 3;
 
-/// Timeout of one request. A node answers once its write is committed, and during a failover
-/// there is no coordinator, so it is better to ask again.
-const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(3);
+/// The range of a request's timeout. A response waits for a commit, so the timeout follows the latency.
+const MIN_TIMEOUT: Duration = Duration::from_secs(3);
+const MAX_TIMEOUT: Duration = Duration::from_secs(30);
 
 #[derive(Clone)]
 pub(crate) struct CoordinatorLink {
     client: Client,
     group: Arc<str>,
     known: Arc<Mutex<Option<HostPort>>>,
+    timeout: Arc<Mutex<Duration>>,
 }
 
 impl CoordinatorLink {
     pub(crate) fn new(client: Client, group: Arc<str>) -> Self {
-        Self { client, group, known: Arc::default() }
+        Self { client, group, known: Arc::default(), timeout: Arc::new(Mutex::new(MIN_TIMEOUT)) }
     }
 
     /// Sends one heartbeat, without retries.
@@ -37,7 +39,7 @@ impl CoordinatorLink {
         &self,
         request: v1::HeartbeatRequest,
     ) -> Result<v1::HeartbeatResponse, ClientError> {
-        let deadline = Deadline::after(ATTEMPT_TIMEOUT);
+        let deadline = Deadline::after(*self.timeout.lock());
         let call = async |to: Connection, request| to.groups().heartbeat(request).await;
         self.ask(deadline, request, call).await
     }
@@ -93,11 +95,12 @@ impl CoordinatorLink {
         let mut redirects = 0;
         loop {
             let endpoint = self.find(deadline).await?;
-            let patience = deadline.remaining().min(ATTEMPT_TIMEOUT);
-            let request = with_timeout(request.clone(), patience);
-            let answer = self.client.attempt(&endpoint, patience, |c| call(c, request)).await;
-            let error = match answer {
-                Ok(answer) => return Ok(answer.into_inner()),
+            let timeout = deadline.remaining().min(*self.timeout.lock());
+            let request = with_timeout(request.clone(), timeout);
+            let attempt =
+                self.client.group_pool().attempt(&endpoint, timeout, |c| call(c, request));
+            let error = match self.supervise(&endpoint, attempt).await {
+                Ok(response) => return Ok(response.into_inner()),
                 Err(error) => error,
             };
             let hint = error.api().and_then(|api| api.leader.as_ref());
@@ -111,6 +114,23 @@ impl CoordinatorLink {
             }
             redirects += 1;
         }
+    }
+
+    /// Adapts the timeout to an attempt. A fenced node gets only the shortest one.
+    async fn supervise<T>(
+        &self,
+        endpoint: &HostPort,
+        attempt: impl Future<Output = Result<T, ClientError>>,
+    ) -> Result<T, ClientError> {
+        let started = Instant::now();
+        let result = tokio::select! {
+            biased;
+            result = attempt => result,
+            error = self.client.fenced_after(endpoint, MIN_TIMEOUT) => return Err(error),
+        };
+        let mut timeout = self.timeout.lock();
+        *timeout = (3 * started.elapsed()).max(*timeout / 2).clamp(MIN_TIMEOUT, MAX_TIMEOUT);
+        result
     }
 
     async fn find(&self, deadline: Deadline) -> Result<HostPort, ClientError> {

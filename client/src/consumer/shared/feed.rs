@@ -44,11 +44,15 @@ impl Feed {
         // stale.
         let mut has_begun = self.topic_id.is_some();
         let mut at = origin;
+        // Buffered records outlive their reader, and return their credit to its successor.
+        let mut buffered = Credit::default();
         let mut backoff = Backoff::default();
         loop {
             let (error, read_something) = match self.open(at).await {
                 Ok(mut reader) => {
+                    reader.kept = buffered;
                     let (error, read_something) = self.read(&mut reader).await;
+                    buffered = reader.kept;
                     let Some(error) = error else { return };
                     has_begun |= reader.has_begun();
                     at = StartPosition::Offset(reader.position());
