@@ -233,6 +233,16 @@ impl Context {
         last.unwrap_or(0) >= self.witness.get().admitted_at
     }
 
+    /// On the leader: the time since a majority of voters acknowledged it.
+    pub(crate) fn quorum_silence(&self) -> Option<Duration> {
+        let metrics = self.raft.get()?.metrics();
+        let metrics = metrics.borrow_watched();
+        match metrics.membership_config.membership().voter_ids().count() {
+            1 => Some(Duration::ZERO),
+            _ => metrics.last_quorum_acked.map(|at| at.into_inner().elapsed()),
+        }
+    }
+
     /// Logs a recurring warning at most once a minute.
     pub(crate) fn warn(&self, message: &str) {
         if self.warnings.admits(message) {

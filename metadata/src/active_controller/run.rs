@@ -42,6 +42,9 @@ const SESSION_TICK: Duration = Duration::from_millis(50);
 /// for the new leader, so it must stay rare.
 const BALANCE_TICK: Duration = Duration::from_secs(300);
 
+/// Backoff after a failed proposal. A leader that hands over fails every proposal until it is replaced.
+const RESTART_BACKOFF: Duration = Duration::from_millis(250);
+
 /// Runs the controller whenever this node leads the quorum, until the node shuts down.
 pub(crate) async fn run(context: Arc<Context>, mut commands: mpsc::Receiver<Queued>) {
     let mut active = context.local_controller.active.clone();
@@ -52,7 +55,8 @@ pub(crate) async fn run(context: Arc<Context>, mut commands: mpsc::Receiver<Queu
             Active::new(Arc::clone(&context), term).run(&mut commands).await;
             tracing::info!(%term, "this node is no longer the active controller");
         }
-        if *active.borrow() == term {
+        let restart_at = Instant::now() + RESTART_BACKOFF;
+        while *active.borrow_and_update() == term && Instant::now() < restart_at {
             tokio::select! {
                 () = context.stop.cancelled() => return,
                 changed = active.changed() => if changed.is_err() { return },
@@ -300,7 +304,7 @@ impl Active {
         let outcome = async {
             loop {
                 // A leader that is cut off must not append entries that might commit much later.
-                while !election::holds_lease(&self.context, raft) {
+                while !election::holds_lease(&self.context) {
                     tokio::time::sleep(self.context.options.timings.raft_heartbeat).await;
                 }
                 let (responder, result) = ProgressResponder::<TypeConfig, _>::complete_only();

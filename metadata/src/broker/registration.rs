@@ -180,10 +180,13 @@ fn news_is_urgent(
 }
 
 fn publish(context: &Context, epoch: BrokerEpoch, answer: &internal::HeartbeatResponse) {
-    context
-        .self_check
-        .lock()
-        .acknowledged(MetadataOffset(answer.metadata_offset), &answer.sidelined);
+    // A controller that has lost its majority still responds to its own broker for a while.
+    let age_ms = context.quorum_silence().map_or(0, crate::quorum::config::millis);
+    context.self_check.lock().acknowledged(
+        MetadataOffset(answer.metadata_offset),
+        &answer.sidelined,
+        age_ms,
+    );
     let status = BrokerStatus {
         epoch: Some(epoch),
         fenced: answer.fenced,

@@ -9,8 +9,8 @@
 //! |---|---|
 //! | one long stall | probation: a short extension of the node's own session, in case more follow |
 //! | a series of stalls | backoff: the grace is a multiple of the longest stall |
-//! | a late heartbeat during a backoff | the grace is a multiple of the delay |
-//! | a heartbeat after the session timeout during a backoff | a false suspicion: the same, for the longest hold time |
+//! | a late heartbeat soon after such a series | the grace is a multiple of the delay |
+//! | a heartbeat after the session timeout, likewise | a false suspicion: the same, for the longest hold time |
 //! | the hold time ends | the grace decays to zero |
 //!
 //! All times are milliseconds of a monotonic clock.
@@ -75,6 +75,8 @@ pub(crate) struct LocalHealth {
     next_probe_ms: Option<u64>,
     last_heartbeat_ms: Option<u64>,
     series: Series,
+    /// When a series of stalls was last observed.
+    starved_ms: u64,
     /// The grace until `hold_until_ms`.
     held_grace_ms: u64,
     hold_until_ms: u64,
@@ -99,6 +101,7 @@ impl LocalHealth {
                 ends_ms: now_ms + SERIES_GAP_MS,
             };
             if self.series.stalls >= SERIES_STALLS {
+                self.starved_ms = now_ms;
                 let grace_ms = GRACE_PER_STALL * self.series.longest_ms;
                 self.back_off(grace_ms, HOLD_PER_STALL * late_ms, now_ms);
             }
@@ -111,8 +114,9 @@ impl LocalHealth {
         let silence_ms = now_ms - self.last_heartbeat_ms.replace(now_ms).unwrap_or(now_ms);
         let overdue_ms = silence_ms.saturating_sub(self.session_timeout_ms);
         let grace_ms = self.grace_ms(now_ms);
-        // Without starvation, or beyond any grace, the silence was a real outage.
-        if grace_ms == 0 || overdue_ms > MAX_GRACE_MS {
+        // Without recent starvation, or beyond any grace, the silence was a real outage.
+        let was_starved = grace_ms > 0 && now_ms - silence_ms <= self.starved_ms + DECAY_MS;
+        if !was_starved || overdue_ms > MAX_GRACE_MS {
             return;
         }
         let delay_ms = silence_ms.saturating_sub(self.heartbeat_ms);

@@ -88,8 +88,10 @@ pub(crate) struct Observation {
 }
 
 impl SelfCheck {
-    pub(crate) fn acknowledged(&mut self, announced: MetadataOffset, sidelined: &str) {
-        (self.acknowledged_ms, self.announced) = (Some(self.now_ms), announced);
+    /// `age_ms` is the time since the controller was last known to have a majority.
+    pub(crate) fn acknowledged(&mut self, announced: MetadataOffset, sidelined: &str, age_ms: u64) {
+        self.acknowledged_ms = self.acknowledged_ms.max(Some(self.now_ms.saturating_sub(age_ms)));
+        self.announced = announced;
         sidelined.clone_into(&mut self.sidelined);
     }
 
@@ -192,7 +194,7 @@ mod tests {
         let standing = |check: &SelfCheck| check.standing(NodeId(1), &[1, 2, 3].map(NodeId), 0);
         for (pings, expected) in cases {
             let mut check = SelfCheck::default();
-            check.acknowledged(MetadataOffset(1), "");
+            check.acknowledged(MetadataOffset(1), "", 0);
             assert_eq!(standing(&check), Standing::Starting);
             for (peer, results) in (2..).zip(pings) {
                 results.iter().for_each(|result| check.pinged(NodeId(peer), *result, false));
@@ -205,9 +207,17 @@ mod tests {
     }
 
     #[test]
+    fn an_isolated_controller_does_not_vouch_for_itself() {
+        let mut check = SelfCheck::default();
+        run(&mut check, CUT_OFF_MS, 1, false);
+        check.acknowledged(MetadataOffset(1), "", CUT_OFF_MS);
+        assert_eq!(check.standing(NodeId(1), &[1, 2, 3].map(NodeId), 0), Standing::CutOff);
+    }
+
+    #[test]
     fn slow_progress_of_the_metadata_is_not_a_stall() {
         let mut check = SelfCheck::default();
-        check.acknowledged(MetadataOffset(9), "");
+        check.acknowledged(MetadataOffset(9), "", 0);
         (1..5).for_each(|applied| run(&mut check, 4_000, applied, false));
         assert_eq!(check.fitness().disks, DiskState::Responsive);
         run(&mut check, 2_000, 4, false);

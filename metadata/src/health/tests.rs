@@ -107,6 +107,17 @@ fn a_false_suspicion_backs_off_for_ten_minutes() {
 }
 
 #[test]
+fn outages_do_not_prolong_a_backoff() {
+    let mut node = Node::new();
+    node.throttle(10, 90, 10);
+    node.run(DECAY_MS + 1_000);
+    assert!(node.timeout_ms > SESSION_MS);
+    node.run_disconnected(4_000);
+    node.run(30_000);
+    assert_eq!(node.timeout_ms, SESSION_MS);
+}
+
+#[test]
 fn a_short_burst_is_soon_forgotten() {
     let mut node = Node::new();
     node.throttle(10, 90, 10);

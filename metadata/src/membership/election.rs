@@ -8,7 +8,6 @@ use crate::context::Context;
 use crate::quorum::MetadataRaft;
 use crate::quorum::types::{LogId, TypeConfig, Vote};
 use openraft::Instant as _;
-use openraft::async_runtime::watch::WatchReceiver as _;
 use openraft::errors::RaftError;
 use openraft::raft::{TransferLeaderRequest, VoteRequest, VoteResponse};
 use ottla_proto::NodeId;
@@ -58,12 +57,9 @@ impl VoteState {
 }
 
 /// Whether a majority has acknowledged this node's leadership recently.
-pub(crate) fn holds_lease(context: &Context, raft: &MetadataRaft) -> bool {
+pub(crate) fn holds_lease(context: &Context) -> bool {
     let lease = context.options.timings.election_max + context.slack();
-    let metrics = raft.metrics();
-    let metrics = metrics.borrow_watched();
-    metrics.membership_config.membership().voter_ids().count() == 1
-        || metrics.last_quorum_acked.is_some_and(|at| at.into_inner().elapsed() < lease)
+    context.quorum_silence().is_some_and(|silence| silence < lease)
 }
 
 /// Responds to a vote request or, unless `is_binding`, to a pre-vote request.
@@ -75,7 +71,7 @@ pub(crate) async fn vote(
 ) -> Result<VoteResponse<TypeConfig>> {
     let state = VoteState::of(raft).await?;
     let has_leader = match state.leads {
-        true => holds_lease(context, raft),
+        true => holds_lease(context),
         false => state.vote.is_committed() && state.age < state.lease(context),
     };
     if is_binding && (request.leadership_transfer || !has_leader) {
