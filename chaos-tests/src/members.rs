@@ -22,6 +22,7 @@ use ottla_client::{
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::Duration;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
@@ -71,6 +72,7 @@ pub(crate) struct Members {
     witness: Witness,
     ledger: Arc<Mutex<Ledger>>,
     stop: watch::Sender<bool>,
+    is_draining: Arc<AtomicBool>,
     tasks: JoinSet<anyhow::Result<()>>,
 }
 
@@ -78,7 +80,15 @@ impl Members {
     /// A group without members. `client` is used to check how far they are.
     pub(crate) fn new(client: Client, habits: Habits, witness: Witness) -> Self {
         let (ledger, tasks) = Default::default();
-        Self { client, habits, witness, ledger, stop: watch::Sender::new(false), tasks }
+        Self {
+            client,
+            habits,
+            witness,
+            ledger,
+            stop: watch::Sender::new(false),
+            is_draining: Arc::default(),
+            tasks,
+        }
     }
 
     /// Another member, for the caller to run.
@@ -88,6 +98,7 @@ impl Members {
             witness: self.witness.clone(),
             ledger: Arc::clone(&self.ledger),
             stopped: self.stop.subscribe(),
+            is_draining: Arc::clone(&self.is_draining),
         }
     }
 
@@ -114,6 +125,7 @@ impl Members {
     /// # Errors
     /// That does not happen in time, or members saw something forbidden.
     pub(crate) async fn finish(mut self, deadline: Instant) -> anyhow::Result<Figures> {
+        self.is_draining.store(true, Relaxed);
         let mut looks = tokio::time::interval(LOOK_AGAIN);
         for partition in self.habits.all() {
             let TopicPartition { topic, partition: index } = &partition;
@@ -151,6 +163,7 @@ pub(crate) struct Member {
     witness: Witness,
     ledger: Arc<Mutex<Ledger>>,
     stopped: watch::Receiver<bool>,
+    is_draining: Arc<AtomicBool>,
 }
 
 /// What a member has from its join until it goes.
@@ -163,10 +176,14 @@ struct Stay {
 }
 
 impl Member {
-    async fn come_and_go(mut self, client: Client, stays: Duration) -> anyhow::Result<()> {
+    async fn come_and_go(mut self, client: Client, mut stays: Duration) -> anyhow::Result<()> {
         for stay in 0_u32.. {
             let consumer = self.consumer(&client).await?;
             self.stay(&consumer, stays).await;
+            if self.is_draining.load(Relaxed) {
+                // On a slow link, one response can take longer than a stay.
+                stays *= 2;
+            }
             // Every other time it does not wait until it has left.
             if stay % 2 == 0
                 && let Err(error) = consumer.close().await

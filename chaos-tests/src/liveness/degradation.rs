@@ -49,9 +49,6 @@ pub(crate) enum DiskFault {
 }
 
 impl Degradation {
-    /// Long enough for both oracles.
-    pub const DURATION: Duration = Duration::from_secs(40);
-
     pub const ALL: [Self; 14] = [
         Self::HungDisk,
         Self::InboundBlocked,
@@ -69,12 +66,25 @@ impl Degradation {
         Self::AllLinksCut,
     ];
 
-    /// The longest stall of any client. `None` if they cannot make progress.
-    pub(super) fn max_stall(self) -> Option<Duration> {
+    /// Whether nobody is sidelined, although the load exceeds the capacity and a commit takes up to 10 s.
+    pub(crate) fn slows_commits(self) -> bool {
+        matches!(self, Self::AllDisksSlow | Self::SlowLinks)
+    }
+
+    /// Long enough for both oracles.
+    pub(crate) fn duration(self) -> Duration {
+        Duration::from_secs(if self.slows_commits() { 100 } else { 40 })
+    }
+
+    /// The longest stall of a probe. `None` if it cannot make progress.
+    pub(super) fn max_stall(self, probe: &str) -> Option<Duration> {
         match self {
             Self::AllDisksHung | Self::AllDisksFull | Self::AllLinksCut => None,
-            // Nobody is sidelined, the load exceeds the capacity, and one commit takes up to 10 s.
-            Self::AllDisksSlow | Self::SlowLinks => Some(Duration::from_secs(30)),
+            // A transaction takes five commits.
+            _ if self.slows_commits() && probe.contains("transaction") => {
+                Some(Duration::from_secs(90))
+            }
+            _ if self.slows_commits() => Some(Duration::from_secs(30)),
             _ => Some(Duration::from_secs(15)),
         }
     }

@@ -58,7 +58,7 @@ impl Monitor {
     /// Judges the time since the reset, and returns the longest stall.
     pub fn check(&self, fault: Degradation) -> anyhow::Result<Duration> {
         let (started, seen) = &*self.0.lock();
-        seen.check(started.elapsed(), fault.max_stall())
+        seen.check(started.elapsed(), |probe| fault.max_stall(probe))
             .with_context(|| format!("during {fault:?}"))
     }
 

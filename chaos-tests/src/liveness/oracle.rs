@@ -25,21 +25,26 @@ pub(super) struct Observations {
 
 impl Observations {
     /// Returns the longest stall.
-    pub(super) fn check(&self, end: Duration, limit: Option<Duration>) -> anyhow::Result<Duration> {
+    pub(super) fn check(
+        &self,
+        end: Duration,
+        limit: impl Fn(&str) -> Option<Duration>,
+    ) -> anyhow::Result<Duration> {
         let mut longest = Duration::ZERO;
         for (probe, times) in &self.successes {
             for (&from, &to) in [Duration::ZERO].iter().chain(times).zip(times.iter().chain([&end]))
             {
                 longest = longest.max(to - from);
                 let stall = format_args!("{probe} stalled from {from:.1?} to {to:.1?}");
-                ensure!(limit.is_none_or(|limit| to - from <= limit), "{stall}");
+                ensure!(limit(probe).is_none_or(|limit| to - from <= limit), "{stall}");
                 for (node, call) in &self.healthy {
                     let is_false = from + MAX_UNREPORTED_STALL <= call.start && call.end <= to;
                     ensure!(!is_false, "{stall}, but node {node} reported `healthy` at {call:.1?}");
                 }
             }
         }
-        ensure!(limit.is_some() || longest > MAX_UNREPORTED_STALL, "the fault stopped no client");
+        let expects_progress = self.successes.keys().any(|probe| limit(probe).is_some());
+        ensure!(expects_progress || longest > MAX_UNREPORTED_STALL, "the fault stopped no client");
         for node in self.fenced.values().flatten() {
             let mut states = Vec::from_iter(self.fenced.values().map(|all| all.contains(node)));
             states.dedup();
@@ -64,7 +69,7 @@ mod tests {
                 .zip(fenced.chars().map(|it| Vec::from_iter((it == 'f').then_some(2))))
                 .collect(),
         };
-        seen.check(at(40), has_majority.then(|| at(15)))
+        seen.check(at(40), |_| has_majority.then(|| at(15)))
             .map_or_else(|it| it.to_string(), |it| format!("{it:?}"))
     }
 

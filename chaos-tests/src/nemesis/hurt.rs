@@ -143,7 +143,7 @@ impl Hand {
         let world = self.world.as_ref().context("lasting faults need a world")?;
         let degraded = Degraded::start(world, self.cluster.members(), fault, target)?;
         monitor.reset();
-        tokio::time::sleep(Degradation::DURATION).await;
+        tokio::time::sleep(fault.duration()).await;
         let verdict = monitor.check(fault).with_context(|| format!("node {target}"));
         drop(degraded);
         self.await_recovery(monitor).await.and(verdict)

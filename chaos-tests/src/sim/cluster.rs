@@ -8,6 +8,7 @@ pub(super) mod pause;
 use super::bucket::{self, Bucket};
 use super::churn::Members;
 use super::network::{self, KAFKA_PORT, Links, Resolver, SimNetwork};
+use super::plan::Timeouts;
 use super::{os, trace};
 use crate::certificates;
 use crate::sim::cluster::pause::Paused;
@@ -100,7 +101,7 @@ pub(super) struct Cluster {
     pub(super) damaged: Option<u64>,
     /// The newest feature level that a node supports when it starts.
     pub(super) max_level: Rc<Cell<FeatureLevel>>,
-    lag_ms: u64,
+    timeouts: Timeouts,
     /// Empty in a run without TLS.
     pub(super) bucket: Option<Bucket>,
     options: Vec<(&'static str, String)>,
@@ -193,7 +194,7 @@ fn network(seed: u64) -> Sim<'static> {
 fn config(
     node: u64,
     nodes: u64,
-    lag_ms: u64,
+    timeouts: Timeouts,
     extra: &[(&'static str, String)],
 ) -> anyhow::Result<NodeConfig> {
     let (base, cluster_id) = match node > SECOND_CLUSTER {
@@ -213,7 +214,7 @@ fn config(
         ("kafka_listen", format!("0.0.0.0:{KAFKA_PORT}")),
         ("advertise", format!("{}:{GRPC_PORT}", name(node))),
         ("voters", voters.join(",")),
-        ("replica_lag_max_ms", lag_ms.to_string()),
+        ("replica_lag_max_ms", timeouts.lag_ms.to_string()),
         // A seed must not depend on the machine.
         ("memory_limit_bytes", (4_u64 << 30).to_string()),
         // The throttle blocks its thread, on which simulated time would never advance.
@@ -222,8 +223,7 @@ fn config(
         ("journal_bytes", "65536".to_owned()),
         // Often enough to meet every wrong clock.
         ("log_retention_check_ms", "300".to_owned()),
-        // The shortest, so that a member's death is noticed within a run.
-        ("group_session_timeout_ms", "4000".to_owned()),
+        ("group_session_timeout_ms", timeouts.group_session_ms.to_string()),
     ];
     let options = options.into_iter().chain(extra.iter().cloned());
     let options: Vec<_> = options.map(|(k, v)| (k.to_owned(), v)).collect();
@@ -241,7 +241,7 @@ impl Cluster {
     pub(super) fn new(
         seed: u64,
         nodes: u64,
-        lag_ms: u64,
+        timeouts: Timeouts,
         links: Links,
         bucket: Option<Bucket>,
         level: FeatureLevel,
@@ -286,7 +286,7 @@ impl Cluster {
             voters: nodes,
             damaged: None,
             max_level: Rc::new(level.into()),
-            lag_ms,
+            timeouts,
             options,
             bucket,
             ticks: 0,
@@ -300,7 +300,7 @@ impl Cluster {
 
     /// Adds a node with a blank disk, which joins by itself.
     pub(super) fn add(&mut self, node: u64) -> anyhow::Result<()> {
-        let config = config(node, self.voters, self.lag_ms, &self.options)?;
+        let config = config(node, self.voters, self.timeouts, &self.options)?;
         ottla_node::format(&config)?;
         let disk = Disk { files: SimVfs::new(), databases: MemoryDatabases::default() };
         create_dir_durably(&disk.files, &config.data_dir.join("partitions"))?;

@@ -25,7 +25,7 @@ impl Cluster {
         let links = fault.links(target, &self.all()).into_iter();
         network::set_faults(links.map(|(from, to, fault)| (name(from), name(to), fault)).collect());
         self.bucket.iter().for_each(Bucket::draw_faults);
-        let until = self.elapsed() + Degradation::DURATION;
+        let until = self.elapsed() + fault.duration();
         for (id, node) in &self.nodes {
             let delay =
                 |delay| _ = self.disk_delays.borrow_mut().insert(node.added, (delay, until));
@@ -37,7 +37,7 @@ impl Cluster {
             }
         }
         monitor.reset();
-        self.run_for(Degradation::DURATION)?;
+        self.run_for(fault.duration())?;
         trace::told(&format!("{fault:?}: the longest stall took {:.1?}", monitor.check(fault)?));
         network::set_faults(Vec::new());
         self.disk_delays.take();

@@ -336,7 +336,8 @@ fn simulate(seed: u64, options: Options, dir: TempDir) -> anyhow::Result<Run> {
     let (handle, load) =
         load::load(name, nodes, plan::group_partitions(seed), extras, links, &plan);
     let bucket = extras.is_tiered.then(|| bucket::Bucket::new(seed));
-    let mut cluster = Cluster::new(seed, nodes, lag_ms, links, bucket, options.level, dir)?;
+    let timeouts = plan::Timeouts::new(lag_ms, &plan);
+    let mut cluster = Cluster::new(seed, nodes, timeouts, links, bucket, options.level, dir)?;
     let view = Arc::new(Mutex::new(View::default()));
     let seen = Arc::clone(&view);
     let (desk, asked) = operator::desk();

@@ -348,6 +348,23 @@ pub(super) fn add_upgrade(seed: u64, plan: &mut Vec<Window>) {
     plan.insert(rng.random_range(0..=plan.len()), Window { fault: Fault::Upgrade, lasts });
 }
 
+/// The node options that depend on the faults.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Timeouts {
+    pub(super) lag_ms: u64,
+    pub(super) group_session_ms: u64,
+}
+
+impl Timeouts {
+    /// Sessions are the shortest, so that a member's death is noticed within a run, unless commits are slow.
+    pub(super) fn new(lag_ms: u64, plan: &[Window]) -> Self {
+        let is_slow = plan
+            .iter()
+            .any(|it| matches!(it.fault, Fault::Degrade { how, .. } if how.slows_commits()));
+        Self { lag_ms, group_session_ms: if is_slow { 30_000 } else { 4_000 } }
+    }
+}
+
 /// One [`Fault::Degrade`] for every three windows. Consecutive seeds start with each kind in turn.
 pub(super) fn degradations(seed: u64, nodes: u64, partitions: u32, windows: usize) -> Vec<Window> {
     let (mut rng, mut kind) = (StdRng::seed_from_u64(seed), seed);

@@ -10,9 +10,7 @@ use bytes::Bytes;
 use ottla_chaos::liveness::SLOW_BYTES_PER_SECOND;
 use ottla_chaos::process::world::{CLIENTS, Conditions, World, address};
 use ottla_chaos::process::{Cluster, KAFKA_LISTEN};
-use ottla_client::{
-    PartitionReader, Producer, ProducerOptions, ProducerRecord, ReaderOptions, StartPosition,
-};
+use ottla_client::{Consumer, Producer, ProducerOptions, ProducerRecord};
 use ottla_kafka::ErrorCode;
 use std::time::Duration;
 use tokio::time::timeout;
@@ -57,11 +55,16 @@ fn clients_transfer_a_large_record_at_50_kb_a_second() -> anyhow::Result<()> {
         }
         let grpc = async {
             write(&cluster, &value, limit).await?;
-            let (client, options) = (client(&cluster).await?, ReaderOptions::default());
-            let mut reader =
-                PartitionReader::open(&client, "t", 0, StartPosition::Start, options).await?;
-            let read = timeout(limit, reader.next_batch()).await??.context("no batch")?;
-            assert!(read.records[0].value.as_ref() == Some(&value));
+            // The member's session must survive the download.
+            let member = Consumer::builder(&client(&cluster).await?)
+                .group("g")
+                .subscribe(["t"])
+                .manual_commit()
+                .build()
+                .await?;
+            let read = timeout(limit, member.next_record()).await??.context("no record")?;
+            assert!(read.value.as_ref() == Some(&value));
+            member.commit().await?;
             anyhow::Ok(())
         };
         let kafka = async {

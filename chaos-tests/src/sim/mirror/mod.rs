@@ -15,8 +15,15 @@ use tempfile::TempDir;
 pub(super) fn simulate(seed: u64, options: Options, dir: TempDir) -> anyhow::Result<Run> {
     let plan = Plan::draw(seed, options.nodes, options.windows);
     let lag_ms = super::plan::lag_ms(seed);
-    let mut cluster =
-        Cluster::new(seed, plan.nodes, lag_ms, Links::PLAIN, None, options.level, dir)?;
+    let mut cluster = Cluster::new(
+        seed,
+        plan.nodes,
+        super::plan::Timeouts::new(lag_ms, &[]),
+        Links::PLAIN,
+        None,
+        options.level,
+        dir,
+    )?;
     for node in plan.target() {
         cluster.add(node)?;
     }

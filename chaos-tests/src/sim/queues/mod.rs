@@ -54,7 +54,7 @@ pub(super) fn simulate(seed: u64, options: Options, dir: TempDir) -> anyhow::Res
     let cluster = Cluster::new(
         seed,
         plan.nodes,
-        super::plan::lag_ms(seed),
+        super::plan::Timeouts::new(super::plan::lag_ms(seed), &[]),
         Links::PLAIN,
         bucket,
         options.level,
