@@ -66,7 +66,7 @@ impl Degradation {
         Self::AllLinksCut,
     ];
 
-    /// Whether nobody is sidelined, although the load exceeds the capacity and a commit takes up to 10 s.
+    /// Whether nobody is sidelined, although a commit takes up to 10 s.
     pub(crate) fn slows_commits(self) -> bool {
         matches!(self, Self::AllDisksSlow | Self::SlowLinks)
     }
@@ -84,7 +84,8 @@ impl Degradation {
             _ if self.slows_commits() && probe.contains("transaction") => {
                 Some(Duration::from_secs(90))
             }
-            _ if self.slows_commits() => Some(Duration::from_secs(30)),
+            // A request waits for two commits, and may need a second attempt.
+            _ if self.slows_commits() => Some(Duration::from_secs(45)),
             _ => Some(Duration::from_secs(15)),
         }
     }

@@ -30,6 +30,10 @@ impl Cluster {
             let delay =
                 |delay| _ = self.disk_delays.borrow_mut().insert(node.added, (delay, until));
             match fault.disk(*id == target) {
+                // Disks just below the threshold get no extra time.
+                Some(DiskFault::Slow) if fault.slows_commits() => {
+                    delay(SLOW_CALL / (1 << (target % 3)))
+                }
                 Some(DiskFault::Slow) => delay(SLOW_CALL),
                 Some(DiskFault::Hung) => delay(Duration::MAX),
                 Some(DiskFault::Full) => node.disk.files.fill(),

@@ -10,7 +10,7 @@ use super::cluster::{GRPC_PORT, TLS_DIR, bootstrap, kafka_bootstrap, name};
 use super::network::{Links, SimNetwork};
 use super::reader::{Reader, follow};
 use super::trace;
-use super::writer::{Kind, writer};
+use super::writer::{Kind, LARGE_EVERY, RARELY_LARGE_EVERY, writer};
 use crate::certificates;
 use crate::crew::{self, Crew};
 use crate::history::{Entry, Ordered, Recorder, Run};
@@ -237,9 +237,10 @@ impl Load {
         let _probes = if self.has_probes { self.probes().await? } else { JoinSet::new() };
         let worker = crew.as_ref().map(Crew::worker);
         *shared.mortal.lock() = Some(Mortal { member: members.member(), worker });
+        let large_every = if self.has_probes { RARELY_LARGE_EVERY } else { LARGE_EVERY };
         let (mut writers, mut readers) = (JoinSet::new(), JoinSet::new());
         for (topic, partition, kind) in WRITERS {
-            writers.spawn(writer(shared, client, (topic, partition), kind).await?);
+            writers.spawn(writer(shared, client, (topic, partition), kind, large_every).await?);
             let name = format!("reader of {}", key(topic, partition));
             readers.spawn(follow(reader(shared, client, name, (topic, partition)), *nodes));
         }

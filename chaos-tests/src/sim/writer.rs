@@ -16,7 +16,11 @@ use std::time::Duration;
 const DELIVERY_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// One in so many records is large, so that followers which catch up get it in pieces.
-const LARGE_EVERY: u64 = 50;
+pub(super) const LARGE_EVERY: u64 = 50;
+
+/// The same while probes run: the load must fit through a slow link.
+pub(super) const RARELY_LARGE_EVERY: u64 = 1_000;
+
 const LARGE_BYTES: usize = 150 * 1024;
 
 #[derive(Clone, Copy)]
@@ -70,6 +74,7 @@ pub(super) async fn writer(
     client: &Client,
     (topic, partition): (&str, u32),
     kind: Kind,
+    large_every: u64,
 ) -> anyhow::Result<impl Future<Output = anyhow::Result<()>> + use<>> {
     let (shared, key) = (Arc::clone(shared), key(topic, partition));
     let watched = (topic == TOPIC).then_some(partition);
@@ -79,7 +84,7 @@ pub(super) async fn writer(
         RecordingWriter::new(simulation, writer_of(&key), &producer, topic, kind.acks).await?;
     let record = move |number| {
         let mut record = ProducerRecord::value(format!("{key}/{number}"));
-        if number % LARGE_EVERY == LARGE_EVERY - 1 {
+        if number % large_every == large_every - 1 {
             let value = Some(vec![0; LARGE_BYTES].into());
             record.headers.push(RecordHeader { name: "padding".into(), value });
         }
