@@ -144,7 +144,10 @@ impl Account {
 
     /// Charges memory that is already in use.
     pub fn charge(self: &Arc<Self>, bytes: usize) -> Charge {
-        let lane = self.lane();
+        self.charge_to(self.lane(), bytes)
+    }
+
+    fn charge_to(self: &Arc<Self>, lane: usize, bytes: usize) -> Charge {
         self.pool.lanes[lane].usage.lock().bytes += bytes;
         Charge { account: Arc::clone(self), lane, bytes, transfer_started: None }
     }
@@ -156,13 +159,15 @@ impl Account {
         }
         Box::pin(async {
             let _place = self.turn.lock().await;
-            let lane = &self.pool.lanes[self.lane()];
+            // The account may change lanes meanwhile, but only this one is known to have space.
+            let index = self.lane();
+            let lane = &self.pool.lanes[index];
             let _first = lane.turn.lock().await;
             while self.pool.is_full(lane) {
                 self.pool.evict_stalled(lane);
                 let _elapsed = timeout(EVICTION_INTERVAL, lane.released.notified()).await;
             }
-            self.charge(bytes)
+            self.charge_to(index, bytes)
         })
         .await
     }
@@ -255,6 +260,17 @@ mod tests {
         large.resize(0);
         assert!(a.is_exhausted(), "it would overtake");
         let _admitted = waiting.now_or_never().expect("99 of 100 are used");
+        assert_eq!(a.pool.used(), 100);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_waiter_that_becomes_fast_does_not_overfill_the_pool() {
+        let [a, b] = accounts();
+        let transfers = [&a, &b].map(|it| it.charge(50).in_transfer());
+        let mut waiters = [&a, &b].map(|it| it.admit(100).boxed());
+        assert!(waiters.iter_mut().all(|it| it.now_or_never().is_none()));
+        drop(transfers);
+        let _admitted = waiters.map(|it| it.now_or_never());
         assert_eq!(a.pool.used(), 100);
     }
 
