@@ -18,6 +18,7 @@ const LEADER_ENDPOINT: &str = "leader_endpoint";
 const INDEFINITE: &str = "indefinite";
 const RETRIABLE: &str = "retriable";
 const TOKEN_EXPIRED: &str = "token_expired";
+const DRAINED: &str = "drained";
 const FENCING_TOKEN: &str = "fencing_token";
 
 /// An error as the caller sees it: a published reason, a message for people, and hints for a
@@ -77,6 +78,18 @@ impl ApiError {
     #[must_use]
     pub fn is_token_expired(&self) -> bool {
         self.reason == R::AuthenticationFailed && self.metadata.contains_key(TOKEN_EXPIRED)
+    }
+
+    /// Ends a produce stream at shutdown. Requests without a response were not written.
+    #[must_use]
+    pub fn drained() -> Self {
+        Self::new(R::ShuttingDown, "the node is shutting down").with(DRAINED, true)
+    }
+
+    /// Whether this is [`drained`](Self::drained).
+    #[must_use]
+    pub fn is_drained(&self) -> bool {
+        self.reason == R::ShuttingDown && self.metadata.contains_key(DRAINED)
     }
 
     /// The error of a call whose fencing token is stale. It can be repeated with `current`.

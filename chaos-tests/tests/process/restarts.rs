@@ -197,3 +197,17 @@ async fn the_only_copy_is_a_cost() -> anyhow::Result<()> {
     assert!(back, "{told}");
     Ok(())
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_shutdown_leaves_no_streamed_write_in_doubt() -> anyhow::Result<()> {
+    let mut cluster = Cluster::start_patient(1).await?;
+    let requests = futures::stream::pending::<v1::ProduceStreamRequest>();
+    let mut responses = cluster.log_client(1)?.produce_stream(requests).await?.into_inner();
+    let end = async move { responses.message().await.expect_err("the node shuts down") };
+    let (exit, status) = tokio::join!(cluster.node(1).end(), end);
+    assert!(
+        exit?.success() && ottla_proto::ApiError::from_status(&status).is_drained(),
+        "{status}"
+    );
+    Ok(())
+}

@@ -161,40 +161,41 @@ async fn run(
     let mut rejected = None;
     let why = loop {
         tokio::select! {
-            // The status that ended the stream says more than a failure to send on it.
-            biased;
-            answer = answers.message() => match answer {
-                Ok(Some(answer)) => {
-                    if let Some(reply) = unanswered.remove(&answer.correlation_id) {
-                        // Fails when the worker has stopped waiting.
-                        let _ = reply.send(outcome(answer));
+                    // The status that ended the stream says more than a failure to send on it.
+                    biased;
+                    answer = answers.message() => match answer {
+                        Ok(Some(answer)) => {
+                            if let Some(reply) = unanswered.remove(&answer.correlation_id) {
+                                // Fails when the worker has stopped waiting.
+                                let _ = reply.send(outcome(answer));
+                            }
+                        }
+                        Ok(None) => break "closed by the node".to_owned(),
+                        Err(status) => {
+                            let error = ClientError::from_status(&status, &endpoint);
+                            let why = error.to_string();
+                            // In these cases the node first responded to all that it accepted.
+        let is_drained = error.is(v1::ErrorReason::AuthenticationFailed) || error.api().is_some_and(ApiError::is_drained);
+        rejected = is_drained.then_some(error);
+        break why;
+                        }
+                    },
+                    submission = submissions.recv(), if unanswered.len() < MAX_UNANSWERED => {
+                        // All handles are dropped, so no request waits for an answer.
+                        let Some(Submission { request, reply }) = submission else { return };
+                        let message = v1::ProduceStreamRequest {
+                            correlation_id: next_id,
+                            request: Some(request),
+                        };
+                        // There is room: this channel holds as many as may be unanswered.
+                        if requests.try_send(message).is_err() {
+                            let _ = reply.send(Err(never_sent(&endpoint)));
+                            break "the stream no longer accepts requests".to_owned();
+                        }
+                        unanswered.insert(next_id, reply);
+                        next_id += 1;
                     }
                 }
-                Ok(None) => break "closed by the node".to_owned(),
-                Err(status) => {
-                    let error = ClientError::from_status(&status, &endpoint);
-                    let why = error.to_string();
-                    // The login has ended. The node first responded to all that it accepted.
-                    rejected = error.is(v1::ErrorReason::AuthenticationFailed).then_some(error);
-                    break why;
-                }
-            },
-            submission = submissions.recv(), if unanswered.len() < MAX_UNANSWERED => {
-                // All handles are dropped, so no request waits for an answer.
-                let Some(Submission { request, reply }) = submission else { return };
-                let message = v1::ProduceStreamRequest {
-                    correlation_id: next_id,
-                    request: Some(request),
-                };
-                // There is room: this channel holds as many as may be unanswered.
-                if requests.try_send(message).is_err() {
-                    let _ = reply.send(Err(never_sent(&endpoint)));
-                    break "the stream no longer accepts requests".to_owned();
-                }
-                unanswered.insert(next_id, reply);
-                next_id += 1;
-            }
-        }
     };
     tracing::debug!(%endpoint, why, unanswered = unanswered.len(), "produce stream ended");
     submissions.close();

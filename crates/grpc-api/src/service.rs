@@ -6,6 +6,7 @@ use ottla_broker::{Broker, Dispatch, RequestContext};
 use ottla_proto::v1::ErrorReason;
 use ottla_proto::{ApiError, CLIENT_ID_HEADER};
 use std::sync::Arc;
+use std::time::Duration;
 use tokio::sync::mpsc;
 use tokio::time::Instant;
 use tokio_stream::wrappers::ReceiverStream;
@@ -67,20 +68,26 @@ impl Api {
     }
 
     /// Runs `task` until it ends, the client is gone or the node stops. An error ends the stream.
+    /// At shutdown, the task has `grace` to end by itself.
     pub(crate) fn stream<
         T: Send + 'static,
         F: Future<Output = Result<(), Status>> + Send + 'static,
     >(
         &self,
         capacity: usize,
+        grace: Duration,
         task: impl FnOnce(ResponseSender<T>) -> F,
     ) -> ResponseStream<T> {
         let (sender, receiver) = mpsc::channel(capacity);
         let (task, stop) = (task(sender.clone()), self.stop.clone());
         tokio::spawn(async move {
+            let stopped = async {
+                stop.cancelled().await;
+                tokio::time::sleep(grace).await
+            };
             let result = tokio::select! {
                 result = task => result,
-                () = stop.cancelled() => Err(shutting_down()),
+                () = stopped => Err(shutting_down()),
                 () = sender.closed() => return,
             };
             if let Err(status) = result {

@@ -35,7 +35,8 @@ pub(super) fn serve(
     requests: Streaming<v1::ConsumeRequest>,
 ) -> impl Stream<Item = Result<v1::ConsumeResponse, Status>> + Send + use<> {
     let broker = Arc::clone(&api.broker);
-    let responses = api.stream(RESPONSE_QUEUE, |sender| run(broker, context, requests, sender));
+    let responses =
+        api.stream(RESPONSE_QUEUE, Duration::ZERO, |sender| run(broker, context, requests, sender));
     responses.map(|item| item.map(|(response, _reservation)| response))
 }
 

@@ -88,7 +88,7 @@ impl v1::log_service_server::LogService for Api {
 
     async fn search(&self, request: Request<v1::SearchRequest>) -> Reply<Self::SearchStream> {
         let (context, search) = (self.context(&request), self.run(request, Ok).await?);
-        Ok(Response::new(self.stream(SEARCH_QUEUE, |sender| async move {
+        Ok(Response::new(self.stream(SEARCH_QUEUE, Duration::ZERO, |sender| async move {
             Ok(search.run(&sender).await.map_err(|error| context.redirect(error))?)
         })))
     }

@@ -9,10 +9,12 @@ use ottla_broker::{Broker, RequestContext};
 use ottla_grpc::Messages;
 use ottla_proto::ApiError;
 use ottla_proto::v1::{self, ErrorReason, produce_stream_response::Outcome};
+use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::Semaphore;
 use tokio::time::Instant;
+use tokio_util::sync::CancellationToken;
 use tonic::Status;
 use tonic::metadata::MetadataMap;
 
@@ -27,6 +29,9 @@ const RETRY_BACKOFF: Duration = Duration::from_millis(100);
 /// Responses that may wait for the client to read them.
 const RESPONSE_QUEUE: usize = 64;
 
+/// How long requests in flight may delay a shutdown.
+const DRAIN_TIMEOUT: Duration = Duration::from_secs(1);
+
 type Sender = ResponseSender<v1::ProduceStreamResponse>;
 
 pub(super) fn serve(
@@ -35,9 +40,9 @@ pub(super) fn serve(
     requests: Messages<v1::ProduceStreamRequest>,
     screening: Screening,
 ) -> ResponseStream<v1::ProduceStreamResponse> {
-    let broker = Arc::clone(&api.broker);
-    api.stream(RESPONSE_QUEUE, |sender| async move {
-        read(broker, context, requests, screening, &sender).await
+    let (broker, stop) = (Arc::clone(&api.broker), api.stop.clone());
+    api.stream(RESPONSE_QUEUE, DRAIN_TIMEOUT, |sender| async move {
+        read(broker, context, requests, screening, &sender, stop).await
     })
 }
 
@@ -47,11 +52,20 @@ async fn read(
     mut requests: Messages<v1::ProduceStreamRequest>,
     screening: Screening,
     responses: &Sender,
+    stop: CancellationToken,
 ) -> Result<(), Status> {
     let _open = broker.metrics().open_produce_stream();
     let context = Arc::new(context);
     let in_flight = Arc::new(Semaphore::new(MAX_IN_FLIGHT));
-    while let Some(request) = requests.message().await? {
+    let mut stopped = pin!(stop.cancelled());
+    let error = loop {
+        let request = tokio::select! {
+            biased;
+            request = requests.message() => request?,
+            () = &mut stopped => break ApiError::drained(),
+        };
+        // If the client has closed its side, requests in flight still get their responses.
+        let Some(request) = request else { return Ok(()) };
         let (id, started) = (request.correlation_id, Instant::now());
         let discarded = screening.take_discarded();
         let Ok(permit) = in_flight.clone().try_acquire_owned() else {
@@ -68,18 +82,14 @@ async fn read(
                     drop(permit);
                 });
             }
-            // Only a new stream can log in again. Requests in flight get their responses first, so
-            // the client knows that all others were not written.
-            Err(error) if error.reason == ErrorReason::AuthenticationFailed => {
-                drop(permit);
-                drain(&in_flight, requests).await;
-                return Err(error.into());
-            }
+            // Only a new stream can log in again.
+            Err(error) if error.reason == ErrorReason::AuthenticationFailed => break error,
             Err(error) => reject(&broker, id, context.redirect(error), responses).await?,
         }
-    }
-    // The client has closed its side. Requests in flight still get their responses.
-    Ok(())
+    };
+    // Requests in flight get their responses first, so the client knows that all others were not written.
+    drain(&in_flight, requests).await;
+    Err(error.into())
 }
 
 /// Discards new requests until none is in flight.
