@@ -333,6 +333,12 @@ impl Client {
                 for endpoint in self.endpoints() {
                     let patience = match asked {
                         Asked::SlowChange => deadline.remaining(),
+                        // A further attempt could not be much longer.
+                        _ if attempt_timeout > QUESTION_TIMEOUT
+                            && deadline.remaining() / 3 < attempt_timeout =>
+                        {
+                            deadline.remaining()
+                        }
                         _ => deadline.remaining().min(attempt_timeout),
                     };
                     if patience.is_zero() {

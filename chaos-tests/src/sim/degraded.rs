@@ -30,7 +30,7 @@ impl Cluster {
             let delay =
                 |delay| _ = self.disk_delays.borrow_mut().insert(node.added, (delay, until));
             match fault.disk(*id == target) {
-                // Disks just below the threshold get no extra time.
+                // Each speed gets another grace.
                 Some(DiskFault::Slow) if fault.slows_commits() => {
                     delay(SLOW_CALL / (1 << (target % 3)))
                 }

@@ -295,8 +295,10 @@ impl ControllerService for ControllerRpc {
         }
         let slack_ms = self.context.roster().slack_ms;
         let check = self.context.self_check.lock();
-        let (has_controller, has_slow_disk) =
-            (check.has_controller(slack_ms), check.disks == DiskState::Slow);
+        let (has_controller, has_slow_disk) = (
+            check.has_controller(slack_ms),
+            matches!(check.disks, DiskState::Lagging | DiskState::Slow),
+        );
         Ok(Response::new(internal::PingResponse { has_controller, has_slow_disk }))
     }
 

@@ -44,7 +44,7 @@ fn tick(context: &Context) -> bool {
     let (standing, fitness) = {
         let mut check = context.self_check.lock();
         check.tick(&seen);
-        context.graces.update_minimum(check.shares_slow_disk());
+        context.graces.update_minimum(check.disk_grace_ms());
         (check.standing(node, &roster.voters, roster.slack_ms), check.fitness())
     };
     if *context.standing.borrow() != standing {

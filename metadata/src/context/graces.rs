@@ -54,9 +54,9 @@ impl Graces {
     }
 
     /// Updates the part of the grace that is due to links and disks rather than the CPU.
-    pub(crate) fn update_minimum(&self, shares_slow_disk: bool) {
+    pub(crate) fn update_minimum(&self, for_disks: u64) {
         let for_links = self.congestion.lock().grace_ms(millis(self.started.elapsed()));
-        self.min_ms.store(if shares_slow_disk { MAX_GRACE_MS } else { for_links }, Relaxed);
+        self.min_ms.store(for_disks.max(for_links), Relaxed);
     }
 
     /// How much longer this node waits for any other.

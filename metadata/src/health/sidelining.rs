@@ -25,6 +25,8 @@ pub enum DiskState {
     /// Syncs complete in time.
     #[default]
     Responsive,
+    /// Syncs take long enough to delay Raft's heartbeats.
+    Lagging,
     /// Every sync takes very long.
     Slow,
     /// A sync does not complete.

@@ -2,9 +2,9 @@
 //!
 //! Time advances by ticks, so a process that was frozen draws no conclusion from the gap.
 
-use super::PROBE_MS;
 use super::latch::Latch;
 use super::sidelining::{DiskState, Fitness};
+use super::{MAX_GRACE_MS, PROBE_MS};
 use ottla_proto::{MetadataOffset, NodeId};
 use std::collections::BTreeMap;
 
@@ -20,6 +20,9 @@ const APPLY_STALL_MS: u64 = 5_000;
 
 /// Time in which peers report that their disks have become slow too.
 const SLOW_ALONE_MS: u64 = 3_500;
+
+/// Covers two syncs of a disk that is not yet slow by default.
+const LAGGING_GRACE_MS: u64 = 2_000;
 
 /// How a node stands with its cluster.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -127,12 +130,16 @@ impl SelfCheck {
     }
 
     /// Raft's heartbeats wait for syncs. If peers are slow too, nobody can take over, and all need more time.
-    pub(crate) fn shares_slow_disk(&self) -> bool {
-        self.disks == DiskState::Slow
-            && self
-                .peers
-                .values()
-                .any(|it| matches!(it, PingResult::Responded { has_slow_disk: true, .. }))
+    pub(crate) fn disk_grace_ms(&self) -> u64 {
+        let is_shared = self
+            .peers
+            .values()
+            .any(|it| matches!(it, PingResult::Responded { has_slow_disk: true, .. }));
+        match self.disks {
+            DiskState::Lagging if is_shared => LAGGING_GRACE_MS,
+            DiskState::Slow if is_shared => MAX_GRACE_MS,
+            _ => 0,
+        }
     }
 
     pub(crate) fn fitness(&self) -> Fitness {
@@ -212,6 +219,19 @@ mod tests {
         run(&mut check, CUT_OFF_MS, 1, false);
         check.acknowledged(MetadataOffset(1), "", CUT_OFF_MS);
         assert_eq!(check.standing(NodeId(1), &[1, 2, 3].map(NodeId), 0), Standing::CutOff);
+    }
+
+    #[test]
+    fn only_shared_slowness_earns_a_grace() {
+        for (has_slow_disk, expected) in [(false, [0; 4]), (true, [0, 2_000, 8_500, 0])] {
+            let peer = (NodeId(2), Responded { has_controller: true, has_slow_disk });
+            let grace = |disks| {
+                SelfCheck { disks, peers: [peer].into(), ..SelfCheck::default() }.disk_grace_ms()
+            };
+            let states =
+                [DiskState::Responsive, DiskState::Lagging, DiskState::Slow, DiskState::Hung];
+            assert_eq!(states.map(grace), expected);
+        }
     }
 
     #[test]

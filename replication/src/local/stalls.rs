@@ -16,13 +16,16 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::time::{sleep, timeout};
+use tokio::time::{Instant, sleep, timeout};
 
 const PROBE_FILE: &str = "disk-probe";
 const PROBE_INTERVAL: Duration = Duration::from_secs(2);
 
 /// Ticks in `disk_timeout_ms`. A probe that takes a tick is slow.
 const TIMEOUT_TICKS: u32 = 5;
+
+/// A disk lags if two consecutive probes take this long.
+const LAGGING_PROBE: Duration = Duration::from_millis(300);
 
 const SCAN_INTERVAL: Duration = Duration::from_secs(1);
 
@@ -67,19 +70,21 @@ async fn probe_disk(context: &Context, directory: usize, path: PathBuf) {
     let tick = || context.limits().disk_timeout / TIMEOUT_TICKS;
     let set = |state| {
         update(context, |stalls| {
-            if stalls.probed.insert(directory, state).unwrap_or_default() != state {
+            let before = stalls.probed.insert(directory, state).unwrap_or_default();
+            if before != state && before.max(state) >= DiskState::Slow {
                 tracing::warn!(path = %path.display(), ?state, "a disk's responsiveness changed");
             }
         });
     };
     // Ticks since a probe was last fast.
     let mut slow_ticks = 0_u32;
+    let mut lagged = [false; 2];
     loop {
         if slow_ticks == 0 {
-            set(DiskState::Responsive);
+            set(if lagged == [true; 2] { DiskState::Lagging } else { DiskState::Responsive });
             sleep(PROBE_INTERVAL).await;
         }
-        let mut ticks = 0;
+        let (mut ticks, started) = (0, Instant::now());
         if !tick().is_zero() {
             let (shared, file) = (Arc::clone(&context.shared), path.join(PROBE_FILE));
             // An error is a response too. Logs report their own errors.
@@ -91,6 +96,7 @@ async fn probe_disk(context: &Context, directory: usize, path: PathBuf) {
                 }
             }
         }
+        lagged = [lagged[1], started.elapsed() >= LAGGING_PROBE];
         slow_ticks = if ticks == 0 { 0 } else { slow_ticks.saturating_add(ticks) };
         if ticks < TIMEOUT_TICKS && slow_ticks >= TIMEOUT_TICKS {
             set(DiskState::Slow);

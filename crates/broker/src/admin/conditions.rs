@@ -89,7 +89,7 @@ fn of_disk(disk: &DiskStatus) -> impl Iterator<Item = HealthCondition> {
         _ => Some(DISK_FULL.with(format!("{name} has too little free space: {free} bytes"))),
     };
     let stall = match disk.responsiveness {
-        DiskState::Responsive => None,
+        DiskState::Responsive | DiskState::Lagging => None,
         DiskState::Slow => Some(DISK_STALLED.with(format!("{name} is very slow"))),
         DiskState::Hung => Some(DISK_STALLED.with(format!("{name} does not respond"))),
     };
