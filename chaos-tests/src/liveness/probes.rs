@@ -27,9 +27,15 @@ impl Monitor {
         nodes: Vec<Channel>,
     ) -> anyhow::Result<JoinSet<()>> {
         let partitions = nodes.len() as u32;
+        // The bucket may be down for a whole fault.
+        let configs = [("remote.storage.enable".to_owned(), "false".to_owned())].into();
         client
             .admin()
-            .create_topic(NewTopic { replication_factor: 3, ..NewTopic::new(TOPIC, partitions) })
+            .create_topic(NewTopic {
+                replication_factor: 3,
+                configs,
+                ..NewTopic::new(TOPIC, partitions)
+            })
             .await?;
         let (mut tasks, kafka) = (JoinSet::new(), KafkaProbe::factory(kafka, TOPIC));
         for (index, group) in (0..partitions).zip(GROUPS.into_iter().cycle()) {
