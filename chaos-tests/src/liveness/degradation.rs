@@ -84,8 +84,8 @@ impl Degradation {
             _ if self.slows_commits() && probe.contains("transaction") => {
                 Some(Duration::from_secs(90))
             }
-            // A request waits for two commits, and may need a second attempt.
-            _ if self.slows_commits() => Some(Duration::from_secs(45)),
+            // A request waits for two commits. Of two calls with a timeout of 30 s, one must succeed.
+            _ if self.slows_commits() => Some(Duration::from_secs(60)),
             _ => Some(Duration::from_secs(15)),
         }
     }

@@ -172,7 +172,10 @@ impl Disk {
 
     /// Removes the ballast.
     pub fn free(&self) -> anyhow::Result<()> {
-        fs::remove_file(self.ballast())?;
+        // A loss of power may have removed it.
+        if self.ballast().try_exists()? {
+            fs::remove_file(self.ballast())?;
+        }
         // Or a loss of power would bring the ballast back.
         Ok(File::open(&self.mounted_at)?.sync_all()?)
     }
