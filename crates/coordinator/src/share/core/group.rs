@@ -418,10 +418,10 @@ impl Group {
         self.ready.iter().filter_map(|id| self.queues.get(id)).map(Queue::ready).sum()
     }
 
-    /// Hears of a job from the worker that has it.
+    /// Applies a worker's verdict.
     ///
     /// # Errors
-    /// `NotLeased`: somebody else decides about it.
+    /// `NotLeased` if the lease has ended.
     pub fn settle(
         &mut self,
         id: &MemberId,
@@ -434,6 +434,14 @@ impl Group {
             known.number
         });
         let queue = self.queues.get_mut(&of.partition).ok_or(NotLeased(of.lease))?;
+        // A return reuses the delivery count, so without a lease id its retry would end the next lease.
+        if of.lease.id == 0
+            && matches!(verdict, Verdict::Return(_))
+            && let Some(owner) = queue.owner_of(of.lease).filter(|owner| *owner != number)
+            && self.workers.values().any(|known| known.number == owner)
+        {
+            return Err(NotLeased(of.lease));
+        }
         queue.settle(number, of.lease, verdict, now)?;
         self.touched.insert(of.partition);
         Ok(())

@@ -215,6 +215,11 @@ impl Queue {
         Some(Leased { offset, deliveries, id })
     }
 
+    /// The worker that holds a lease.
+    pub(super) fn owner_of(&self, lease: Leased) -> Option<Worker> {
+        self.open.get(&lease.offset)?.owner_of(lease)
+    }
+
     /// Hears of a job from the worker that has it.
     ///
     /// # Errors

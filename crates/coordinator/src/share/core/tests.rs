@@ -283,6 +283,23 @@ fn a_silent_worker_has_its_job_as_long_as_its_lease_says() {
 }
 
 #[test]
+fn a_retried_return_without_a_lease_id_spares_the_next_worker() {
+    let (mut group, first, second) = (Group::default(), "first".into(), "second".into());
+    group.add(partition(0), queue(1));
+    let take = |group: &mut Group, worker| {
+        group.join(worker, member(&[partition(0)]), 0);
+        group.note_ready(0);
+        group.hand_out(worker, 1, None, 0, 0)[0]
+    };
+    let job = take(&mut group, &first);
+    group.settle(&first, job, Verdict::Return(0), 0).expect("it has it");
+    group.queue(partition(0)).expect("it was added").tick(0);
+    assert_eq!(take(&mut group, &second).lease, job.lease);
+    assert!(group.settle(&first, job, Verdict::Return(0), 0).is_err());
+    group.settle(&second, job, Verdict::Accept, 0).expect("it still has it");
+}
+
+#[test]
 fn a_worker_can_be_spared_only_if_no_job_would_wait_for_it() {
     let (mut group, one, other) = (Group::default(), "one".into(), "other".into());
     group.add(partition(0), queue(2));
