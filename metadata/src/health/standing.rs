@@ -109,7 +109,8 @@ impl SelfCheck {
 
     pub(crate) fn tick(&mut self, seen: &Observation) {
         self.now_ms += PROBE_MS;
-        self.has_started |= seen.is_unfenced;
+        // The metadata can arrive before the response to the heartbeat that caused it.
+        self.has_started |= seen.is_unfenced && self.acknowledged_ms.is_some();
         let is_stalled = seen.applied == self.applied && seen.applied < self.announced;
         self.applied = seen.applied;
         self.stalled.update(is_stalled, APPLY_STALL_MS + seen.slack_ms, self.now_ms);
@@ -217,7 +218,9 @@ mod tests {
     fn an_isolated_controller_does_not_vouch_for_itself() {
         let mut check = SelfCheck::default();
         run(&mut check, CUT_OFF_MS, 1, false);
+        assert_eq!(check.standing(NodeId(1), &[1, 2, 3].map(NodeId), 0), Standing::Starting);
         check.acknowledged(MetadataOffset(1), "", CUT_OFF_MS);
+        run(&mut check, PROBE_MS, 1, false);
         assert_eq!(check.standing(NodeId(1), &[1, 2, 3].map(NodeId), 0), Standing::CutOff);
     }
 
