@@ -3085,6 +3085,9 @@ pub struct ShareRequest {
     /// With `leave`: the member's leases stay valid.
     #[prost(bool, tag = "11")]
     pub keeps_leases: bool,
+    /// With `leave`: the id of the last leases that the member received, or 0.
+    #[prost(uint32, optional, tag = "20")]
+    pub received_lease_id: ::core::option::Option<u32>,
     /// With `alter`, `cancel` and `delete`: see ottla.v1.AlterShareGroupRequest.
     #[prost(fixed64, optional, tag = "12")]
     pub fencing_token: ::core::option::Option<u64>,

@@ -71,7 +71,12 @@ impl Operation for LeaveShareGroup {
     type Response = ();
 
     async fn execute(self, call: Call<'_>) -> Result<(), ApiError> {
-        send(call, &self.0.group, Leave { member: self.0.member, keep_leases: true }).await
+        send(
+            call,
+            &self.0.group,
+            Leave { member: self.0.member, keep_leases: true, received: None },
+        )
+        .await
     }
 }
 

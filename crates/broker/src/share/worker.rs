@@ -22,7 +22,8 @@ use parking_lot::Mutex;
 use prost::Message as _;
 use std::collections::BTreeSet;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU32, Ordering::Relaxed};
+use std::sync::atomic::AtomicU32;
+use std::sync::atomic::Ordering::{Relaxed, SeqCst};
 use std::time::Duration;
 use tokio::time::{Instant, sleep, timeout_at};
 
@@ -50,6 +51,8 @@ pub struct Worker {
     partitions: Mutex<BTreeSet<PartitionId>>,
     /// As last reported by the coordinator.
     lease_ms: AtomicU32,
+    /// The id of the last leases from the coordinator.
+    received: AtomicU32,
     /// Leases of the take in progress, which the client has not received.
     undelivered: Mutex<Vec<AcquiredRecord>>,
     leases: Mutex<KnownLeases>,
@@ -81,6 +84,7 @@ impl Operation for v1::WorkStart {
             followed: Mutex::default(),
             partitions: Mutex::default(),
             lease_ms: AtomicU32::new(0),
+            received: AtomicU32::new(0),
             undelivered: Mutex::default(),
             leases: Mutex::default(),
         })
@@ -175,6 +179,8 @@ impl Worker {
     /// Returns undelivered jobs and leaves. Delivered ones go to other workers unless it keeps
     /// their leases for its next stream.
     pub async fn leave(&self, keep_leases: bool) {
+        // Read first: an aborted take may still complete on another thread.
+        let received = Some(self.received.load(SeqCst));
         self.return_undelivered(0).await;
         let held = if keep_leases { Vec::new() } else { self.leases.lock().drain() };
         // A new coordinator does not know whose leases these are.
@@ -182,9 +188,8 @@ impl Worker {
             let renew = |record| acknowledgement(record, Verdict::Renew);
             self.acknowledge(held.into_iter().map(renew).collect(), 0).await;
         }
-        if let Err(error) =
-            self.send(Leave { member: Arc::clone(&self.id), keep_leases }, REQUEST_TIMEOUT).await
-        {
+        let leave = Leave { member: Arc::clone(&self.id), keep_leases, received };
+        if let Err(error) = self.send(leave, REQUEST_TIMEOUT).await {
             tracing::debug!(group = %self.group, %error, "cannot leave; the worker's leases will expire");
         }
     }
@@ -356,6 +361,9 @@ impl Worker {
             self.lease_ms.store(acquired.lease_ms, Relaxed);
         }
         self.undelivered.lock().extend(acquired.deliveries.iter().map(|(record, _)| *record));
+        if let Some((record, _)) = acquired.deliveries.first() {
+            self.received.store(record.lease.id, SeqCst);
+        }
     }
 
     /// Returns the undelivered leases after the first `keep`, without counting a delivery.

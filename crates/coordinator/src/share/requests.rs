@@ -49,6 +49,8 @@ pub struct Leave {
     pub member: MemberId,
     /// Whether its leases stay valid.
     pub keep_leases: bool,
+    /// The id of the last leases that it received, or 0. Those of a later, cancelled take are returned.
+    pub received: Option<super::core::LeaseId>,
 }
 
 /// Sets options, and creates the group if necessary.

@@ -75,7 +75,11 @@ impl Coordinator for ShareCoordinator {
                 }))
             }
             Kind::Leave(member) => {
-                let leave = Leave { member: member.into(), keep_leases: request.keeps_leases };
+                let leave = Leave {
+                    member: member.into(),
+                    keep_leases: request.keeps_leases,
+                    received: request.received_lease_id,
+                };
                 leave.execute(self, id, deadline).await.map(|()| None)?
             }
             Kind::Alter(v1::AlterShareGroupRequest { options, replace, .. }) => {
@@ -197,7 +201,11 @@ impl Request for Leave {
 
     fn encode(self, id: &str, _: Instant) -> wire::ShareRequest {
         let leave = Kind::Leave(self.member.to_string());
-        wire::ShareRequest { keeps_leases: self.keep_leases, ..request(id, leave) }
+        wire::ShareRequest {
+            keeps_leases: self.keep_leases,
+            received_lease_id: self.received,
+            ..request(id, leave)
+        }
     }
 
     answered_by!(None => Ok(()));

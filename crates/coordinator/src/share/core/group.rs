@@ -42,6 +42,8 @@ struct Known {
     suspect: Option<(PartitionId, Offset, Millis)>,
     /// The group's topics have changed since it joined.
     is_stale: bool,
+    /// The id of the last leases that it was given, or 0.
+    last_lease_id: LeaseId,
 }
 
 /// A job that is leased to a worker.
@@ -235,6 +237,7 @@ impl Group {
                     fetched_at: BTreeMap::new(),
                     suspect: None,
                     is_stale: false,
+                    last_lease_id: 0,
                 };
                 self.workers.insert(id.clone(), known);
             }
@@ -263,6 +266,19 @@ impl Group {
         let all = self.queues.keys().copied().collect();
         self.give_back(id, &all, now);
         self.detach(id);
+    }
+
+    /// Returns a worker's last leases without counting a delivery, unless they have the id `received`.
+    pub fn return_unreceived(&mut self, id: &MemberId, received: LeaseId, now: Millis) {
+        let has_missed = |known: &&Known| ![0, received].contains(&known.last_lease_id);
+        let Some(known) = self.workers.get(id).filter(has_missed) else { return };
+        for (partition, queue) in &mut self.queues {
+            for lease in queue.leases_with_id(known.number, known.last_lease_id) {
+                if queue.settle(known.number, lease, Verdict::Return(0), now).is_ok() {
+                    self.touched.insert(*partition);
+                }
+            }
+        }
     }
 
     /// Removes a worker, but not its leases: they are settled, taken over or expire.
@@ -343,10 +359,9 @@ impl Group {
         let in_turn: Vec<PartitionId> =
             in_turn.take(queues).filter(|id| wanted.contains(id)).copied().collect();
         let number = known.number;
-        if let Some(alone) = self.isolate(id, &in_turn, lease_id, now) {
-            return alone;
-        }
-        let mut handed = Vec::new();
+        let alone = self.isolate(id, &in_turn, lease_id, now);
+        let most = if alone.is_some() { 0 } else { most };
+        let mut handed = alone.unwrap_or_default();
         while handed.len() < most
             && let Some(partition) = self.next_to_serve(&in_turn)
             && let Some(queue) = self.queues.get_mut(&partition)
@@ -357,6 +372,9 @@ impl Group {
             self.served = Some(partition);
             self.touched.insert(partition);
             self.note_ready_in(partition);
+        }
+        if let Some(known) = self.workers.get_mut(id).filter(|_| !handed.is_empty()) {
+            known.last_lease_id = lease_id;
         }
         handed
     }

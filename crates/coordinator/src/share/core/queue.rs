@@ -220,6 +220,14 @@ impl Queue {
         self.open.get(&lease.offset)?.owner_of(lease)
     }
 
+    pub(super) fn leases_with_id(&self, worker: Worker, id: LeaseId) -> Vec<Leased> {
+        let lease = |&(_, offset): &(Worker, Offset)| {
+            let job = self.open.get(&offset).filter(|job| job.lease_id == id)?;
+            Some(Leased { offset, deliveries: job.deliveries, id })
+        };
+        self.leased.range((worker, 0)..=(worker, Offset::MAX)).filter_map(lease).collect()
+    }
+
     /// Hears of a job from the worker that has it.
     ///
     /// # Errors

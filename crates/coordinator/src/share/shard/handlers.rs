@@ -35,10 +35,14 @@ impl ShareShard {
     }
 
     pub(crate) fn leave(&mut self, _: &mut WriteBatch, id: &GroupId, leave: Leave) -> Result<()> {
-        match self.groups.get_mut(id) {
-            Some(entry) if leave.keep_leases => entry.group.detach(&leave.member),
-            Some(entry) => entry.group.leave(&leave.member, self.clock.now()),
-            None => {}
+        let Some(Entry { group, .. }) = self.groups.get_mut(id) else { return Ok(()) };
+        let now = self.clock.now();
+        if let Some(received) = leave.received {
+            group.return_unreceived(&leave.member, received, now);
+        }
+        match leave.keep_leases {
+            true => group.detach(&leave.member),
+            false => group.leave(&leave.member, now),
         }
         Ok(())
     }

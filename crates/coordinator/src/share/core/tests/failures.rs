@@ -121,3 +121,22 @@ fn a_slow_job_delays_a_suspect_by_one_lease_at_most() {
     assert_eq!(places(take(&mut group, &slow, 30_000)), [(0, 1)]);
     assert_eq!(take(&mut group, &slow, 30_000), [], "it has the suspect");
 }
+
+#[test]
+fn the_jobs_of_a_cancelled_take_return_without_a_delivery() {
+    for (received, expected) in [(7, vec![(1, 1)]), (8, vec![])] {
+        let (mut group, old, new) = (group_of(2), "old".into(), "new".into());
+        group.join(&old, member(&[partition(0)]), 0);
+        group.join(&new, member(&[partition(0)]), 0);
+        group.note_ready(0);
+        for lease_id in 7..=9 {
+            group.hand_out(&old, 1, None, lease_id, 0);
+        }
+        group.return_unreceived(&old, received, 0);
+        group.detach(&old);
+        group.note_ready(0);
+        let jobs = group.hand_out(&new, 2, None, 10, 0);
+        let jobs = jobs.iter().map(|job| (job.lease.offset, job.lease.deliveries));
+        assert_eq!(Vec::from_iter(jobs), expected);
+    }
+}
