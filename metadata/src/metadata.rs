@@ -420,16 +420,23 @@ impl Metadata {
             self.context.log_writer.up();
             // A node that never joined has its files here.
             drop(self.context.unjoined.lock().take());
-            self.context.calls.close();
-            if tokio::time::timeout(CLOSE_TIMEOUT, self.context.calls.wait()).await.is_err() {
-                tracing::warn!("a request from another voter did not finish in time; aborting it");
+            // If a call is cancelled while Raft stops, openraft panics in all later ones.
+            let callers = [&self.context.calls, &self.context.tasks].map(|tracker| {
+                tracker.close();
+                tracker.wait()
+            });
+            if tokio::time::timeout(CLOSE_TIMEOUT, futures::future::join_all(callers))
+                .await
+                .is_err()
+            {
+                tracing::warn!("a call to the metadata quorum did not finish in time; aborting it");
             }
             if let Some(raft) = self.context.raft.get()
                 && let Err(error) = raft.shutdown().await
             {
                 tracing::warn!(%error, "the metadata quorum's Raft task stopped with an error");
             }
-            self.context.tasks.close();
+
             self.context.tasks.wait().await;
             let closed = std::mem::take(&mut *self.context.closed.lock());
             for file in closed {

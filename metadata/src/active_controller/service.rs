@@ -153,7 +153,9 @@ pub(crate) async fn read_index(context: &Context) -> Result<MetadataOffset, ApiE
     };
     let timeout = context.options.timings.election_max + context.slack();
     let read = LinearizerOption::from(ReadPolicy::ReadIndex).with_wait_timeout(timeout);
-    match raft.ensure_linearizable(read).await {
+    let _call = context.calls.token();
+    let confirmed = context.stop.run_until_cancelled(raft.ensure_linearizable(read)).await;
+    match confirmed.ok_or_else(|| context.local_controller.not_controller())? {
         Ok(_) => Ok(context.image().offset),
         Err(RaftError::APIError(LinearizableReadError::ForwardToLeader(_))) => {
             Err(context.local_controller.not_controller())
