@@ -140,13 +140,15 @@ impl Shard for GroupShard {
         let deadlines = [self.groups.next_deadline(), self.classic.next_deadline()];
         let deadline = deadlines.into_iter().flatten().min();
         let deadline = deadline.map(|at| self.origin + Duration::from_millis(at));
-        tokio::select! {
+        let event = tokio::select! {
             biased;
             _ = self.images.changed() => Event::TopicsChanged,
             () = mailbox.receive() => Event::RequestsOrTimeout,
             Some(()) = OptionFuture::from(deadline.map(sleep_until)) => Event::RequestsOrTimeout,
             () = sleep_until(self.next_retention) => Event::Retention,
-        }
+        };
+        mailbox.fill();
+        event
     }
 
     fn process(
@@ -177,12 +179,13 @@ impl Shard for GroupShard {
                 self.expire_offsets(batch);
             }
         }
+        // Before sessions expire, because heartbeats may have waited for a slow commit.
+        mailbox.execute(self, batch);
         let image = Arc::clone(&self.images.borrow());
         let records = self.groups.expire(&*image, self.now(), BACKGROUND_RECORDS);
         self.apply(batch, &records);
         let completed = self.classic.expire(self.now().monotonic);
         self.store_classic(batch, completed);
-        mailbox.execute(self, batch);
 
         self.current.finished = self.now();
         self.current.silence = self.silence(batch.has_records(), self.current.finished);
