@@ -55,10 +55,11 @@ impl Monitor {
         })
     }
 
-    /// Judges the time since the reset, and returns the longest stall.
-    pub fn check(&self, fault: Degradation) -> anyhow::Result<Duration> {
+    /// Judges the time since the reset, and returns the longest stall. A failover may wait out
+    /// `grace` twice: before an election, and before the node is fenced.
+    pub fn check(&self, fault: Degradation, grace: Duration) -> anyhow::Result<Duration> {
         let (started, seen) = &*self.0.lock();
-        seen.check(started.elapsed(), |probe| fault.max_stall(probe))
+        seen.check(started.elapsed(), |probe| Some(fault.max_stall(probe)? + 2 * grace))
             .with_context(|| format!("during {fault:?}"))
     }
 

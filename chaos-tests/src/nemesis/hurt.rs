@@ -141,12 +141,27 @@ impl Hand {
         let target =
             Roles::now(&self.cluster).await?.node(who, &self.cluster, &mut self.progress).await?;
         let world = self.world.as_ref().context("lasting faults need a world")?;
+        let grace = self.longest_grace().await?;
         let degraded = Degraded::start(world, self.cluster.members(), fault, target)?;
         monitor.reset();
         tokio::time::sleep(fault.duration()).await;
-        let verdict = monitor.check(fault).with_context(|| format!("node {target}"));
+        let verdict = monitor
+            .check(fault, grace)
+            .with_context(|| format!("node {target}, grace {grace:.1?}"));
         drop(degraded);
         self.await_recovery(monitor).await.and(verdict)
+    }
+
+    /// The extra time that nodes get because they have lacked CPU or bandwidth before.
+    async fn longest_grace(&self) -> anyhow::Result<Duration> {
+        let mut seconds = 0.0_f64;
+        for node in self.cluster.members() {
+            let metrics = node.get("/metrics").await?;
+            let value =
+                metrics.lines().find_map(|line| line.strip_prefix("ottla_broker_grace_seconds "));
+            seconds = seconds.max(value.context("no grace is reported")?.parse()?);
+        }
+        Ok(Duration::from_secs_f64(seconds))
     }
 
     async fn await_recovery(&self, monitor: &Monitor) -> anyhow::Result<()> {
@@ -366,6 +381,10 @@ impl Hand {
                 Undo::QuickDisk(node) => self.cluster.node(node).disk()?.slow_down(0)?,
                 Undo::Start(_) | Undo::Resume(_) => {}
             }
+        }
+        // The node learns of its removal from the controller, which it must be able to reach.
+        if let Some(world) = &self.world {
+            world.heal();
         }
         let node = self.cluster.node(guest);
         if node.is_running() {

@@ -42,7 +42,10 @@ impl Cluster {
         }
         monitor.reset();
         self.run_for(fault.duration())?;
-        trace::told(&format!("{fault:?}: the longest stall took {:.1?}", monitor.check(fault)?));
+        trace::told(&format!(
+            "{fault:?}: the longest stall took {:.1?}",
+            monitor.check(fault, std::time::Duration::ZERO)?
+        ));
         network::set_faults(Vec::new());
         self.disk_delays.take();
         self.nodes.values().for_each(|node| node.disk.files.heal());
