@@ -71,6 +71,9 @@ pub(crate) struct SimArgs {
     /// Run lasting faults of disks and links, and check that clients progress and health is true.
     #[arg(long, conflicts_with_all = ["scenario", "mirror", "queues"])]
     degraded: bool,
+    /// Lose whole clusters, and restore them from the bucket. With --mirror, fail over and back.
+    #[arg(long, conflicts_with_all = ["scenario", "report", "queues", "degraded", "level"])]
+    disasters: bool,
 
     /// Use tiered topics with every seed, not only with a quarter of them.
     #[arg(long, conflicts_with = "mirror")]
@@ -138,27 +141,29 @@ impl SimArgs {
         })
     }
 
-    /// The command that repeats a seed.
-    fn again(&self, seed: u64) -> String {
-        let mut command = format!("cargo run --profile sim -p ottla-chaos -- sim --seed {seed}");
-        if let Some(nodes) = self.nodes {
-            command += &format!(" --nodes {nodes}");
-        }
-        if self.windows != Options::default().windows {
-            command += &format!(" --windows {}", self.windows);
-        }
-        if self.mirror {
-            command += " --mirror";
-        }
-        if self.queues {
-            command += " --queues";
-        }
-        command.extend(self.degraded.then_some(" --degraded"));
-        command.extend(self.level.map(|level| format!(" --level {level}")));
-        if self.tiered {
-            command += " --tiered";
-        }
-        command
+    /// The arguments that repeat a seed.
+    fn of_seed(&self, seed: u64) -> Vec<String> {
+        let windows = Some(self.windows).filter(|it| *it != Options::default().windows);
+        let values = [
+            ("seed", Some(seed)),
+            ("nodes", self.nodes),
+            ("windows", windows.map(|it| it as u64)),
+            ("level", self.level.map(u64::from)),
+        ];
+        let flags = [
+            ("mirror", self.mirror),
+            ("queues", self.queues),
+            ("degraded", self.degraded),
+            ("disasters", self.disasters),
+            ("tiered", self.tiered),
+        ];
+        let values = values
+            .into_iter()
+            .filter_map(|(name, value)| Some([format!("--{name}"), value?.to_string()]));
+        values
+            .flatten()
+            .chain(flags.iter().filter(|it| it.1).map(|it| format!("--{}", it.0)))
+            .collect()
     }
 }
 
@@ -182,6 +187,7 @@ pub(crate) fn sim(args: SimArgs) -> anyhow::Result<ExitCode> {
         mirror: args.mirror,
         queues: args.queues,
         degraded: args.degraded,
+        disasters: args.disasters,
         tiered: args.tiered,
         level: args.level.map_or(FeatureLevel::NEWEST, FeatureLevel),
     };
@@ -207,7 +213,10 @@ pub(crate) fn sim(args: SimArgs) -> anyhow::Result<ExitCode> {
     let sum = sweep(&args, seeds, started)?;
     println!("{}", sum.line(started.elapsed()));
     for seed in &sum.bad {
-        println!("again: {}", args.again(*seed));
+        println!(
+            "again: cargo run --profile sim -p ottla-chaos -- sim {}",
+            args.of_seed(*seed).join(" ")
+        );
     }
     Ok(if sum.bad.is_empty() { ExitCode::SUCCESS } else { ExitCode::FAILURE })
 }
@@ -254,14 +263,7 @@ impl Report {
     /// Runs a seed in a process of its own. If the process dies, the seed is bad.
     fn ask(args: &SimArgs, seed: u64) -> anyhow::Result<Self> {
         let mut command = Command::new(std::env::current_exe()?);
-        command.args(["sim", "--tell", "--seed", &seed.to_string()]);
-        if let Some(nodes) = args.nodes {
-            command.args(["--nodes", &nodes.to_string()]);
-        }
-        command.args(["--windows", &args.windows.to_string()]);
-        command.args(args.mirror.then_some("--mirror")).args(args.queues.then_some("--queues"));
-        command.args(args.tiered.then_some("--tiered")).args(args.degraded.then_some("--degraded"));
-        command.args(args.level.map(|level| format!("--level={level}")));
+        command.args(["sim", "--tell"]).args(args.of_seed(seed));
         let output = command.stderr(Stdio::null()).output()?;
         Ok(serde_json::from_slice(&output.stdout).unwrap_or_else(|_| Self {
             seed,

@@ -69,6 +69,7 @@
 mod access;
 mod admin;
 mod backoff;
+mod backup;
 mod bucket;
 mod channel;
 mod client;
@@ -112,6 +113,7 @@ pub use endpoint::HostPort;
 pub use error::ClientError;
 pub use groups::{Lag, Reached};
 pub use login::Login;
+pub use mirrors::MirrorVerification;
 pub use offsets::Extent;
 pub use options::ClientOptions;
 pub use ottla_commitlog::format::{Compression, Record, RecordHeader};

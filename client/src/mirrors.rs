@@ -1,5 +1,9 @@
 //! Administration of mirrors, which copy another cluster's topics with the same offsets.
 
+mod verification;
+
+pub use verification::MirrorVerification;
+
 use crate::admin::missing;
 use crate::channel::Connection;
 use crate::client::Asked;
@@ -63,6 +67,29 @@ impl Admin {
         self.ask("promoting the mirror", Asked::SlowChange, request, call).await
     }
 
+    /// Appends to the source what a partition has received since its promotion, and commits the given
+    /// offsets there. It can be repeated. Returns the number of appended records, and the final cursor.
+    ///
+    /// # Errors
+    ///
+    /// Fails with `INVALID_REQUEST` if clients have written to the source, or `SOURCE_UNAVAILABLE`.
+    pub async fn roll_back_mirror(
+        &self,
+        mut request: v1::RollBackMirrorRequest,
+    ) -> Result<(u64, v1::RollbackCursor), ClientError> {
+        let call = async |to: Connection, request| to.mirrors().roll_back_mirror(request).await;
+        let mut appended = 0;
+        loop {
+            let response =
+                self.ask("rolling back", Asked::SlowChange, request.clone(), call).await?;
+            let cursor = *request.cursor.insert(response.cursor.ok_or_else(|| missing("cursor"))?);
+            appended += response.appended_records;
+            if response.is_complete {
+                return Ok((appended, cursor));
+            }
+        }
+    }
+
     /// Deletes a mirror and its credentials. Promoted topics stay.
     ///
     /// # Errors
@@ -78,8 +105,8 @@ impl Admin {
     /// copying records again. `back` is how `other` reaches this cluster.
     ///
     /// It makes the source's topics read-only, promotes them here unless that has happened, and has
-    /// the source copy them from here. A partition stops there if it has records that are missing
-    /// here, as after a forced promotion. Returns the result of the promotion.
+    /// the source copy them from here. Records that are missing here, as after a forced promotion, move
+    /// to another topic there, which its mirror then names in a warning. Returns the result of the promotion.
     ///
     /// # Errors
     ///
@@ -101,6 +128,15 @@ impl Admin {
             let message = format!("mirror `{name}` cannot be reversed: {obstacle}");
             return Err(ClientError::InvalidArgument(message));
         }
+        let is_newer = |it: &v1::Mirror| {
+            it.name == name && (1..it.promoted_at_ms).contains(&mirror.promoted_at_ms)
+        };
+        if other.describe_mirrors("", false).await?.iter().any(is_newer) {
+            return Err(ClientError::InvalidArgument(format!(
+                "the other cluster was promoted after this one: reverse `{name}` there, or delete that \
+                 mirror there to set its newer records aside"
+            )));
+        }
         if !mirror.topics.is_empty() {
             other.adopt(&mirror, &back).await?;
         }
@@ -112,9 +148,17 @@ impl Admin {
             }
             _ => error,
         })?;
-        // The promotion may have found new topics. If one was written since, its partition stops.
+        // The promotion may have found new topics.
         let topics = other.adopt(&describe().await?, &back).await?;
+        let [frozen, checked] = [&mirror.topics, &promoted.topics]
+            .map(|all| all.iter().map(|it| &it.name).collect::<HashSet<_>>());
         let reversed = |topic: v1::MirrorTopic| v1::ReversedTopic {
+            is_verified: frozen.contains(&topic.name)
+                && checked.contains(&topic.name)
+                && !promoted
+                    .warnings
+                    .iter()
+                    .any(|it| it.starts_with(&format!("topic `{}` is excluded", topic.name))),
             name: topic.name,
             promoted_epochs: topic.promoted_epochs,
         };

@@ -175,7 +175,19 @@ pub struct NodeConfig {
     /// Its server, unless that is AWS.
     pub remote_storage_endpoint: Option<String>,
     /// Its region.
-    pub remote_storage_region: String,
+    pub remote_storage_region: Option<String>,
+    /// `path` or `virtual`.
+    pub remote_storage_addressing: Option<String>,
+    /// Whether it supports DeleteObjects.
+    pub remote_storage_bulk_delete: Option<bool>,
+    /// Whether uploads have a checksum header.
+    pub remote_storage_checksums: Option<bool>,
+    /// The most concurrent requests in each direction.
+    pub remote_max_requests: u32,
+    /// The limit for downloads, or 0.
+    pub remote_download_bytes_per_second: u64,
+    /// The limit for uploads, or 0.
+    pub remote_upload_bytes_per_second: u64,
     /// A file with its access key, or `instance`.
     pub remote_storage_credentials: Option<String>,
     /// A file with the master keys of its objects.

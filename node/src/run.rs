@@ -225,6 +225,11 @@ impl Node {
             evicted = self.metadata.evicted() => Some(evicted),
         };
 
+        let InForce { shutdown_timeout, .. } = InForce::of(&self.config, &self.metadata.image());
+        let stopping = tokio::time::Instant::now();
+        if evicted.is_none() {
+            self.runtime.flush_bucket(shutdown_timeout / 2).await;
+        }
         tasks.abort_all();
         set_serving(&health, false).await;
         if let Some(evicted) = evicted {
@@ -243,7 +248,7 @@ impl Node {
             servers.cancel();
             return Err(evicted.into());
         }
-        let InForce { shutdown_timeout, .. } = InForce::of(&self.config, &self.metadata.image());
+        let shutdown_timeout = shutdown_timeout - stopping.elapsed().min(shutdown_timeout / 2);
         let end = async {
             hand_over(&self.replicas, &self.metadata, shutdown_timeout).await;
             clients.cancel();

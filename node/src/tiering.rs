@@ -14,7 +14,10 @@ pub(crate) fn open(
     let options = StoreOptions {
         url,
         endpoint: config.remote_storage_endpoint.as_deref(),
-        region: &config.remote_storage_region,
+        region: config.remote_storage_region.as_deref(),
+        is_virtual_hosted: config.remote_storage_addressing.as_ref().map(|it| it == "virtual"),
+        bulk_delete: config.remote_storage_bulk_delete,
+        checksums: config.remote_storage_checksums,
         credentials: config.remote_storage_credentials.as_deref(),
         ca: config.tls_ca.as_deref(),
     };
@@ -25,6 +28,9 @@ pub(crate) fn open(
         keys: config.remote_encryption_keys.clone(),
         cache_bytes: config.remote_cache_bytes as usize,
         object_bytes: config.remote_object_bytes,
+        max_requests: config.remote_max_requests as usize,
+        download_bytes_per_second: config.remote_download_bytes_per_second,
+        upload_bytes_per_second: config.remote_upload_bytes_per_second,
         upload_interval: Duration::from_millis(config.remote_upload_interval_ms),
         delete_delay: Duration::from_millis(config.remote_delete_delay_ms),
     };

@@ -93,6 +93,7 @@ mod tests {
             flush_messages: Some(2),
             journaled: false,
             mirrored: false,
+            rewind: None,
             renamed_at: None,
         };
         assert_eq!(log_config(&TopicConfig::parse(options).expect("options")), expected);

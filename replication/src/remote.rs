@@ -33,6 +33,13 @@ pub trait RemoteStorage: Send + Sync + 'static {
         timestamp_ms: i64,
     ) -> BoxFuture<'a, Result<Option<(Offset, i64)>, ApiError>>;
 
+    /// The largest timestamp of the records that are not deleted.
+    fn max_time<'a>(
+        &'a self,
+        id: PartitionId,
+        log: &'a RemoteLog,
+    ) -> BoxFuture<'a, Result<i64, ApiError>>;
+
     /// The timestamp of a record at most one block before `offset`. It downloads no records.
     fn time_near<'a>(
         &'a self,

@@ -2,6 +2,7 @@
 //!
 //! Not its job: which faults they have (`faults`).
 
+pub(super) mod control;
 mod mortal;
 pub(super) mod pause;
 
@@ -79,7 +80,7 @@ const CLIENT: &str = "client";
 /// Most nodes: placement and quorum behave as with five.
 pub(super) const MOST_NODES: u64 = 5;
 
-/// Nodes with higher ids form a second cluster, with as many voters as the first.
+/// Each further cluster has node ids that are this much higher, and as many voters as the first.
 pub(super) const SECOND_CLUSTER: u64 = 10;
 
 pub(super) struct Cluster {
@@ -96,6 +97,7 @@ pub(super) struct Cluster {
     pub(super) paused: Option<Paused>,
     pub(super) members: Arc<Mutex<Members>>,
     pub(super) mortal: Option<Mortal>,
+    pub(super) control: control::Control,
     pub(super) voters: u64,
     /// A node whose files were damaged.
     pub(super) damaged: Option<u64>,
@@ -197,15 +199,13 @@ fn config(
     timeouts: Timeouts,
     extra: &[(&'static str, String)],
 ) -> anyhow::Result<NodeConfig> {
-    let (base, cluster_id) = match node > SECOND_CLUSTER {
-        true => (SECOND_CLUSTER, "second-simulation"),
-        false => (0, "simulation"),
-    };
+    let base = node - node % SECOND_CLUSTER;
+    let cluster_id = if base == 0 { "simulation".to_owned() } else { format!("simulation-{base}") };
     let voters: Vec<_> =
         (base + 1..=base + nodes).map(|id| format!("{id}={}:{GRPC_PORT}", name(id))).collect();
     let options = [
         ("node_id", node.to_string()),
-        ("cluster_id", cluster_id.to_owned()),
+        ("cluster_id", cluster_id),
         // In the working directory of this process, by a path that is the same in each run.
         ("data_dir", format!("/proc/self/cwd/{}", name(node))),
         ("rack", super::shared::rack(node)),
@@ -283,6 +283,7 @@ impl Cluster {
             paused: None,
             members: Arc::default(),
             mortal: None,
+            control: control::Control::default(),
             voters: nodes,
             damaged: None,
             max_level: Rc::new(level.into()),
@@ -361,6 +362,7 @@ impl Cluster {
 
     /// Runs one tick. True when the client has ended.
     pub(super) fn step(&mut self) -> anyhow::Result<bool> {
+        self.run_commands();
         os::set_now(self.sim.elapsed());
         self.ticks += 1;
         self.change_mortal();

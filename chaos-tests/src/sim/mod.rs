@@ -65,6 +65,7 @@ mod bucket;
 mod churn;
 mod cluster;
 mod degraded;
+mod disasters;
 mod faults;
 mod interruption;
 mod load;
@@ -142,6 +143,8 @@ pub struct Options {
     pub queues: bool,
     /// Lasting faults of disks and links, with the liveness oracles.
     pub degraded: bool,
+    /// Losses of whole clusters: with `mirror`, followed by failbacks, and otherwise by restores.
+    pub disasters: bool,
     /// Tiered topics, which otherwise a quarter of the seeds have.
     pub tiered: bool,
     /// The initial feature level. A cluster at an older one is upgraded between two faults.
@@ -157,6 +160,7 @@ impl Default for Options {
             mirror: false,
             queues: false,
             degraded: false,
+            disasters: false,
             tiered: false,
             level: FeatureLevel::NEWEST,
         }
@@ -260,6 +264,7 @@ pub fn run(seed: u64, options: Options, lines: Option<Lines>) -> anyhow::Result<
         trace::begin(lines);
         let _logs = trace::logs();
         let run = match options {
+            Options { disasters: true, .. } => disasters::simulate(seed, options, dir),
             Options { mirror: true, .. } => mirror::simulate(seed, options, dir),
             Options { queues: true, .. } => queues::simulate(seed, options, dir),
             _ => simulate(seed, options, dir),

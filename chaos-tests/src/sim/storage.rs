@@ -1,16 +1,16 @@
 //! Damages files while a whole cluster is down, and checks that the cluster repairs them.
 
 use super::application::{client_of, retry};
-use super::cluster::{Cluster, SECOND_CLUSTER, name};
+use super::cluster::{Cluster, SECOND_CLUSTER};
 
 use super::{os, trace};
-use crate::damage::{Damage, Files, read_all};
+use crate::damage::Damage;
 use anyhow::ensure;
 use rand::rngs::StdRng;
 use rand::seq::SliceRandom as _;
 use rand::{RngExt as _, SeedableRng as _};
 use std::io;
-use std::path::Path;
+
 use std::time::Duration;
 
 const DAY_MS: i64 = 86_400_000;
@@ -72,10 +72,6 @@ impl Cluster {
             self.run_for(Duration::from_secs(3))?;
         }
         Ok(victims)
-    }
-
-    fn files(&self, node: u64) -> io::Result<Files> {
-        read_all(&self.nodes[&node].disk.files, &Path::new("/proc/self/cwd").join(name(node)))
     }
 
     /// Stops the nodes gracefully, kills them or cuts their power.

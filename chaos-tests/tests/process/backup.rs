@@ -1,5 +1,6 @@
 //! A backup of one cluster, restored into another: every record, option and group.
 
+mod exact;
 mod transactions;
 
 use crate::figures::sum;

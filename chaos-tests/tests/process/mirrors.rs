@@ -1,6 +1,8 @@
 //! A cluster that mirrors another. Secured clusters are in `rights::mirrors`, and faults in the
 //! simulation.
 
+mod applications;
+mod failback;
 mod following;
 mod promotion;
 mod stops;
@@ -148,6 +150,25 @@ impl Side {
         })
         .await?;
         Ok(error)
+    }
+
+    async fn commit(&self, group: &str, offset: u64) -> anyhow::Result<()> {
+        let commit = v1::OffsetCommit { topic: TOPIC.to_owned(), offset, ..Default::default() };
+        self.client.admin().commit_offsets(group, vec![commit]).await?;
+        Ok(())
+    }
+
+    async fn offset(&self, group: &str) -> anyhow::Result<Option<u64>> {
+        Ok(self.offsets_of(group).await?.first().map(|it| it.offset))
+    }
+
+    async fn await_offset(&self, group: &str, offset: Option<u64>) -> anyhow::Result<()> {
+        wait_until("the group's offset is copied", async || {
+            let found = self.offset(group).await?;
+            ensure!(found == offset, "{found:?}");
+            Ok(())
+        })
+        .await
     }
 
     async fn offsets_of(&self, group: &str) -> anyhow::Result<Vec<v1::CommittedOffset>> {

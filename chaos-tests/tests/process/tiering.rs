@@ -3,6 +3,7 @@
 mod combinations;
 mod deleted;
 mod recovery;
+mod recovery_point;
 mod restore;
 mod settings;
 
@@ -20,7 +21,7 @@ use tempfile::TempDir;
 
 const TOPIC: &str = "events";
 
-const TIERED: [(&str, &str); 3] =
+pub(crate) const TIERED: [(&str, &str); 3] =
     [("remote.storage.enable", "true"), ("local.retention.ms", "1"), ("segment.bytes", "4096")];
 
 fn options(dir: &Path) -> String {
@@ -32,7 +33,7 @@ fn options(dir: &Path) -> String {
     )
 }
 
-async fn start(nodes: u64) -> anyhow::Result<(TempDir, Cluster, Client)> {
+pub(crate) async fn start(nodes: u64) -> anyhow::Result<(TempDir, Cluster, Client)> {
     let dir = tempfile::tempdir()?;
     let cluster = Cluster::start_patient_with(nodes, &options(dir.path())).await?;
     let client = client(&cluster).await?;
@@ -75,7 +76,7 @@ async fn tiering(
 }
 
 /// Waits until all records exist only in the bucket.
-async fn until_offloaded(client: &Client, topic: &str) -> anyhow::Result<()> {
+pub(crate) async fn until_offloaded(client: &Client, topic: &str) -> anyhow::Result<()> {
     wait_until("the local records are evicted", async || {
         let logs = client.admin().describe_logs(&[topic.to_owned()], None).await?.found;
         let is_evicted = |log: &v1::PartitionLog| {
@@ -216,17 +217,48 @@ async fn a_missing_object_is_a_named_error_and_a_queue_skips_no_job() -> anyhow:
     assert!(String::from_utf8(verified.stdout)?.contains("jobs-0, offsets 0 to"));
 
     let mut jobs = client.work_queue(JOBS).open();
-    wait_until("the queue has failed to read", async || {
-        ensure!(cluster.nodes()[0].log()?.contains("cannot read jobs"));
-        Ok(())
-    })
-    .await?;
+    until_unreadable(&cluster).await?;
     std::fs::rename(&aside, &object)?;
     for number in 0..12 {
         let job = next(&mut jobs).await?;
         assert_eq!(job.value_str(), value(number));
         job.accept().await?;
     }
+    Ok(())
+}
+
+async fn until_unreadable(cluster: &Cluster) -> anyhow::Result<()> {
+    wait_until("the queue reports the object", async || {
+        let described = cluster.ottla(&["queue", "describe", JOBS])?.to_string();
+        ensure!(described.contains("it is missing"), "{described}");
+        Ok(())
+    })
+    .await
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_waiting_job_that_is_unreadable_delays_no_other() -> anyhow::Result<()> {
+    let (dir, mut cluster, client) = start(1).await?;
+    cluster.create_topic(JOBS, 1, &TIERED).await?;
+    write(&client, JOBS, 0..2).await?;
+    let mut jobs = client.work_queue(JOBS).open();
+    let unfinished = next(&mut jobs).await?;
+    next(&mut jobs).await?.accept().await?;
+    drop(unfinished);
+    jobs.close().await;
+    until_offloaded(&client, JOBS).await?;
+    cluster.node(1).stop()?;
+    let (object, aside) = (files(dir.path(), ".records")[0].clone(), dir.path().join("aside"));
+    std::fs::rename(&object, &aside)?;
+    cluster.node(1).start()?;
+    let mut jobs = client.work_queue(JOBS).at_once(1).open();
+    until_unreadable(&cluster).await?;
+    write(&client, JOBS, 2..3).await?;
+    let job = next(&mut jobs).await?;
+    assert_eq!(job.value_str(), value(2));
+    std::fs::rename(&aside, &object)?;
+    job.accept().await?;
+    assert_eq!(next(&mut jobs).await?.value_str(), value(0));
     Ok(())
 }
 

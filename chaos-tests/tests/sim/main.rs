@@ -38,6 +38,16 @@ fn a_mirror_copies_everything_through_faults_on_both_sides() {
 }
 
 #[test]
+fn after_disasters_the_result_equals_the_source_or_the_difference_is_reported() {
+    for mode in ["--mirror", "--tiered"] {
+        let (good, said) =
+            sim(&["--disasters", mode, "--seeds", "2..4", "--windows", "2", "--jobs", "2"]);
+        println!("{said}");
+        assert!(good && said.contains("2 good, 0 bad"), "there are bad seeds");
+    }
+}
+
+#[test]
 fn queues_lose_and_repeat_nothing_on_five_nodes() {
     let (good, said) = sim(&["--queues", "--seeds", "1..3", "--windows", "2", "--jobs", "2"]);
     println!("{said}");

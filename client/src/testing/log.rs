@@ -147,6 +147,13 @@ impl LogService for Node {
         Ok(Response::new(Box::pin(ReceiverStream::new(outgoing))))
     }
 
+    async fn import_batches(
+        &self,
+        _request: Request<v1::ImportBatchesRequest>,
+    ) -> Result<Response<v1::ImportBatchesResponse>, Status> {
+        Err(Status::unimplemented("not part of these tests"))
+    }
+
     async fn delete_records(
         &self,
         _request: Request<v1::DeleteRecordsRequest>,

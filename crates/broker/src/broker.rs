@@ -14,10 +14,11 @@ use crate::{Catalog, CatalogWatch, Peers, RequestContext};
 use ottla_metadata::image::Image;
 use ottla_metadata::{Metadata, Standing};
 use ottla_mirror::Mirrors;
-use ottla_proto::{ApiError, NodeId, v1};
+use ottla_proto::{ApiError, NodeId, PartitionId, v1};
 use ottla_replication::Replicas;
 use ottla_tier::Tier;
 use ottla_trace::Tracer;
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::{Mutex, Semaphore, watch};
@@ -50,6 +51,8 @@ pub struct Broker {
     /// `None` without a bucket.
     pub(crate) tier: Option<Arc<Tier>>,
     pub(crate) mirrored_commits: CommitOrder,
+    /// For each coordinator partition, a hash of what it stored in the bucket, and with which key.
+    pub(crate) stored_positions: Mutex<BTreeMap<PartitionId, u64>>,
     /// Serializes configuration changes that are derived from the current values.
     pub(crate) config_changes: Mutex<()>,
     /// Limits concurrent metadata snapshots. A large one takes milliseconds, and a burst of

@@ -1,22 +1,23 @@
 //! Operations on mirrors, and their access to coordinators and other nodes.
 
-use crate::group::{CommittedBy, Committer, check_group};
+mod groups;
+
+pub(crate) use groups::CommitOrder;
+
+use crate::group::check_group;
 use crate::operation::{Call, Operation};
+use crate::peers::address_of;
 use crate::{Broker, internal_topics};
 use futures::FutureExt as _;
 use futures::future::BoxFuture;
+use ottla_coordinator::Coordinator as _;
 use ottla_coordinator::group::GroupCoordinator;
-use ottla_coordinator::group::consumer::Commit;
-use ottla_coordinator::share::{SetStart, ShareCoordinator};
-use ottla_coordinator::{Coordinator as _, Request as _};
-use ottla_metadata::image::Image;
+use ottla_coordinator::share::ShareCoordinator;
 use ottla_mirror::Cluster;
 use ottla_proto::internal::v1::{self as internal, mirror_request::Call as MirrorCall};
 use ottla_proto::v1::{self, ErrorReason as R};
-use ottla_proto::{ApiError, GROUPS_TOPIC, Leader, LeaderEpoch, NodeId, PartitionId};
-use ottla_proto::{SHARES_TOPIC, TopicId};
+use ottla_proto::{ApiError, GROUPS_TOPIC, NodeId, SHARES_TOPIC};
 use std::time::Duration;
-use tokio::sync::{RwLock, RwLockReadGuard};
 use tokio::time::{Instant, timeout_at};
 
 const COMMIT_TIMEOUT: Duration = Duration::from_secs(5);
@@ -70,6 +71,40 @@ impl Operation for v1::DeleteMirrorRequest {
     }
 }
 
+impl Operation for v1::VerifyMirrorRequest {
+    type Response = v1::VerifyMirrorResponse;
+
+    async fn execute(self, call: Call<'_>) -> Result<Self::Response> {
+        let leader = leader_of(call, &self.topic, self.partition).await?;
+        let response =
+            call.broker.call_node(leader, MirrorCall::Verify(self), call.deadline).await?;
+        Ok(v1::VerifyMirrorResponse {
+            header: call.broker.header(),
+            ..response.verified.unwrap_or_default()
+        })
+    }
+}
+
+impl Operation for v1::RollBackMirrorRequest {
+    type Response = v1::RollBackMirrorResponse;
+
+    async fn execute(self, call: Call<'_>) -> Result<Self::Response> {
+        let leader = leader_of(call, &self.topic, self.partition).await?;
+        let response =
+            call.broker.call_node(leader, MirrorCall::RollBack(self), call.deadline).await?;
+        Ok(v1::RollBackMirrorResponse {
+            header: call.broker.header(),
+            ..response.rolled_back.unwrap_or_default()
+        })
+    }
+}
+
+async fn leader_of(call: Call<'_>, topic: &str, index: u32) -> Result<NodeId> {
+    let image = call.broker.metadata.current_image(call.deadline).await?;
+    let none = || ApiError::new(R::LeaderNotAvailable, format!("{topic}-{index} has no leader"));
+    image.partitions[&crate::log::partition_of(&image, topic, index)?].leader.ok_or_else(none)
+}
+
 impl Operation for internal::MirrorRequest {
     type Response = internal::MirrorResponse;
 
@@ -98,17 +133,29 @@ impl Cluster for Broker {
             let image = self.metadata.image();
             let unknown = || ApiError::new(R::UnknownNode, format!("node {node} is unknown"));
             let peer = image.brokers.get(&node).ok_or_else(unknown)?;
-            let (host, port, epoch) = (peer.host.clone(), peer.port, LeaderEpoch(0));
-            let (peer, request) = (
-                Leader { node_id: node, epoch, host, port },
-                internal::MirrorRequest { call: Some(call) },
-            );
+            let (peer, request) = (address_of(peer), internal::MirrorRequest { call: Some(call) });
             let late =
                 |_| ApiError::new(R::RequestTimedOut, format!("node {node} did not respond"));
             let response = self.peers.mirror(&peer, request, deadline - Instant::now());
             timeout_at(deadline, response).await.map_err(late)?
         }
         .boxed()
+    }
+
+    fn import(
+        &self,
+        request: v1::ImportBatchesRequest,
+        deadline: Instant,
+    ) -> BoxFuture<'_, Result<()>> {
+        self.import_batches(request, deadline).boxed()
+    }
+
+    fn write_marker(
+        &self,
+        id: ottla_proto::PartitionId,
+        batch: bytes::Bytes,
+    ) -> BoxFuture<'_, bool> {
+        self.markers.write_again(id, batch).boxed()
     }
 
     fn commit(&self, offsets: internal::MirroredOffsets) -> BoxFuture<'_, Result<()>> {
@@ -144,7 +191,20 @@ async fn serve(
         }
         MirrorCall::Commit(offsets) => {
             let late = |_| ApiError::new(R::RequestTimedOut, "its coordinator did not respond");
-            timeout_at(deadline, commit_here(broker, offsets, deadline)).await.map_err(late)??;
+            timeout_at(deadline, groups::commit(broker, offsets, deadline))
+                .await
+                .map_err(late)??;
+        }
+        MirrorCall::Groups(name) => {
+            let lists = timeout_at(deadline, groups::list(broker, &name)).await.unwrap_or_default();
+            response.coordinators = lists.len() as u32;
+            response.groups.extend(lists.into_iter().flatten().filter(|it| !it.offsets.is_empty()));
+        }
+        MirrorCall::Verify(request) => {
+            response.verified = Some(broker.mirrors.verify(&request, deadline).boxed().await?)
+        }
+        MirrorCall::RollBack(request) => {
+            response.rolled_back = Some(broker.mirrors.roll_back(request, deadline).boxed().await?)
         }
         MirrorCall::Promote(request) => {
             response.promoted =
@@ -152,63 +212,4 @@ async fn serve(
         }
     }
     Ok(response)
-}
-
-/// Stores offsets, unless they are stale: sent by an earlier controller, or of promoted topics.
-async fn commit_here(
-    broker: &Broker,
-    request: internal::MirroredOffsets,
-    deadline: Instant,
-) -> Result<()> {
-    let internal::MirroredOffsets { group, is_share_group, offsets, term, is_restore } = request;
-    // Keeps the offsets of a later controller from passing between the check and the write.
-    let _order = broker.mirrored_commits.lock(term).await;
-    let image = broker.metadata.current_image(deadline).await?;
-    if term < broker.metadata.quorum().term {
-        return Err(ApiError::new(R::NotController, "the active controller has changed"));
-    }
-    let commits = offsets.into_iter().filter_map(|offset| to_commit(&image, offset, is_restore));
-    let commits: Vec<_> = commits.collect();
-    if commits.is_empty() {
-        return Ok(());
-    }
-    if is_share_group {
-        let partitions = commits.iter().map(|commit| (commit.partition, commit.offset)).collect();
-        let coordinator = &broker.shares.router.coordinator;
-        return SetStart { partitions }.execute(coordinator, &group.into(), deadline).await;
-    }
-    Ok(broker.groups.commit(&group, CommittedBy::Consumer(Committer::Anybody), commits).await?)
-}
-
-fn to_commit(
-    image: &Image,
-    mirrored: internal::MirroredOffset,
-    is_restore: bool,
-) -> Option<Commit> {
-    let internal::MirroredOffset { topic_id, partition: index, offset, metadata } = mirrored;
-    let partition = PartitionId { topic: TopicId::from_wire(&topic_id)?, index };
-    let is_mirrored = image.mirrors.following(partition.topic).is_some();
-    (is_mirrored || is_restore).then_some(Commit {
-        partition,
-        offset,
-        leader_epoch: None,
-        metadata,
-    })
-}
-
-/// Lets the commits of one controller run concurrently, and those of the next only after them.
-#[derive(Default)]
-pub(crate) struct CommitOrder(RwLock<u64>);
-
-impl CommitOrder {
-    async fn lock(&self, term: u64) -> RwLockReadGuard<'_, u64> {
-        let latest = self.0.read().await;
-        if *latest >= term {
-            return latest;
-        }
-        drop(latest);
-        let mut latest = self.0.write().await;
-        *latest = term.max(*latest);
-        latest.downgrade()
-    }
 }

@@ -28,6 +28,8 @@ peers! {
     fetch(v1::FetchRequest) -> v1::FetchResponse;
     list_offsets(v1::ListOffsetsRequest) -> v1::ListOffsetsResponse;
     fetch_offsets(v1::FetchOffsetsRequest) -> v1::FetchOffsetsResponse;
+    import_batches(v1::ImportBatchesRequest) -> v1::ImportBatchesResponse;
+    flush_node(internal::FlushNodeRequest) -> internal::FlushNodeResponse;
     mirror(internal::MirrorRequest) -> internal::MirrorResponse;
     list_groups(v1::ListGroupsRequest) -> v1::ListGroupsResponse;
     list_share_groups(v1::ListShareGroupsRequest) -> v1::ListShareGroupsResponse;
@@ -36,4 +38,10 @@ peers! {
     write_marker(internal::WriteMarkerRequest) -> internal::WriteMarkerResponse;
     share(internal::ShareRequest) -> internal::ShareResponse;
     hold(internal::HoldRequest) -> internal::HoldResponse;
+}
+
+/// The address of a node, for a call that concerns no partition.
+pub(crate) fn address_of(node: &ottla_metadata::image::Broker) -> Leader {
+    let epoch = ottla_proto::LeaderEpoch(0);
+    Leader { node_id: node.node_id, epoch, host: node.host.clone(), port: node.port }
 }

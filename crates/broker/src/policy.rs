@@ -2,6 +2,7 @@
 //!
 //! [`Operation`](crate::Operation) requires a row here, so an operation without one does not compile.
 
+use crate::admin::access_backup::describe_import;
 use crate::admin::*;
 use crate::auth::Permission as P;
 use crate::group::*;
@@ -209,6 +210,14 @@ policies! { op =>
     // Tiered storage
     v1::VerifyBucketRequest: P::topic(Read, &op.topic), not_audited;
     v1::RestoreClusterRequest: P::cluster(Alter), audited;
+    v1::RestoreBucketTopicRequest: P::cluster(Alter).and(P::topic(Read, &op.topic)), audited;
+    v1::FlushBucketRequest: P::cluster(Alter), audited;
+    v1::DescribeRecoveryPointRequest: P::cluster(Describe), not_audited;
+
+    // Backups. An import bypasses the topic's limits and the quotas.
+    v1::ImportBatchesRequest: P::cluster(Alter).and(P::topic(Write, &op.topic)), not_audited;
+    v1::ExportAccessRequest: P::cluster(Alter), audited;
+    v1::ImportAccessRequest: P::cluster(Alter), audited("{}", describe_import(op));
 
     // Mirrors. Checking a source needs Alter too, because the node connects to the given address.
     v1::CreateMirrorRequest: P::cluster(Alter), audited(
@@ -224,9 +233,12 @@ policies! { op =>
     v1::DescribeMirrorsRequest: P::cluster(Describe), not_audited;
     v1::PromoteMirrorRequest: P::cluster(Alter), audited;
     v1::DeleteMirrorRequest: P::cluster(Alter), audited;
+    v1::VerifyMirrorRequest: P::cluster(Describe).and(P::topic(Read, &op.topic)), not_audited;
+    v1::RollBackMirrorRequest: P::cluster(Alter).and(P::topic(Read, &op.topic)), audited;
 
     // Between nodes
     internal::MirrorRequest: P::Node, not_audited;
+    internal::FlushNodeRequest: P::Node, not_audited;
     internal::CoordinateRequest: P::Node, not_audited;
     internal::WriteMarkerRequest: P::Node, not_audited;
     internal::ShareRequest: P::Node, not_audited;

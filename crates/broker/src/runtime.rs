@@ -120,6 +120,7 @@ impl BrokerRuntime {
             mirrors,
             tier: options.tier,
             mirrored_commits: Default::default(),
+            stored_positions: Default::default(),
             config_changes: Default::default(),
             snapshots: Semaphore::new((cpus / 2).max(1)),
             fetch_sessions: Budget::new(options.fetch_session_bytes),
@@ -178,6 +179,24 @@ impl BrokerRuntime {
 
     pub fn transactions(&self) -> TransactionCoordinator {
         self.broker.transactions.router.coordinator.clone()
+    }
+
+    /// Completes the bucket before this node stops. All nodes take part, because those that stop last
+    /// have no quorum to commit an upload.
+    pub async fn flush_bucket(&self, within: Duration) {
+        if self.broker.tier.as_ref().is_none_or(|tier| tier.writes_with().is_err()) {
+            return;
+        }
+        let flush =
+            Box::pin(bucket::flush::flush(&self.broker, tokio::time::Instant::now() + within));
+        let mut standing = self.broker.metadata.standing();
+        let problem = tokio::select! {
+            result = flush => result.map_or_else(|error| Some(error.message), |all| all.into_iter().next()),
+            _ = standing.wait_for(|it| *it != ottla_metadata::Standing::Connected) => Some("there is no controller".to_owned()),
+        };
+        if let Some(problem) = problem {
+            tracing::warn!(problem, "tiered storage: the bucket may be incomplete at shutdown");
+        }
     }
 
     /// Stops the coordinators. Waiting requests fail.

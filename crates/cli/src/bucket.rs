@@ -1,25 +1,38 @@
 //! `ottla bucket`: the object store of tiered storage.
 
+mod restore;
+
 use crate::connection::Connection;
 use clap::Subcommand;
-use ottla_cli::output::{count, list, printable, section, size, table, time};
+use ottla_cli::output::{count, known, list, section, size, table, time};
 use ottla_cli::progress::{Progress, Unit};
 use ottla_client::{Admin, v1};
 use serde_json::json;
 use std::collections::{BTreeMap, BTreeSet};
 use std::process::ExitCode;
+use std::time::Duration;
+
+const RECOVERY_POINT_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Inspect and verify tiered storage, or restore a cluster from its bucket.
 #[derive(Subcommand)]
 pub(crate) enum Command {
     Status(Status),
     Verify(Verify),
-    Restore(Restore),
+    /// Upload everything now, so that a restore loses nothing. Exits with 1 if something is missing.
+    ///
+    /// It waits for the uploads until --timeout. Stop the clients first.
+    #[command(after_help = "\
+Examples:
+  ottla bucket flush --timeout 10m")]
+    Flush(Connection),
+    Restore(restore::Restore),
 }
 
 /// Show the local and remote size and the upload lag of tiered topics, and any problems.
 ///
-/// LOCAL is the size of one replica. Exits with 0 in every state.
+/// LOCAL is the size of one replica. AT RISK counts the offsets that a restore would not return now.
+/// Exits with 0 in every state.
 #[derive(clap::Args)]
 #[command(after_help = "\
 Examples:
@@ -51,33 +64,12 @@ pub(crate) struct Verify {
     connection: Connection,
 }
 
-/// Restore a lost cluster from its bucket into this one.
-///
-/// Start new nodes with the lost cluster's bucket settings, and keep clients away until this has
-/// finished. Records keep their offsets. Repeat the command if it is interrupted.
-#[derive(clap::Args)]
-#[command(after_help = "\
-Examples:
-  ottla bucket restore --dry-run
-  ottla bucket restore")]
-pub(crate) struct Restore {
-    /// Only report what would be restored.
-    #[arg(long)]
-    dry_run: bool,
-
-    /// Restore even if the bucket's cluster was running a moment ago. It must never run again.
-    #[arg(long)]
-    force: bool,
-
-    #[command(flatten)]
-    connection: Connection,
-}
-
 pub(crate) async fn run(command: Command) -> anyhow::Result<ExitCode> {
     match command {
         Command::Status(args) => status(&args).await?,
         Command::Verify(args) => return verify(&args).await,
-        Command::Restore(args) => restore(&args).await?,
+        Command::Flush(connection) => return flush(&connection).await,
+        Command::Restore(args) => restore::run(&args).await?,
     }
     Ok(ExitCode::SUCCESS)
 }
@@ -118,7 +110,21 @@ async fn status(args: &Status) -> anyhow::Result<()> {
         }
     }
     let (mut rows, mut entries, mut problems) = (vec![], vec![], node_problems(&admin).await);
+    let point = recovery_point(&admin, &mut problems).await;
+    let restorable = point.iter().flat_map(|it| &it.partitions);
+    let restorable = BTreeMap::from_iter(restorable.map(|it| ((&it.topic, it.partition), it)));
     for (name, logs) in &topics {
+        let restorable = |log: &v1::PartitionLog| restorable.get(&(name, log.partition));
+        let end = |log: &v1::PartitionLog| {
+            point.as_ref().map(|_| restorable(log).map_or(0, |it| it.end_offset))
+        };
+        let at_risk = logs.iter().map(|(log, it)| {
+            Some(
+                log.high_watermark
+                    .saturating_sub(end(log)?.min(it.remote_end_offset).max(log.log_start_offset)),
+            )
+        });
+        let at_risk: Option<u64> = at_risk.sum();
         let sum =
             |value: fn(&v1::PartitionTiering) -> u64| logs.iter().map(|it| value(&it.1)).sum();
         let local: u64 = logs.iter().map(|(log, _)| log.log_bytes).sum();
@@ -146,6 +152,7 @@ async fn status(args: &Status) -> anyhow::Result<()> {
             u64::to_string(&objects),
             size(lag),
             waiting,
+            known(at_risk),
             list(&keys),
         ]);
         let partitions = logs.iter().map(|(log, it)| {
@@ -155,6 +162,8 @@ async fn status(args: &Status) -> anyhow::Result<()> {
                 "local_start_offset": it.local_start_offset,
                 "remote_end_offset": it.remote_end_offset,
                 "high_watermark": log.high_watermark,
+                "restorable_end_offset": end(log),
+                "restorable_group_offsets": restorable(log).map(|it| &it.group_offsets),
                 "error": (!it.error.is_empty()).then_some(&it.error),
             })
         });
@@ -165,30 +174,87 @@ async fn status(args: &Status) -> anyhow::Result<()> {
             "remote_objects": objects,
             "upload_lag_bytes": lag,
             "upload_lag_ms": lag_ms,
+            "offsets_at_risk": at_risk,
             "keys": keys,
             "partitions": partitions.collect::<Vec<_>>(),
         }));
     }
     let text = || {
-        let heading = ["TOPIC", "LOCAL", "REMOTE", "OBJECTS", "NOT UPLOADED", "WAITING", "KEYS"];
+        let heading =
+            ["TOPIC", "LOCAL", "REMOTE", "OBJECTS", "NOT UPLOADED", "WAITING", "AT RISK", "KEYS"];
         let topics =
             if rows.is_empty() { "no tiered topics".to_owned() } else { table(&heading, rows) };
-        topics + &section("problems", &problems)
+        topics
+            + &point.as_ref().map(describe_point).unwrap_or_default()
+            + &section("problems", &problems)
     };
-    Ok(args.connection.format.print(text, || json!({ "topics": entries, "problems": problems }))?)
+    let point = point.as_ref().map(|it| {
+        json!({
+            "catalog_time_ms": it.catalog_time_ms,
+            "earliest_time_ms": it.earliest_time_ms,
+            "positions_time_ms": it.positions_time_ms,
+            "queues": it.queues,
+            "problems": it.problems,
+        })
+    });
+    let json = || json!({ "topics": entries, "recovery_point": point, "problems": problems });
+    Ok(args.connection.format.print(text, json)?)
 }
 
-async fn verify(args: &Verify) -> anyhow::Result<ExitCode> {
-    let admin = args.connection.client().await?.admin();
+/// The rest of the status must be shown even if the bucket does not respond.
+async fn recovery_point(
+    admin: &Admin,
+    problems: &mut Vec<String>,
+) -> Option<v1::DescribeRecoveryPointResponse> {
+    if problems.iter().any(|problem| problem.contains("checking the bucket")) {
+        return None;
+    }
+    match tokio::time::timeout(RECOVERY_POINT_TIMEOUT, admin.recovery_point()).await {
+        Ok(Ok(point)) => return Some(point),
+        // There is no bucket, or it has no catalog yet.
+        Ok(Err(error)) if error.is(v1::ErrorReason::InvalidRequest) => {}
+        Ok(Err(error)) => problems.push(format!("the recovery point is unknown: {error}")),
+        Err(_) => problems.push("the recovery point is unknown: the bucket is slow".to_owned()),
+    }
+    None
+}
+
+fn describe_point(point: &v1::DescribeRecoveryPointResponse) -> String {
+    let groups =
+        BTreeSet::from_iter(point.partitions.iter().flat_map(|it| it.group_offsets.keys()));
+    format!(
+        "\n\nrecovery point  {} (earliest: {})\npositions       {} and {}, last stored {}{}",
+        time(point.catalog_time_ms),
+        time(point.earliest_time_ms),
+        count(groups.len() as u64, "group"),
+        count(point.queues.into(), "queue"),
+        known(point.positions_time_ms.map(time)),
+        section("a restore would lack", &point.problems),
+    )
+}
+
+async fn flush(connection: &Connection) -> anyhow::Result<ExitCode> {
+    let incomplete = connection.client().await?.admin().flush_bucket().await?;
+    let text = || match incomplete.is_empty() {
+        true => "the bucket has all positions, and all records of tiered topics".to_owned(),
+        false => format!("the bucket is incomplete{}", section("missing", &incomplete)),
+    };
+    connection.format.print(text, || json!({ "incomplete": incomplete }))?;
+    Ok(if incomplete.is_empty() { ExitCode::SUCCESS } else { ExitCode::FAILURE })
+}
+
+/// Returns the number and size of the objects, and the problems.
+async fn check_objects(
+    admin: &Admin,
+    topics: Vec<(String, u32)>,
+    deep: bool,
+) -> anyhow::Result<(u64, u64, Vec<String>)> {
     let (mut objects, mut bytes, mut problems) = (0, 0, Vec::new());
     let progress = Progress::new(Unit::Bytes, None, false);
-    let topics = select(&admin, &args.topics).await?;
-    anyhow::ensure!(!topics.is_empty(), "nothing was verified: this user can see no tiered topic");
     for (topic, partitions) in topics {
         for partition in 0..partitions {
             let mut resume = Some(0);
             while let Some(offset) = resume {
-                let (topic, deep) = (topic.clone(), args.deep);
                 let request =
                     v1::VerifyBucketRequest { topic: topic.clone(), partition, offset, deep };
                 let found = admin.verify_bucket(request).await?;
@@ -200,7 +266,14 @@ async fn verify(args: &Verify) -> anyhow::Result<ExitCode> {
             }
         }
     }
-    drop(progress);
+    Ok((objects, bytes, problems))
+}
+
+async fn verify(args: &Verify) -> anyhow::Result<ExitCode> {
+    let admin = args.connection.client().await?.admin();
+    let topics = select(&admin, &args.topics).await?;
+    anyhow::ensure!(!topics.is_empty(), "nothing was verified: this user can see no tiered topic");
+    let (objects, bytes, problems) = check_objects(&admin, topics, args.deep).await?;
     let text = || {
         let (checked, found) = (count(objects, "object"), count(problems.len() as u64, "problem"));
         format!("checked {checked} ({}): {found}{}", size(bytes), section("problems", &problems))
@@ -208,59 +281,4 @@ async fn verify(args: &Verify) -> anyhow::Result<ExitCode> {
     let json = || json!({ "objects": objects, "bytes": bytes, "problems": problems });
     args.connection.format.print(text, json)?;
     Ok(if problems.is_empty() { ExitCode::SUCCESS } else { ExitCode::FAILURE })
-}
-
-async fn restore(args: &Restore) -> anyhow::Result<()> {
-    let admin = args.connection.client().await?.admin();
-    let request = v1::RestoreClusterRequest { validate_only: args.dry_run, force: args.force };
-    let report = loop {
-        let report = admin.restore_cluster(request).await?;
-        if report.pending_partitions == 0 {
-            break report;
-        }
-        let pending = count(report.pending_partitions.into(), "compacted partition");
-        // The restore itself needs no permission to describe topics.
-        let logs = admin.describe_logs(&[], None).await.unwrap_or_default().found;
-        let errors = logs.iter().filter_map(|log| {
-            let tiering = log.tiering.as_ref().filter(|it| !it.error.is_empty())?;
-            let is_pending = log.high_watermark < tiering.remote_end_offset;
-            is_pending.then(|| format!("{}-{}: {}", log.topic, log.partition, tiering.error))
-        });
-        let errors = section("problems", &errors.collect::<Vec<_>>());
-        ottla_cli::failure::diagnose(&format!("downloading {pending}{errors}"));
-    };
-    let text = || {
-        let counts = [
-            (report.topics, "topic"),
-            (report.users, "user"),
-            (report.acls, "ACL"),
-            (report.groups, "group"),
-            (report.queues, "queue"),
-        ];
-        format!(
-            "{} cluster {} as of {}: {} of records, {}\nrecords that were not uploaded by then are \
-             lost, so a transaction may be incomplete{}",
-            if args.dry_run { "would restore" } else { "restored" },
-            printable(&report.source_cluster_id),
-            time(report.catalog_time_ms),
-            size(report.record_bytes),
-            counts.map(|(number, what)| count(number.into(), what)).join(", "),
-            section("not restored", &report.not_restored),
-        )
-    };
-    let json = || {
-        json!({
-            "dry_run": args.dry_run,
-            "source_cluster_id": report.source_cluster_id,
-            "catalog_time_ms": report.catalog_time_ms,
-            "record_bytes": report.record_bytes,
-            "topics": report.topics,
-            "users": report.users,
-            "acls": report.acls,
-            "groups": report.groups,
-            "queues": report.queues,
-            "not_restored": report.not_restored,
-        })
-    };
-    Ok(args.connection.format.print(text, json)?)
 }

@@ -64,6 +64,18 @@ pub struct LogConfig {
     /// The first leader epoch under the topic's current name. Clients count sequences by name, so a
     /// producer that last wrote before it starts again at 0.
     pub renamed_at: Option<ottla_proto::LeaderEpoch>,
+    /// Applied by the replica before it takes a role.
+    pub rewind: Option<Rewind>,
+}
+
+/// The decision to discard committed records that a mirror's source does not have.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
+pub struct Rewind {
+    /// The first leader epoch after it.
+    pub epoch: ottla_proto::LeaderEpoch,
+    pub offset: ottla_proto::Offset,
+    /// Whether earlier local records and the producer state are discarded too.
+    pub resets: bool,
 }
 
 /// How much of a log is kept. `None` is no limit.
@@ -115,6 +127,7 @@ impl Default for LogConfig {
             journaled: false,
             mirrored: false,
             renamed_at: None,
+            rewind: None,
         }
     }
 }

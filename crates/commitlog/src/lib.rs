@@ -29,7 +29,7 @@ mod shared;
 pub mod vfs;
 
 #[cfg(feature = "storage")]
-pub use config::{Cleanup, LogConfig, Retention};
+pub use config::{Cleanup, LogConfig, Retention, Rewind};
 #[cfg(feature = "storage")]
 pub use error::{LogError, lacks_room};
 #[cfg(feature = "storage")]

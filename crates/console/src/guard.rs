@@ -114,12 +114,13 @@ mod tests {
             AlterTopicConfig AlterUser BindShareGroup CancelJobs CancelReassignments CommitOffsets \
             CreateMirror CreatePartitions CreateTopic DeleteGroup DeleteMirror \
             DeleteRecords DeleteShareGroup DeleteTopic \
-            DeleteUser DrainNode ElectLeader EndTransaction Heartbeat InitProducerId \
+            DeleteUser DrainNode ElectLeader EndTransaction ExportAccess FlushBucket \
+            Heartbeat ImportAccess ImportBatches InitProducerId \
             InitTransactions PauseCommits Produce ProduceStream PromoteMirror PurgeTopic \
             ReassignPartitions \
-            RedriveDeadLetters RemoveNode ReplaceDisk RestoreCluster RestoreShareGroup RestoreTopic \
-            UpgradeFeatures \
-            VerifyBucket Work";
+            RedriveDeadLetters RemoveNode ReplaceDisk RestoreBucketTopic RestoreCluster \
+            RestoreShareGroup RestoreTopic RollBackMirror UpgradeFeatures \
+            VerifyBucket VerifyMirror Work";
         assert_eq!(rejected.join(" "), writes);
     }
 

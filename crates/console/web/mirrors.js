@@ -17,6 +17,7 @@ import { List, button, h, table } from "./ui.js";
  * @property {string} state
  * @property {Topic[]} topics
  * @property {string[]} problems
+ * @property {string[]} warnings
  * @property {Lag} [lag]
  * @property {number} bytes_per_second
  * @property {number} [remaining_ms]
@@ -177,7 +178,8 @@ function summary(found) {
  * @param {number} failing The number of partitions with an error.
  */
 function problems(found, failing) {
-  const all = failing ? [`${count(failing, "partition")} cannot be copied`, ...found.problems] : found.problems;
+  const all = [...found.problems, ...found.warnings];
+  if (failing) all.unshift(`${count(failing, "partition")} cannot be copied`);
   if (!all.length) return null;
   const runbook = RUNBOOKS[found.state] ?? RUNBOOKS.RETRYING;
   return h(

@@ -56,6 +56,8 @@ service! {
         alter_user(v1::AlterUserRequest) -> v1::AlterUserResponse;
         delete_user(v1::DeleteUserRequest) -> v1::DeleteUserResponse;
         alter_acls(v1::AlterAclsRequest) -> v1::AlterAclsResponse;
+        export_access(v1::ExportAccessRequest) -> v1::ExportAccessResponse;
+        import_access(v1::ImportAccessRequest) -> v1::ImportAccessResponse;
         check_access(v1::CheckAccessRequest) -> v1::CheckAccessResponse;
     ]
 

@@ -8,5 +8,8 @@ service! {
     [
         verify_bucket(v1::VerifyBucketRequest) -> v1::VerifyBucketResponse;
         restore_cluster(v1::RestoreClusterRequest) -> v1::RestoreClusterResponse;
+        restore_bucket_topic(v1::RestoreBucketTopicRequest) -> v1::RestoreBucketTopicResponse;
+        flush_bucket(v1::FlushBucketRequest) -> v1::FlushBucketResponse;
+        describe_recovery_point(v1::DescribeRecoveryPointRequest) -> v1::DescribeRecoveryPointResponse;
     ]
 }

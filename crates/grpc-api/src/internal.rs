@@ -25,3 +25,10 @@ service! {
         mirror(internal::MirrorRequest) -> internal::MirrorResponse;
     ]
 }
+
+service! {
+    internal::bucket_node_service_server::BucketNodeService;
+    [
+        flush_node(internal::FlushNodeRequest) -> internal::FlushNodeResponse;
+    ]
+}

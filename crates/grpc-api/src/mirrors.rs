@@ -11,5 +11,7 @@ service! {
         describe_mirrors(v1::DescribeMirrorsRequest) -> v1::DescribeMirrorsResponse;
         promote_mirror(v1::PromoteMirrorRequest) -> v1::PromoteMirrorResponse;
         delete_mirror(v1::DeleteMirrorRequest) -> v1::DeleteMirrorResponse;
+        verify_mirror(v1::VerifyMirrorRequest) -> v1::VerifyMirrorResponse;
+        roll_back_mirror(v1::RollBackMirrorRequest) -> v1::RollBackMirrorResponse;
     ]
 }

@@ -4,6 +4,7 @@ use futures::FutureExt as _;
 use ottla_broker::{PeerResponse, Peers};
 use ottla_host::{ChannelOptions, Network};
 use ottla_proto::internal::v1 as internal;
+use ottla_proto::internal::v1::bucket_node_service_client::BucketNodeServiceClient;
 use ottla_proto::internal::v1::mirror_node_service_client::MirrorNodeServiceClient;
 use ottla_proto::internal::v1::share_coordinator_service_client::ShareCoordinatorServiceClient;
 use ottla_proto::internal::v1::transaction_service_client::TransactionServiceClient;
@@ -81,6 +82,8 @@ calls! {
     LogServiceClient::fetch(v1::FetchRequest) -> v1::FetchResponse;
     LogServiceClient::list_offsets(v1::ListOffsetsRequest) -> v1::ListOffsetsResponse;
     GroupServiceClient::fetch_offsets(v1::FetchOffsetsRequest) -> v1::FetchOffsetsResponse;
+    LogServiceClient::import_batches(v1::ImportBatchesRequest) -> v1::ImportBatchesResponse;
+    BucketNodeServiceClient::flush_node(internal::FlushNodeRequest) -> internal::FlushNodeResponse;
     MirrorNodeServiceClient::mirror(internal::MirrorRequest) -> internal::MirrorResponse;
     GroupServiceClient::list_groups(v1::ListGroupsRequest) -> v1::ListGroupsResponse;
     ShareGroupServiceClient::list_share_groups(v1::ListShareGroupsRequest) -> v1::ListShareGroupsResponse;

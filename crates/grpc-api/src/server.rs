@@ -64,6 +64,7 @@ pub fn routes(
     .add_service(forwarded.max_decoding_message_size(STANDARD_MESSAGE_BYTES))
     .add_service(internal::transaction_service_server::TransactionServiceServer::new(api.clone()))
     .add_service(internal::mirror_node_service_server::MirrorNodeServiceServer::new(api.clone()))
+    .add_service(internal::bucket_node_service_server::BucketNodeServiceServer::new(api.clone()))
     .add_service(v1::bucket_service_server::BucketServiceServer::new(api.clone()))
     .add_service(v1::mirror_service_server::MirrorServiceServer::new(api.clone()))
     .add_service(v1::producer_service_server::ProducerServiceServer::new(api.clone()))

@@ -23,7 +23,7 @@ pub struct Timed<S> {
 fn kind(path: &str) -> Option<RequestKind> {
     let (service, method) = path.strip_prefix("/ottla.v1.")?.split_once('/')?;
     match (service, method) {
-        ("LogService", "DeleteRecords")
+        ("LogService", "DeleteRecords" | "ImportBatches")
         | ("TransactionService", "AbortTransaction" | "PauseCommits")
         | ("BucketService", _)
         | ("TopicService" | "ClusterService" | "AccessService" | "MirrorService", _) => {

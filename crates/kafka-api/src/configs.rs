@@ -40,10 +40,15 @@ impl Handler {
         for (resource_type, resource_name, keys) in
             unique(request.resources.into_iter().map(parts).collect())
         {
-            let (mut configs, error) = match self
-                .configs_of(resource_type, &resource_name, request.include_synonyms)
-                .await
+            let found = match resource_type == GROUP
+                && keys.as_ref().is_some_and(|it| *it == [ottla_broker::QUEUE_CONFIG])
             {
+                true => self.queue_definition(&resource_name).await,
+                false => {
+                    self.configs_of(resource_type, &resource_name, request.include_synonyms).await
+                }
+            };
+            let (mut configs, error) = match found {
                 Ok(configs) => (configs, None),
                 Err(error) => (Vec::new(), Some(error)),
             };

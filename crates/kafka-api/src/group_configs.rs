@@ -32,6 +32,12 @@ impl Handler {
         Ok(options.into_iter().map(|option| config(option, with_synonyms)).collect())
     }
 
+    /// Only a mirror requests this, by its name.
+    pub(super) async fn queue_definition(&self, group: &str) -> Result<Vec<Config>, ApiError> {
+        let request = ottla_proto::v1::DescribeShareGroupRequest { group: group.to_owned() };
+        Ok(ottla_broker::encode_queue(self.call(request).await?))
+    }
+
     pub(super) async fn alter_group_configs(
         &self,
         group: &str,

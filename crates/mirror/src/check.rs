@@ -4,17 +4,23 @@ use crate::Result;
 use crate::core::acls::translate;
 use crate::core::selection::Selection;
 use crate::core::topics::{Local, classify, options};
-use crate::source::{Source, Topology, explain};
+use crate::source::{EARLIEST, Source, Topology, explain, list_offsets, sample};
 use ottla_access::{ANONYMOUS, ANYBODY, Operation};
-use ottla_kafka::ErrorCode;
+use ottla_kafka::{ErrorCode, Request as _, messages};
 use ottla_metadata::controller::DEFAULT_REPLICATION_FACTOR;
 use ottla_metadata::image::Image;
 use ottla_metadata::records::MirrorOptions;
 use ottla_proto::v1;
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+use tokio::time::{Instant, timeout_at};
 
 /// The topics that are named in a warning about an option.
 const EXAMPLES: usize = 3;
+
+/// For reading the first batch of every partition, which a quota or a bucket can make slow.
+const SAMPLE_TIMEOUT: Duration = Duration::from_secs(8);
+const SAMPLE_BYTES: usize = 16 * 1024;
 
 pub(crate) struct Check<'a> {
     pub(crate) source: Source,
@@ -30,6 +36,7 @@ impl Check<'_> {
         let selection = Selection::new(self.options)?;
         self.report.source_cluster_id.clone_from(&topology.cluster_id);
         self.topics(topology, &selection).await?;
+        self.brokers(topology).await;
         self.sizes(topology).await;
         self.groups(&selection).await;
         self.access().await;
@@ -40,6 +47,7 @@ impl Check<'_> {
         let selected = topology.topics.keys().filter(|name| selection.has_topic(name));
         let names: Vec<_> = selected.map(String::as_str).collect();
         let mut configs = self.source.configs(&names, true).await?;
+        let mut has_tiered = false;
         let mut different: BTreeMap<String, Vec<&str>> = BTreeMap::new();
         for name in names {
             let topic = &topology.topics[name];
@@ -56,6 +64,15 @@ impl Check<'_> {
                 });
             match checked {
                 Ok(options) => {
+                    let is_tiered =
+                        options.own.get("remote.storage.enable").is_some_and(|it| it == "true");
+                    has_tiered |= is_tiered;
+                    if is_tiered && self.image.remote.claim.is_none() {
+                        different
+                            .entry("remote.storage.enable=true".to_owned())
+                            .or_default()
+                            .push(name);
+                    }
                     options
                         .different
                         .into_iter()
@@ -66,7 +83,7 @@ impl Check<'_> {
                 Err(cause) => self.report.problems.push(format!("topic `{name}`: {cause}")),
             }
         }
-        if different.contains_key("remote.storage.enable=true") {
+        if has_tiered || different.contains_key("remote.storage.enable=true") {
             let warning =
                 "the sizes omit the source's tiered storage, whose records are copied too";
             self.report.warnings.push(warning.to_owned());
@@ -82,6 +99,77 @@ impl Check<'_> {
             self.report.warnings.push(warning.to_owned());
         }
         Ok(())
+    }
+
+    /// Checks that every broker is reachable, has the APIs, and returns records that can be copied.
+    async fn brokers(&mut self, topology: &Topology) {
+        let names = BTreeSet::from_iter(self.report.topics.iter().map(|it| it.name.clone()));
+        if names.iter().any(|name| topology.topics[name].id == [0; 16]) {
+            let warning = "the source has no topic ids, so only its records show whether a topic was \
+                       re-created: run `ottla mirror verify` before the promotion";
+            self.report.warnings.push(warning.to_owned());
+        }
+        let (mut led, deadline) = (topology.by_leader(), Instant::now() + SAMPLE_TIMEOUT);
+        led.values_mut().for_each(|all| all.retain(|(topic, ..)| names.contains(*topic)));
+        let mut unchecked: usize = led.values().map(Vec::len).sum();
+        for (broker, address) in &topology.brokers {
+            let partitions = led.remove(&Some(*broker)).unwrap_or_default();
+            match timeout_at(deadline, self.broker(address, &partitions)).await {
+                Ok(Ok(checked)) => unchecked -= checked,
+                Ok(Err(error)) => self.report.problems.push(error.message),
+                Err(_) => break,
+            }
+        }
+        if unchecked > 0 {
+            self.report
+                .warnings
+                .push(format!("the records of {unchecked} partitions could not be sampled"));
+        }
+    }
+
+    /// Returns the number of partitions whose first batch was checked.
+    async fn broker(
+        &mut self,
+        address: &crate::source::Address,
+        partitions: &[(&str, u32, i32)],
+    ) -> Result<usize> {
+        let mut connection = self.source.checkout(address).await?;
+        macro_rules! versions {
+        ($($request:ident),*) => {
+            [$((messages::$request::API.name, connection.version::<messages::$request>())),*]
+        };
+    }
+        let apis = versions!(
+            FetchRequest,
+            ListOffsetsRequest,
+            DescribeConfigsRequest,
+            ListGroupsRequest,
+            FindCoordinatorRequest,
+            OffsetFetchRequest
+        );
+        for (api, _) in apis.into_iter().filter(|(_, version)| version.is_none()) {
+            self.report.problems.push(format!(
+                "{address} has no usable version of {api}: Kafka 2.0 or later is required"
+            ));
+        }
+        let starts = list_offsets(&mut connection, partitions, EARLIEST, false).await?;
+        let wanted = partitions.iter().zip(starts).filter_map(|(&(topic, index, _), start)| {
+            Some(((topic.to_owned(), index), (start.ok()?, SAMPLE_BYTES)))
+        });
+        let mut checked = 0;
+        for ((topic, index), result) in
+            sample(&mut connection, wanted.collect(), |it| it.err()).await?
+        {
+            let problem = match result {
+                Ok(problem) => problem,
+                Err(ErrorCode::OffsetOutOfRange) => None,
+                Err(ErrorCode::NotLeaderOrFollower | ErrorCode::LeaderNotAvailable) => continue,
+                Err(code) => Some(explain(code)),
+            };
+            self.report.problems.extend(problem.map(|it| format!("{topic}-{index}: {it}")));
+            checked += 1;
+        }
+        Ok(checked)
     }
 
     async fn sizes(&mut self, topology: &Topology) {
@@ -116,6 +204,7 @@ impl Check<'_> {
         });
         let topics: BTreeSet<_> = report.topics.iter().map(|topic| &topic.name).collect();
         for (key, group) in groups {
+            report.warnings.extend(group.not_copied(&key));
             match group.error {
                 Some(code) => {
                     report.problems.push(format!("group {:?}: {}", key.name, explain(code)))

@@ -13,14 +13,22 @@
 mod check;
 mod copy;
 mod core;
+mod failback;
+mod import;
 mod link;
 mod mirrors;
+mod reader;
+mod rollback;
 mod settings;
 mod source;
 mod status;
 mod sync;
+mod verify;
 
-pub use crate::core::batches::committed_batches;
+pub use crate::core::batches::{committed_batches, committed_only};
+pub use crate::core::queues::{QUEUE_CONFIG, encode_queue};
+pub use failback::UNREPLICATED_PREFIX;
+pub use import::import;
 pub use link::Cluster;
 pub use mirrors::Mirrors;
 pub use status::lag_records;

@@ -30,7 +30,21 @@ pub trait Cluster: Send + Sync {
         deadline: Instant,
     ) -> BoxFuture<'_, Result<internal::MirrorResponse>>;
 
-    /// Stores a group's offsets at its coordinator. Fails if the group has members.
+    /// Appends batches at their own offsets, wherever the leader is.
+    fn import(
+        &self,
+        request: ottla_proto::v1::ImportBatchesRequest,
+        deadline: Instant,
+    ) -> BoxFuture<'_, Result<()>>;
+
+    /// Appends a stored transaction marker again. Returns whether it is committed.
+    fn write_marker(
+        &self,
+        id: ottla_proto::PartitionId,
+        batch: bytes::Bytes,
+    ) -> BoxFuture<'_, bool>;
+
+    /// Stores a group's offsets at its coordinator.
     fn commit(&self, offsets: internal::MirroredOffsets) -> BoxFuture<'_, Result<()>>;
 }
 
@@ -108,6 +122,9 @@ pub(crate) struct Progress {
     pub(crate) rate: Rate,
     /// Of the last attempt to follow topics, offsets and ACLs.
     pub(crate) problems: Vec<String>,
+    pub(crate) warnings: Vec<String>,
+    /// The end of the last pause that the source's quota imposed.
+    pub(crate) throttled_until: Option<Instant>,
     /// When the group offsets that were last copied had been read.
     pub(crate) offsets_read_at: Option<Instant>,
 }
@@ -119,5 +136,8 @@ pub(crate) struct PartitionProgress {
     pub(crate) source_epoch: Option<i32>,
     /// When the source last had nothing that is not committed here, by the wall clock.
     pub(crate) synced_at_ms: Option<i64>,
+    /// The same, including the records behind open transactions.
+    pub(crate) complete_at_ms: Option<i64>,
+    pub(crate) is_held_back: bool,
     pub(crate) error: String,
 }

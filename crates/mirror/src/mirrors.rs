@@ -1,17 +1,20 @@
 //! A node's handle on its mirrors: the operators' calls, and the tasks of each mirror.
 
 use crate::check::Check;
+use crate::core::acls::{fingerprint, hash};
 use crate::link::{Cluster, Link, LinkState, Node};
+use crate::reader::LocalPartition;
 use crate::source::{Connector, Source, unavailable};
 use crate::status::{self, Status};
-use crate::{Result, copy, settings, sync};
+use crate::{Result, copy, failback, rollback, settings, sync, verify};
 use ottla_host::Network;
 use ottla_metadata::Metadata;
 use ottla_metadata::controller::{AlterMirror, MirrorAction, unknown_topic};
-use ottla_metadata::records::MirrorLink;
+use ottla_metadata::image::Image;
+use ottla_metadata::records::{FeatureLevel, MirrorLink};
 use ottla_proto::internal::v1::{self as internal, mirror_request::Call};
 use ottla_proto::v1::{self, ErrorReason};
-use ottla_proto::{ApiError, NodeId, TopicId};
+use ottla_proto::{ApiError, NodeId, PartitionId, TopicId};
 use ottla_replication::Replicas;
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
@@ -26,6 +29,8 @@ const TICK: Duration = Duration::from_secs(1);
 pub struct Mirrors {
     node: Arc<Node>,
     states: Mutex<BTreeMap<String, Arc<LinkState>>>,
+    /// Two concurrent rollbacks of a partition would both append its records.
+    rollbacks: Mutex<BTreeMap<PartitionId, Arc<tokio::sync::Mutex<()>>>>,
 }
 
 impl Mirrors {
@@ -36,7 +41,11 @@ impl Mirrors {
         replicas: Replicas,
         network: Arc<dyn Network>,
     ) -> Self {
-        Self { node: Arc::new(Node { id, metadata, replicas, network }), states: Mutex::default() }
+        Self {
+            node: Arc::new(Node { id, metadata, replicas, network }),
+            states: Mutex::default(),
+            rollbacks: Mutex::default(),
+        }
     }
 
     /// Runs the tasks of every mirror that is neither paused nor promoted, until it is dropped.
@@ -87,7 +96,8 @@ impl Mirrors {
                     state.progress.lock().problems.clear();
                     tokio::select! {
                         () = Box::pin(copy::run(Arc::clone(&link))) => {}
-                        () = Box::pin(sync::run(link, cluster)) => {}
+                        () = Box::pin(sync::run(Arc::clone(&link), Arc::clone(&cluster))) => {}
+                        () = Box::pin(failback::run(&link, &*cluster)) => {}
                     }
                 }
                 Err(error) => state.progress.lock().problems = vec![error.message],
@@ -146,8 +156,17 @@ impl Mirrors {
             let source_cluster_id = topology.cluster_id;
             // Until the source is promoted, its topics and offsets are no original to follow.
             let is_paused = !adopt_topic_ids.is_empty();
-            let link =
+            let mut link =
                 MirrorLink { source, options, source_cluster_id, is_paused, ..Default::default() };
+            // The source has copied this cluster's ACLs and queues, so those that it lacks were removed.
+            if is_paused && link.options.acls {
+                link.copied_acls = image.access.acls().iter().map(|acl| fingerprint(acl)).collect();
+            }
+            if is_paused && image.feature_level >= FeatureLevel::DISASTER_RECOVERY {
+                let local = sync::LocalGroups::read(cluster, &image, "").await.complete()?;
+                link.groups.queues =
+                    local.groups.keys().map(|key| hash(key.name.as_bytes())).collect();
+            }
             self.node.change(&name, MirrorAction::Create { link, adopt }, deadline).await?;
         }
         Ok(check)
@@ -158,7 +177,10 @@ impl Mirrors {
     pub async fn alter(&self, request: v1::AlterMirrorRequest, deadline: Instant) -> Result<()> {
         let v1::AlterMirrorRequest { name, source, options, paused, accept_loss, reversed } =
             request;
+        let (verified, now_ms) =
+            (reversed.iter().filter(|it| it.is_verified), self.node.metadata.clock().now_ms());
         let change = AlterMirror {
+            verified: verified.map(|it| (it.name.clone(), now_ms)).collect(),
             source: source.map(settings::source).transpose()?,
             options: options.map(settings::options).transpose()?,
             paused,
@@ -226,6 +248,76 @@ impl Mirrors {
             .unwrap_or_default())
     }
 
+    /// Compares part of a partition that this node leads.
+    ///
+    /// # Errors
+    /// The mirror does not have the topic, or either side is unavailable.
+    pub async fn verify(
+        &self,
+        request: &v1::VerifyMirrorRequest,
+        deadline: Instant,
+    ) -> Result<v1::VerifyMirrorResponse> {
+        let v1::VerifyMirrorRequest { name, topic, partition, offset } = request;
+        let (image, local, mut source) = self.open(name, topic, *partition, deadline).await?;
+        if image.mirrors.topics.get(&local.id.topic).is_none_or(|it| it.link != *name) {
+            return Err(ApiError::invalid(format!(
+                "mirror `{name}` does not copy topic `{topic}`"
+            )));
+        }
+        within(deadline, async {
+            verify::run(
+                &local,
+                source.partition(topic, *partition).await?,
+                *offset,
+                pause_at(deadline),
+            )
+            .await
+        })
+        .await
+    }
+
+    /// Rolls back part of a partition that this node leads.
+    ///
+    /// # Errors
+    /// The topic is not promoted, the source has other records, or either side is unavailable.
+    pub async fn roll_back(
+        &self,
+        request: v1::RollBackMirrorRequest,
+        deadline: Instant,
+    ) -> Result<v1::RollBackMirrorResponse> {
+        let topic = request.topic.clone();
+        ottla_metadata::controller::check_topic_name(&topic)?;
+        let (image, local, mut source) =
+            self.open(&request.name, &topic, request.partition, deadline).await?;
+        image.check_writable(&topic)?;
+        self.rollbacks.lock().retain(|_, lock| Arc::strong_count(lock) > 1);
+        let lock = Arc::clone(self.rollbacks.lock().entry(local.id).or_default());
+        let _exclusive = lock.lock().await;
+        within(
+            deadline,
+            rollback::run(&image, &local.settled()?, &mut source, request, pause_at(deadline)),
+        )
+        .await
+    }
+
+    async fn open<'a>(
+        &'a self,
+        name: &str,
+        topic: &'a str,
+        index: u32,
+        deadline: Instant,
+    ) -> Result<(Arc<Image>, LocalPartition<'a>, Source)> {
+        let image = self.node.metadata.current_image(deadline).await?;
+        let link =
+            Link::open(&self.node, name, Arc::clone(image.mirrors.link(name)?), Arc::default())
+                .await?;
+        let id = PartitionId {
+            topic: *image.topic_ids.get(topic).ok_or_else(|| unknown_topic(topic))?,
+            index,
+        };
+        Ok((image, LocalPartition::open(&self.node.replicas, topic, id)?, link.source()))
+    }
+
     /// Runs a planned promotion that any node has received.
     ///
     /// # Errors
@@ -247,6 +339,11 @@ impl Mirrors {
             .await
             .map_err(late)?
     }
+}
+
+/// When a call that works in parts stops taking new records.
+fn pause_at(deadline: Instant) -> Instant {
+    Instant::now() + (deadline - Instant::now()) / 4
 }
 
 fn no_controller() -> ApiError {

@@ -13,6 +13,10 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 use tokio::time::Instant;
 
+const THROTTLE_MEMORY: Duration = Duration::from_secs(10);
+
+const MAX_WARNINGS: usize = 100;
+
 const STATUS_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// This node's part of a mirror.
@@ -24,7 +28,12 @@ pub(crate) fn local(node: &Node, name: &str, state: &LinkState) -> internal::Mir
         let status = *node.replicas.status(id)?.leading()?;
         let known = progress.partitions.get(&id).cloned().unwrap_or_default();
         let checkpoint = image.mirrors.checkpoint(id);
-        let synced_at_ms = known.synced_at_ms.or(checkpoint.start.map(|_| checkpoint.synced_at_ms));
+        if checkpoint.rewind.is_some_and(|it| status.leader_epoch < it.epoch) {
+            return None;
+        }
+        let stored_ms =
+            checkpoint.start.filter(|_| !known.is_held_back).map(|_| checkpoint.synced_at_ms);
+        let synced_at_ms = known.complete_at_ms.or(stored_ms);
         Some(internal::MirrorProgress {
             topic_id: id.topic.to_wire().into(),
             partition: id.index,
@@ -33,6 +42,7 @@ pub(crate) fn local(node: &Node, name: &str, state: &LinkState) -> internal::Mir
             source_end_offset: known.source_end,
             source_epoch: known.source_epoch,
             lag_ms: synced_at_ms.map(|at| now_ms.saturating_sub(at).max(0).unsigned_abs()),
+            is_held_back: known.is_held_back,
             error: known.error,
             is_stopped: checkpoint.stopped.is_some(),
         })
@@ -42,8 +52,11 @@ pub(crate) fn local(node: &Node, name: &str, state: &LinkState) -> internal::Mir
     let is_paused = image.mirrors.links.get(name).is_some_and(|link| link.is_paused);
     let is_controller = node.metadata.quorum().active_here;
     let offsets_age = progress.offsets_read_at.filter(|_| is_controller).map(|at| at.elapsed());
+    let throttled = progress.throttled_until.filter(|until| until.elapsed() < THROTTLE_MEMORY);
+    let throttled = throttled.map(|_| "the copy is throttled by the source's quota".to_owned());
     internal::MirrorStatus {
         name: name.to_owned(),
+        warnings: progress.warnings.iter().cloned().chain(throttled).collect(),
         partitions,
         copied_bytes: progress.counters.bytes,
         bytes_per_second: progress.rate.bytes_per_second(),
@@ -112,11 +125,21 @@ impl Status {
         };
         let address = |(host, port): &(String, u16)| Address { host: host.clone(), port: *port };
         let remaining: Option<Vec<_>> = parts.iter().map(|part| part.remaining_ms).collect();
+        let mut warnings = Vec::from_iter(parts.iter().flat_map(|part| part.warnings.clone()));
+        warnings.sort();
+        warnings.dedup();
+        warnings.extend(differences(image, name, link));
+        if let Some(more @ 1..) = warnings.len().checked_sub(MAX_WARNINGS) {
+            warnings.truncate(MAX_WARNINGS);
+            warnings.push(format!("there are {more} more warnings"));
+        }
         v1::Mirror {
             name: name.to_owned(),
+            warnings,
             bootstrap_servers: (link.source.bootstrap_servers.iter())
                 .map(|server| address(server).to_string())
                 .collect(),
+            promoted_at_ms: link.promoted_at_ms,
             security: settings::security(&link.source),
             source_cluster_id: link.source_cluster_id.clone(),
             options: Some(settings::options_to_wire(link.options.clone())),
@@ -175,6 +198,18 @@ impl Status {
             error,
         }
     }
+}
+
+fn differences(image: &Image, name: &str, link: &MirrorLink) -> Vec<String> {
+    let stuck = link.groups.ahead_of.join(", ");
+    let mut all = Vec::from_iter((!stuck.is_empty()).then(|| format!("group offsets do not wait for {stuck}, so results that groups wrote there may be missing")));
+    for (id, _) in image.mirrors.followers_of(name).flat_map(|(id, _)| image.partitions_of(id)) {
+        let (topic, checkpoint) = (&image.topics[&id.topic].name, image.mirrors.checkpoint(id));
+        all.extend(
+            checkpoint.differences.iter().map(|text| format!("{topic}-{}: {text}", id.index)),
+        );
+    }
+    all
 }
 
 fn total(lags: impl Iterator<Item = Option<v1::MirrorLag>>) -> v1::MirrorLag {

@@ -2,10 +2,12 @@
 
 use crate::cache::{Cache, Download, Value};
 use crate::core::cipher::{Cipher, Keyring, Unreadable};
+use crate::core::flow::{ReadRates, upload_timeout};
 use crate::core::manifest::{Entry, Manifest};
 use crate::core::names::{self, Kind};
 use crate::core::object::{Block, Index};
 use crate::core::{decode, encode};
+use crate::limits::{Throttle, UploadQueue};
 use crate::store::{Listing, Response};
 use crate::{Result, Store};
 use bytes::Bytes;
@@ -14,13 +16,14 @@ use ottla_host::blocking;
 use ottla_metadata::records::{ManifestSummary, ObjectId};
 use ottla_proto::v1::ErrorReason as R;
 use ottla_proto::{ApiError, PartitionId};
-use parking_lot::RwLock;
+use parking_lot::{Mutex, RwLock};
 use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
 use tokio::sync::watch;
+use tokio::time::{Instant, timeout};
 
 /// The memory that is reserved for a manifest or a page until its size is known.
 const LIST_BYTES: usize = 64 * 1024;
@@ -32,6 +35,11 @@ pub struct BucketOptions {
     pub keys: Option<PathBuf>,
     pub cache_bytes: usize,
     pub object_bytes: u64,
+    /// In each direction.
+    pub max_requests: usize,
+    /// 0: no limit.
+    pub download_bytes_per_second: u64,
+    pub upload_bytes_per_second: u64,
     pub upload_interval: Duration,
     pub delete_delay: Duration,
 }
@@ -59,6 +67,11 @@ pub struct Bucket {
     lists: Arc<Cache>,
     pub(crate) downloads: watch::Sender<()>,
     pub traffic: Traffic,
+    pub(crate) inbound: Throttle,
+    outbound: Throttle,
+    uploads: UploadQueue,
+    pub(crate) read_rates: Mutex<ReadRates>,
+    pub(crate) opened: Instant,
 }
 
 pub(crate) fn unavailable(message: impl Into<String>) -> ApiError {
@@ -88,6 +101,11 @@ impl Bucket {
         let keys = options.keys.as_deref().map(read_keys).transpose()?.unwrap_or_default();
         let (downloads, quarter) = (watch::Sender::new(()), options.cache_bytes / 4);
         Ok(Self {
+            inbound: Throttle::new(options.max_requests, options.download_bytes_per_second),
+            outbound: Throttle::new(options.max_requests, options.upload_bytes_per_second),
+            uploads: UploadQueue::default(),
+            read_rates: Mutex::default(),
+            opened: Instant::now(),
             options,
             store,
             keys: RwLock::new(Arc::new(keys)),
@@ -124,14 +142,38 @@ impl Bucket {
         })
     }
 
+    /// The size of the next object of records. It is smaller on a slow link.
+    pub(crate) fn object_bytes(&self) -> u64 {
+        self.options.object_bytes.min(self.uploads.limit()).min(self.outbound.burst_bytes())
+    }
+
     pub(crate) async fn put(&self, name: &str, parts: Vec<Bytes>) -> Result<()> {
         let bytes = parts.iter().map(|part| part.len() as u64).sum();
-        self.request(&self.traffic.puts, self.store.put(name, parts)).await?;
+        let record_bytes = if names::is(name, Kind::Records) { bytes } else { 0 };
+        let _request = if name.starts_with(names::TOPICS) {
+            Some(self.outbound.admit(record_bytes).await)
+        } else {
+            None
+        };
+        let mut permit =
+            if record_bytes > 0 { Some(self.uploads.admit(bytes).await) } else { None };
+        let limit = permit.as_ref().map_or(upload_timeout(bytes), |it| it.timeout);
+        let late = move |_| Err(format!("{bytes} bytes were not uploaded within {limit:?}"));
+        let response =
+            timeout(limit, self.store.put(name, parts)).map(move |it| it.unwrap_or_else(late));
+        self.request(&self.traffic.puts, response.boxed()).await?;
+        permit.iter_mut().for_each(|it| it.is_stored = true);
         self.traffic.uploaded_bytes.fetch_add(bytes, Relaxed);
         Ok(())
     }
 
     async fn get(&self, name: &str, range: Option<Range<u64>>) -> Result<Option<Bytes>> {
+        let bytes = range.as_ref().map_or(0, |it| it.end.saturating_sub(it.start));
+        let _request = if name.starts_with(names::TOPICS) {
+            Some(self.inbound.admit(bytes).await)
+        } else {
+            None
+        };
         let found = self.request(&self.traffic.gets, self.store.get(name, range)).await?;
         let bytes = found.as_ref().map_or(0, Bytes::len);
         self.traffic.downloaded_bytes.fetch_add(bytes as u64, Relaxed);

@@ -145,7 +145,7 @@ impl Cache {
             let Some(key) = expired.find(|key| entries.unread.contains_key(*key)).cloned() else {
                 return;
             };
-            entries.remove(&key);
+            entries.mark_read(&key);
         }
         if loads.iter().all(|(key, ..)| !entries.by_key.contains_key(key))
             && entries.make_room(bytes, self.capacity)

@@ -52,7 +52,7 @@ pub(crate) async fn run(tier: &Tier) {
     }
 }
 
-async fn check(tier: &Tier) -> Result<BucketClaim> {
+pub(crate) async fn check(tier: &Tier) -> Result<BucketClaim> {
     let url = &tier.bucket.options.url;
     let silent = |_| unavailable(format!("{url} has not responded within {CHECK_TIMEOUT:?}"));
     let found = timeout(CHECK_TIMEOUT, read(tier)).await.map_err(silent)??;

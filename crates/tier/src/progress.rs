@@ -12,6 +12,8 @@ pub(crate) struct Progress {
     /// Since when some of those have been waiting, and the end of the log at that time.
     pub(crate) pending_since: Option<Instant>,
     pub(crate) pending_until: Offset,
+    /// The end of the log at the last flush.
+    pub(crate) flush_until: Offset,
     /// Of the last step, if it failed.
     pub(crate) error: String,
     pub(crate) is_busy: bool,

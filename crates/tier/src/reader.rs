@@ -22,7 +22,7 @@ use tokio::time::Instant;
 /// The largest request of a read-ahead. Stores spend as much time on a request as on a megabyte.
 const MAX_RANGE_BYTES: u64 = 8 << 20;
 
-/// How far downloads are ahead of a sequential reader: in full ranges, and in requests.
+/// How far downloads may be ahead of a fast reader: in full ranges, and in requests.
 const READ_AHEAD_RANGES: u64 = 3;
 const READ_AHEAD_REQUESTS: usize = 16;
 
@@ -44,10 +44,10 @@ impl Bucket {
         offset: Offset,
         condition: impl Fn(&ObjectSpan) -> bool,
     ) -> Result<Option<Entry>> {
-        let Some(summary) = log.manifest else { return Ok(None) };
+        let Some(summary) = log.manifest.filter(|_| offset < log.end) else { return Ok(None) };
         let manifest = self.manifest(id, summary).await?;
         let first = |entries: &[Entry]| {
-            entries_from(entries, offset).iter().copied().find(|entry| condition(&entry.span))
+            entries_from(entries, offset).iter().find(|it| condition(&it.span))?.below(log.end)
         };
         for page in entries_from(&manifest.pages, offset) {
             if condition(&page.span)
@@ -126,29 +126,44 @@ impl Bucket {
         let first = futures::poll!(download.as_mut());
         // A limit of one byte reads a single record, as queues do.
         if max_bytes > 1 {
-            self.read_ahead(id, log, (entry, later), offsets.end.min(log.end));
+            let ObjectSpan { from, until, bytes, .. } = block.span;
+            let budget = self.read_rates.lock().read(
+                id,
+                from..until,
+                bytes,
+                self.opened.elapsed().as_millis() as u64,
+            );
+            self.read_ahead(id, log, (entry, later), offsets.end.min(log.end), budget);
         }
         let bytes = match first {
             std::task::Poll::Ready(bytes) => bytes?,
             std::task::Poll::Pending => download.await?,
         };
+        let offsets = offsets.start..offsets.end.min(entry.span.until);
         let (batches, next) = object::select(&bytes, &offsets, max_bytes);
         Ok((RemoteBatches { batches, aborted: index.aborted(&(offsets.start..next)) }, next))
     }
 
-    /// Starts the downloads of the next blocks below `end`, without waiting for anything.
+    /// Starts the downloads of about `budget` bytes below `end`, without waiting for anything.
     fn read_ahead(
         self: &Arc<Self>,
         id: PartitionId,
         log: &RemoteLog,
         (mut entry, later): (Entry, &[Block]),
         end: Offset,
+        budget: u64,
     ) {
-        let range_bytes = (self.options.cache_bytes as u64 / 16).clamp(1, MAX_RANGE_BYTES);
+        let next_bytes =
+            later.first().map_or(entry.span.bytes.min(BLOCK_BYTES as u64), |it| it.span.bytes);
+        if 2 * budget <= next_bytes || self.inbound.is_busy() {
+            return;
+        }
+        let max_range = (self.options.cache_bytes as u64 / 16).clamp(1, MAX_RANGE_BYTES);
+        let range_bytes = (budget / READ_AHEAD_RANGES).next_power_of_two().min(max_range);
         let (mut requests, mut bytes) = (0, 0);
         let mut wants_more = |requested: u64| {
             (requests, bytes) = (requests + 1, bytes + requested);
-            requests < READ_AHEAD_REQUESTS && bytes < READ_AHEAD_RANGES * range_bytes
+            requests < READ_AHEAD_REQUESTS && bytes < budget.min(READ_AHEAD_RANGES * range_bytes)
         };
         let mut index;
         let mut blocks = Some(later);
@@ -189,7 +204,8 @@ impl Bucket {
         while let Some(entry) = self.find_entry(id, log, from, may_have).await? {
             let index = self.index(id, entry).await?;
             for block in index.blocks_from(from).iter().filter(|block| may_have(&block.span)) {
-                let (bytes, offsets) = (self.block(id, entry, *block).await?, offsets.clone());
+                let (bytes, offsets) =
+                    (self.block(id, entry, *block).await?, from..offsets.end.min(entry.span.until));
                 let found =
                     blocking(move || object::find_time(&bytes, &offsets, timestamp_ms)).await;
                 let found = found.map_err(|lost| unavailable(lost.to_string()))?;
@@ -202,9 +218,39 @@ impl Bucket {
         }
         Ok(None)
     }
+
+    /// The largest timestamp from the log start on. The summary's may be that of a deleted record.
+    pub(crate) async fn max_time(
+        self: &Arc<Self>,
+        id: PartitionId,
+        log: &RemoteLog,
+    ) -> Result<i64> {
+        let Some(summary) = log.manifest else { return Ok(-1) };
+        let (manifest, first) =
+            (self.manifest(id, summary).await?, self.entry_at(id, log, log.start).await?);
+        let page = match entries_from(&manifest.pages, log.start).first() {
+            Some(page) => self.page(id, *page).await?,
+            None => Arc::default(),
+        };
+        let index = self.index(id, first).await?;
+        let entries = manifest.pages.iter().chain(&*page).chain(&manifest.tail);
+        let spans = entries.map(|it| it.span).chain(index.blocks.iter().map(|it| it.span));
+        let live = log.start..log.end;
+        let whole = spans.filter(|it| live.contains(&it.from)).map(|it| it.max_timestamp).max();
+        let Some(block) = index.blocks_from(log.start).first() else {
+            return Ok(whole.unwrap_or(-1));
+        };
+        let bytes = self.block(id, first, *block).await?;
+        let partial = blocking(move || object::max_time(&bytes, &live)).await;
+        Ok(partial.map_err(|lost| unavailable(lost.to_string()))?.max(whole).unwrap_or(-1))
+    }
 }
 
 impl RemoteStorage for Reader {
+    fn max_time<'a>(&'a self, id: PartitionId, log: &'a RemoteLog) -> BoxFuture<'a, Result<i64>> {
+        self.bucket.max_time(id, log).boxed()
+    }
+
     fn read<'a>(
         &'a self,
         id: PartitionId,

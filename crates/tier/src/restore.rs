@@ -1,17 +1,14 @@
 //! Restores a lost cluster's metadata from its bucket. Every step can be repeated, and the bucket
 //! changes its owner only in the last one.
 
-use crate::catalog::{self, Catalog};
 use crate::core::names;
-use crate::owner;
-use crate::prefix::{self, CatalogDir};
-use crate::{Result, Tier};
-use bytes::Bytes;
-use futures::{StreamExt as _, stream};
+use crate::{RecoveryPoint, Result, Tier, catalog, owner, positions};
+use futures::{StreamExt as _, TryStreamExt as _, stream};
 use ottla_metadata::controller::{RemoteCommand, RestoredTopic};
 use ottla_metadata::image::{Image, Topic};
 use ottla_metadata::records::{
-    ConfigResource, MetadataRecord as Record, ProducerIdsAllocated, RemoteLog, Tiering,
+    ConfigResource, FeatureLevel, MetadataRecord as Record, ProducerIdsAllocated, RemoteLog,
+    Tiering,
 };
 use ottla_proto::v1::{self, ErrorReason};
 use ottla_proto::{ApiError, LeaderEpoch, Offset, PartitionId, is_internal_topic};
@@ -31,87 +28,95 @@ const CONCURRENT_MANIFESTS: usize = 32;
 
 pub struct Restore {
     tier: Arc<Tier>,
-    /// Of the lost cluster.
-    cluster_id: String,
-    incarnation: u64,
-    catalog: Catalog,
+    pub point: RecoveryPoint,
 }
 
 impl Restore {
-    /// Reads the newest catalog.
+    /// Finds the newest usable state that is not later than a time.
     ///
     /// # Errors
     /// The bucket is unavailable, has no catalog, or is already this cluster's; or this cluster has
     /// topics of its own.
-    pub async fn open(tier: &Arc<Tier>) -> Result<Self> {
-        let url = &tier.bucket.options.url;
-        let nothing = || ApiError::invalid(format!("{url} contains no cluster to restore"));
-        let owner = owner::read(tier).await?.map(|(_, owner)| owner);
-        let image = tier.metadata.image();
+    pub async fn open(tier: &Arc<Tier>, as_of_ms: Option<i64>) -> Result<Self> {
+        let (url, image) = (&tier.bucket.options.url, tier.metadata.image());
         let own = image.remote.claim.map(|claim| claim.incarnation);
-        let CatalogDir { incarnation, mut catalogs, .. } = match &owner {
-            Some(owner) => prefix::catalog_dir(&tier.bucket, owner.claim.incarnation).await?,
-            None => last_writer(tier, own).await?.ok_or_else(nothing)?,
-        };
-        if own == Some(incarnation) {
+        if owner::read(tier).await?.is_some_and(|(_, it)| Some(it.claim.incarnation) == own) {
             return Err(ApiError::invalid(format!(
-                "{url} already belongs to this cluster, so there is nothing to restore"
+                "{url} already belongs to this cluster, so only single topics can be restored"
             )));
         }
-        let catalog = catalog::read(&tier.bucket, &catalogs.pop().ok_or_else(nothing)?).await?;
-        if let Some(topic) = conflicting_topic(&image, &catalog.image) {
+        if as_of_ms.is_some() {
+            image.require_level(FeatureLevel::DISASTER_RECOVERY)?;
+        }
+        let mut point = RecoveryPoint::find(tier, as_of_ms, None).await?;
+        if let Some(topic) = conflicting_topic(&image, point.image()) {
             return Err(ApiError::invalid(format!(
                 "a restore needs a cluster without topics, but this one has `{}`: restore into a new cluster",
                 topic.name
             )));
         }
-        let cluster_id = owner.map(|it| it.cluster_id).or_else(|| catalog.cluster_id.clone());
-        let cluster_id = cluster_id.unwrap_or_else(|| "unknown".to_owned());
-        Ok(Self { tier: Arc::clone(tier), cluster_id, incarnation, catalog })
-    }
-
-    /// The lost cluster's metadata.
-    #[must_use]
-    pub fn image(&self) -> &Image {
-        &self.catalog.image
-    }
-
-    /// The offset at which a restored partition continues.
-    #[must_use]
-    pub fn end_of(&self, id: PartitionId) -> Offset {
-        self.catalog.image.remote.log(id).end
+        let ids = Vec::from_iter(point.image().remote.logs.keys().copied());
+        let logs =
+            stream::iter(ids.clone()).map(|id| point.usable_log(id)).buffered(CONCURRENT_MANIFESTS);
+        let logs: Vec<_> = logs.try_collect().await?;
+        // Above the versions of the objects that the restore abandons, so that those are deleted.
+        let min_version = tier.metadata.clock().now_ms().unsigned_abs() / 10;
+        for (id, (mut log, problem)) in ids.into_iter().zip(logs) {
+            if image.feature_level >= FeatureLevel::DISASTER_RECOVERY {
+                log.version = log.version.max(min_version);
+                log = log.ending_at(log.end);
+            }
+            point.problems.extend(problem);
+            let restored = image.remote.logs.get(&id).filter(|it| it.end != log.end);
+            point.problems.extend(restored.map(|it| {
+                let name = &image.topics[&id.topic].name;
+                format!(
+                    "the end of {name}-{}: an earlier attempt restored it as {}",
+                    id.index, it.end
+                )
+            }));
+            point
+                .catalog
+                .image
+                .remote
+                .logs
+                .insert(id, restored.cloned().unwrap_or_else(|| log.into()));
+        }
+        Ok(Self { tier: Arc::clone(tier), point })
     }
 
     /// # Errors
     /// The bucket's cluster has written a catalog recently. Two clusters that use one bucket would
     /// delete each other's objects.
     pub fn check_abandoned(&self) -> Result<()> {
-        let age_ms =
-            u64::try_from(self.tier.metadata.clock().now_ms() - self.catalog.time_ms).unwrap_or(0);
-        let left_ms = (MISSED_CATALOGS * self.catalog.interval_ms).saturating_sub(age_ms);
+        let age_ms = u64::try_from(self.tier.metadata.clock().now_ms() - self.point.last_writer.1)
+            .unwrap_or(0);
+        let left_ms = (MISSED_CATALOGS * self.point.catalog.interval_ms).saturating_sub(age_ms);
         if left_ms == 0 {
             return Ok(());
         }
         Err(ApiError::invalid(format!(
             "cluster `{}` wrote to the bucket {} s ago and may still be running: stop it and retry \
              in {} s, or use --force",
-            self.cluster_id,
+            self.point.cluster_id,
             age_ms / 1000,
             left_ms.div_ceil(1000)
         )))
     }
 
     fn topics(&self) -> impl Iterator<Item = &Arc<Topic>> {
-        self.catalog.image.topics.values().filter(|topic| !is_internal_topic(&topic.name))
+        self.point.catalog.image.topics.values().filter(|topic| !is_internal_topic(&topic.name))
     }
 
-    /// Describes what the catalog has and lacks. Reads each partition's manifest.
-    ///
-    /// # Errors
-    /// The bucket is unavailable.
-    pub async fn report(&self) -> Result<v1::RestoreClusterResponse> {
-        let (lost, here) = (&self.catalog.image, self.tier.metadata.image());
-        let mut not_restored = Vec::new();
+    /// Describes what the bucket has and lacks.
+    #[must_use]
+    pub fn report(&self) -> v1::RestoreClusterResponse {
+        let (lost, here) = (&self.point.catalog.image, self.tier.metadata.image());
+        let mut not_restored = self.point.problems.clone();
+        if self.point.time_ms() < self.point.last_writer.1 {
+            not_restored.push("later topics and records, which are deleted from the bucket after remote_delete_delay_ms".to_owned());
+        }
+        let now_ms = self.tier.metadata.clock().now_ms();
         for topic in self.topics() {
             let name = &topic.name;
             if topic.tiering() == Tiering::Off {
@@ -119,46 +124,39 @@ impl Restore {
             } else if !topic.uploads() {
                 not_restored.push(format!("the newer records of topic {name}: uploads were off"));
             }
+            let summaries =
+                lost.partitions_of(topic.id).filter_map(|(id, _)| lost.remote.log(id).manifest);
+            let age_ms = summaries
+                .map(|it| now_ms.saturating_sub(it.max_timestamp).max(0).unsigned_abs())
+                .max();
+            if age_ms.zip(topic.config.total_retention().ms).is_some_and(|(age, limit)| age > limit)
+            {
+                not_restored
+                    .push(format!("the records of topic {name} that are past its retention.ms"));
+            }
             if factor(lost, topic) > here.brokers.len() {
                 let nodes = here.brokers.len();
                 not_restored.push(format!("the replicas of topic {name}: there are {nodes} nodes"));
             }
         }
-        let summaries = lost.remote.logs.iter().filter_map(|(id, log)| Some((*id, log.manifest?)));
-        let summaries: Vec<_> = summaries.collect();
-        let record_bytes = summaries.iter().map(|(_, summary)| summary.bytes).sum();
-        let mut manifests = stream::iter(summaries)
-            .map(|(id, it)| async move { (id, self.tier.bucket.load_manifest(id, it).await.err()) })
-            .buffered(CONCURRENT_MANIFESTS);
-        while let Some((id, error)) = manifests.next().await {
-            match error {
-                Some(error) if error.reason != ErrorReason::RemoteObjectCorrupt => {
-                    return Err(error);
-                }
-                Some(error) => {
-                    let name = &lost.topics[&id.topic].name;
-                    not_restored
-                        .push(format!("the records of {name}-{}: {}", id.index, error.message));
-                }
-                None => {}
-            }
-        }
+        let record_bytes =
+            lost.remote.logs.values().filter_map(|log| Some(log.manifest?.bytes)).sum();
         for (name, user) in lost.access.users() {
             if here.access.users().get(name).is_some_and(|existing| existing != user) {
                 not_restored.push(format!("user {name}, which exists here and is unchanged"));
             }
         }
-        not_restored.extend(self.catalog.mirrors.iter().map(|name| format!("mirror {name}")));
-        Ok(v1::RestoreClusterResponse {
-            source_cluster_id: self.cluster_id.clone(),
-            catalog_time_ms: self.catalog.time_ms,
+        not_restored.extend(self.point.catalog.mirrors.iter().map(|name| format!("mirror {name}")));
+        v1::RestoreClusterResponse {
+            source_cluster_id: self.point.cluster_id.clone(),
+            catalog_time_ms: self.point.catalog.time_ms,
             topics: self.topics().count() as u32,
             record_bytes,
             users: lost.access.users().len() as u32,
             acls: lost.access.acls().len() as u32,
             not_restored,
             ..Default::default()
-        })
+        }
     }
 
     /// Creates what this cluster does not have yet.
@@ -166,7 +164,7 @@ impl Restore {
     /// # Errors
     /// The controller is unavailable, or rejects something.
     pub async fn apply_metadata(&self, deadline: Instant) -> Result<()> {
-        let (tier, lost) = (&self.tier, &self.catalog.image);
+        let (tier, lost) = (&self.tier, &self.point.catalog.image);
         if tier.metadata.image().remote.claim.is_none() {
             owner::claim(tier, None).await?;
         }
@@ -200,35 +198,28 @@ impl Restore {
         Ok(())
     }
 
-    /// Reads what the coordinators have stored. The result of an unreadable object is its error.
-    ///
-    /// # Errors
-    /// The bucket is unavailable.
-    pub async fn positions(&self) -> Result<Vec<std::result::Result<Bytes, String>>> {
-        let mut all = Vec::new();
-        for name in self.tier.bucket.list(names::POSITIONS).await?.objects {
-            match self.tier.bucket.document(&name).await {
-                Ok(found) => all.extend(found.map(|(_, body)| Ok(body))),
-                Err(error) if error.reason == ErrorReason::RemoteObjectCorrupt => {
-                    all.push(Err(error.message));
-                }
-                Err(error) => return Err(error),
-            }
-        }
-        Ok(all)
-    }
-
     /// Makes the bucket this cluster's. The catalog comes first, so that the owner always has one.
     ///
     /// # Errors
     /// The bucket is unavailable.
-    pub async fn take_over(&self) -> Result<()> {
+    pub async fn take_over(&self, positions: Vec<(String, Vec<u8>)>) -> Result<()> {
         let claim = self.tier.metadata.image().remote.claim;
         let claim = claim.ok_or_else(|| ApiError::invalid("the metadata is not restored yet"))?;
+        let obsolete = positions::take_over(&self.tier, claim, positions).await?;
         catalog::write(&self.tier, claim).await?;
         let successor = format!("{}\n", names::catalog_dir(claim.incarnation));
-        self.tier.bucket.put(&names::superseded(self.incarnation), vec![successor.into()]).await?;
-        owner::write(&self.tier, claim).await
+        for lost in
+            std::collections::BTreeSet::from([self.point.incarnation, self.point.last_writer.0])
+        {
+            self.tier.bucket.put(&names::superseded(lost), vec![successor.clone().into()]).await?;
+        }
+        owner::write(&self.tier, claim).await?;
+        *self.tier.claim.lock() = Ok(claim);
+        // The restore is complete. A later one ignores or reports these objects.
+        if let Err(error) = self.tier.bucket.delete(obsolete, "their cluster was restored").await {
+            tracing::warn!(%error, "tiered storage: keeping the positions of the lost cluster");
+        }
+        Ok(())
     }
 }
 
@@ -256,13 +247,6 @@ impl Tier {
         self.command(RemoteCommand::RaiseStart { id, epoch, start }).await?;
         Ok(Some(start.max(log.start)))
     }
-}
-
-/// The cluster to restore if `owner` is lost. There are several after an interrupted restore.
-async fn last_writer(tier: &Tier, own: Option<u64>) -> Result<Option<CatalogDir>> {
-    let others = prefix::other_clusters(&tier.bucket, own).await?.into_iter();
-    let written = |dir: &CatalogDir| names::catalog_time(dir.catalogs.last()?);
-    Ok(others.filter(CatalogDir::is_current).max_by_key(written))
 }
 
 fn factor(image: &Image, topic: &Topic) -> usize {

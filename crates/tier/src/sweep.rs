@@ -8,11 +8,11 @@ use crate::bucket::Bucket;
 use crate::core::manifest::entries_from;
 use crate::core::names;
 use crate::schedule::Schedule;
-use crate::{Result, Tier, catalog, owner, prefix};
+use crate::{Result, Tier, catalog, owner, positions, prefix};
 use futures::{StreamExt as _, stream};
 use ottla_metadata::image::{Delta, Image};
 use ottla_metadata::records::{BucketClaim, ObjectId, RemoteLog};
-use ottla_proto::{PartitionId, TopicId};
+use ottla_proto::{Offset, PartitionId, TopicId};
 use parking_lot::Mutex;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
@@ -54,8 +54,8 @@ struct Sweeper<'a> {
     tier: &'a Tier,
     /// The topics whose deletion this node has observed, oldest first.
     deletions: &'a Mutex<VecDeque<TopicId>>,
-    /// The version of each partition at its last sweep. An idle one needs no requests.
-    swept: BTreeMap<PartitionId, u64>,
+    /// The version and start of each partition at its last sweep. An idle one needs no requests.
+    swept: BTreeMap<PartitionId, (u64, Offset)>,
     /// The topics in the bucket that are not known to be this cluster's, as last logged.
     unknown: BTreeSet<TopicId>,
 }
@@ -78,9 +78,11 @@ impl Sweeper<'_> {
         let current = tier.current_image().await?;
         catalog::check_history(bucket, claim, &base, &current).await?;
         catalogs.truncate(position);
-        let others = prefix::other_clusters(bucket, Some(claim.incarnation)).await?;
-        catalogs
-            .extend(others.into_iter().filter(|it| it.is_superseded).flat_map(|it| it.catalogs));
+        let mut others = prefix::other_clusters(bucket, Some(claim.incarnation)).await?;
+        others.retain(|it| it.is_superseded && !it.catalogs.is_empty());
+        let predecessors = Vec::from_iter(others.iter().map(|it| it.incarnation));
+        positions::sweep(bucket, claim.incarnation, base.time_ms, &predecessors).await?;
+        catalogs.extend(others.into_iter().flat_map(|it| it.catalogs));
         let mut absent = BTreeSet::from_iter(dirs.iter().filter_map(|dir| names::topic_of(dir)));
         absent.retain(|id| !base.image.topics.contains_key(id) && !current.retains(*id));
         // The catalogs are the evidence for the topics, so they are deleted afterwards.
@@ -129,12 +131,16 @@ impl Sweeper<'_> {
     /// A partition that fails does not stop the others.
     async fn sweep_partitions(&mut self, base: &Image, current: &Image) -> Result<()> {
         let (bucket, logs) = (&*self.tier.bucket, &base.remote.logs);
-        self.swept.retain(|id, version| logs.get(id).is_some_and(|log| log.version == *version));
+        self.swept.retain(|id, version| {
+            logs.get(id).is_some_and(|log| (log.version, log.start) == *version)
+        });
         let changed = logs.iter().filter(|(id, _)| !self.swept.contains_key(id));
         let sweeps = changed.map(|(id, log)| (*id, Arc::clone(log), current.remote.log(*id)));
         let mut sweeps = stream::iter(sweeps.collect::<Vec<_>>())
             .map(|(id, log, current)| async move {
-                sweep_partition(bucket, id, &log, &current).await.map(|()| (id, log.version))
+                sweep_partition(bucket, id, &log, &current)
+                    .await
+                    .map(|()| (id, (log.version, log.start)))
             })
             .buffer_unordered(CONCURRENT_PARTITIONS);
         let mut result = Ok(());

@@ -30,6 +30,9 @@ fn open(store: &Arc<MemoryStore>) -> Arc<Bucket> {
         keys: None,
         cache_bytes: 8 << 20,
         object_bytes: 1024,
+        max_requests: 32,
+        download_bytes_per_second: 0,
+        upload_bytes_per_second: 0,
         upload_interval: Duration::from_secs(1),
         delete_delay: Duration::from_secs(1),
     };
@@ -195,4 +198,50 @@ async fn a_catalog_of_another_history_cannot_sweep_live_objects() {
         sweep_partition(&open(&store), partition(), &base, &current).await.unwrap();
         assert_eq!(store.objects().len(), before);
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn nothing_is_read_ahead_of_a_slow_reader() {
+    let (store, log) = filled().await;
+    let bucket = open(&store);
+    for offset in (0..20).step_by(2) {
+        // With a larger limit, one read would take several of these tiny blocks.
+        bucket.read(partition(), &log, offset..END, 2).await.unwrap();
+        tokio::time::advance(Duration::from_secs(6)).await;
+    }
+    assert_eq!(store.record_reads(), 12, "2 indexes and 10 blocks");
+}
+
+#[tokio::test(start_paused = true)]
+async fn requests_and_bandwidth_are_limited() {
+    for (requests, rate, expected) in [(4, 0, 3), (32, 50, 23)] {
+        let (throttle, started) =
+            (crate::limits::Throttle::new(requests, rate), tokio::time::Instant::now());
+        let request = async |_| {
+            let _permit = throttle.admit(100).await;
+            tokio::time::sleep(Duration::from_secs(1)).await;
+        };
+        futures::future::join_all((0..12).map(request)).await;
+        assert_eq!(started.elapsed().as_secs(), expected);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn records_after_a_lowered_end_are_invisible() {
+    let (store, log) = filled().await;
+    let (bucket, log) = (open(&store), log.ending_at(13));
+    assert_eq!(offsets(&bucket, &log, 12).await.unwrap(), [12]);
+    assert_eq!(bucket.find_time(partition(), &log, 0..END, 130).await.unwrap(), None);
+    assert_eq!(bucket.verify(partition(), &log, 0, true).await.unwrap().objects, 2);
+}
+
+#[test]
+fn an_older_manifest_counts_only_up_to_the_next_truncation() {
+    let mut log = RemoteLog::default();
+    for version in [10, 20, 30, 40, 50] {
+        log = RemoteLog { version, end: 999, ..log }.ending_at(10 * version);
+    }
+    log.end = 999;
+    assert_eq!([5, 15, 25, 51, 52].map(|it| log.shared_with(it)), [100, 100, 300, 500, 999]);
+    assert_eq!(log.ending_at(250).shared_with(45), 250);
 }

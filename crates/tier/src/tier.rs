@@ -2,7 +2,7 @@
 
 use crate::Result;
 use crate::bucket::{Bucket, unavailable};
-use crate::core::names;
+
 use crate::progress::Progress;
 use ottla_metadata::Metadata;
 use ottla_metadata::controller::RemoteCommand;
@@ -117,19 +117,12 @@ impl Tier {
         })
     }
 
-    /// The id of the key that new objects get, or `None` while this node may not write.
-    #[must_use]
-    pub fn writes_with(&self) -> Option<u64> {
-        self.verified_claim().ok().map(|_| self.bucket.keys().active())
-    }
-
-    /// Replaces the positions of one coordinator partition.
+    /// The id of the key that new objects get.
     ///
     /// # Errors
-    /// The bucket is not this cluster's, or is unavailable.
-    pub async fn put_positions(&self, name: &str, body: Vec<u8>) -> Result<()> {
-        self.verified_claim()?;
-        self.bucket.put_document(&format!("{}/{name}", names::POSITIONS), body).await.map(drop)
+    /// This node may not write to the bucket.
+    pub fn writes_with(&self) -> Result<u64> {
+        self.verified_claim().map(|_| self.bucket.keys().active())
     }
 
     pub(crate) fn verified_claim(&self) -> Result<BucketClaim> {

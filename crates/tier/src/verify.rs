@@ -45,7 +45,8 @@ impl Bucket {
                 },
             },
         };
-        let mut entries = entries_from(&entries, from).to_vec();
+        let mut entries =
+            Vec::from_iter(entries_from(&entries, from).iter().filter_map(|it| it.below(log.end)));
         if deep && entries.len() > CONCURRENT_OBJECTS {
             entries.truncate(CONCURRENT_OBJECTS);
             until = entries[CONCURRENT_OBJECTS - 1].span.until;

@@ -49,6 +49,14 @@ pub(super) fn within_level(
     }
 }
 
+impl Image {
+    /// # Errors
+    /// `FEATURE_LEVEL_TOO_LOW`.
+    pub fn require_level(&self, needed: FeatureLevel) -> Result<(), ApiError> {
+        if self.feature_level < needed { Err(too_low(self.feature_level, needed)) } else { Ok(()) }
+    }
+}
+
 pub(super) fn too_low(finalised: FeatureLevel, needed: FeatureLevel) -> ApiError {
     let message = format!(
         "this needs feature level {needed}, and the cluster is at {finalised}: once every node \

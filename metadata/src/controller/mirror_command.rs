@@ -27,10 +27,14 @@ pub enum MirrorAction {
     SyncTopic(SourceTopic),
     /// Replaces [`MirrorLink::copied_acls`].
     CopiedAcls(BTreeSet<u64>),
+    /// Replaces [`MirrorLink::groups`].
+    Groups(crate::records::MirroredGroups),
     /// From a partition's leader. A checkpoint with a stale leader epoch or version is ignored.
     Checkpoints(Vec<(PartitionId, LeaderEpoch, MirrorCheckpoint)>),
     /// `None` promotes the whole mirror.
     Promote(Option<Vec<TopicId>>),
+    /// The same with its time, from feature level 6 on.
+    PromoteAt(Option<Vec<TopicId>>, i64),
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -41,6 +45,9 @@ pub struct AlterMirror {
     pub accept_loss: Vec<String>,
     /// Adopted topics, with the source's `promoted_epochs`.
     pub reversed: Vec<(String, Vec<u32>)>,
+    /// Those of them that the promotion has found equal, each with that time.
+    #[serde(default)]
+    pub verified: BTreeMap<String, i64>,
 }
 
 /// A topic as the source has it.
@@ -50,6 +57,9 @@ pub struct SourceTopic {
     pub source_id: [u8; 16],
     pub partitions: u32,
     pub configs: BTreeMap<String, String>,
+    /// Further options, which a new topic gets if they work in this cluster.
+    #[serde(default)]
+    pub own_configs: BTreeMap<String, String>,
     /// The id and the placement of the topic, if it is new here.
     pub new_id: TopicId,
     pub placement_seed: u64,

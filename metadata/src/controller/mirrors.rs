@@ -7,8 +7,8 @@ use super::topics::{self, unknown_topic};
 use super::{AlterTopicConfig, CreatePartitions, CreateTopic, Reply, create_partitions};
 use crate::image::Image;
 use crate::records::{
-    MIRRORED_OPTIONS, MirrorChanged, MirrorCheckpoint, MirrorLink, MirroredTopic, PartitionChanged,
-    StopReason,
+    CopyState, FeatureLevel, MIRRORED_OPTIONS, MirrorChanged, MirrorCheckpoint, MirrorLink,
+    MirroredTopic, PartitionChanged, RemoteChanged, StopReason, Tiering, enables_tiering,
 };
 use ottla_proto::v1::ErrorReason as R;
 use ottla_proto::{ApiError, LeaderEpoch, PartitionId, TopicId};
@@ -24,11 +24,13 @@ pub(super) fn run(draft: &mut Draft, command: MirrorCommand) -> Result<Reply, Ap
         MirrorAction::Delete => delete(draft, &name),
         MirrorAction::SyncTopic(topic) => sync_topic(draft, &name, topic),
         MirrorAction::CopiedAcls(acls) => change_link(draft, &name, |link| link.copied_acls = acls),
+        MirrorAction::Groups(groups) => change_link(draft, &name, |link| link.groups = groups),
         MirrorAction::Checkpoints(checkpoints) => {
             store_checkpoints(draft, checkpoints);
             Ok(())
         }
-        MirrorAction::Promote(topics) => promote(draft, &name, topics),
+        MirrorAction::Promote(topics) => promote(draft, &name, topics, 0),
+        MirrorAction::PromoteAt(topics, at_ms) => promote(draft, &name, topics, at_ms),
     };
     result.map(|()| Reply::MirrorChanged).inspect_err(|_| draft.restore(&before))
 }
@@ -74,7 +76,10 @@ fn create(
             continue;
         }
         image.check_writable(&topic.name)?;
-        let topic = MirroredTopic { link: name.to_owned(), source_id, promoted_epochs: None };
+        let adopted_at =
+            if image.feature_level >= FeatureLevel::DISASTER_RECOVERY { image.offset.0 } else { 0 };
+        let topic =
+            MirroredTopic { link: name.to_owned(), source_id, promoted_epochs: None, adopted_at };
         draft.push(MirrorChanged::Topic { id, topic: Some(topic) });
         start_new_epochs(draft, id);
         let message = "waiting for the source's promotion: run `ottla mirror reverse` again";
@@ -87,8 +92,11 @@ fn create(
 }
 
 fn alter(draft: &mut Draft, name: &str, change: AlterMirror) -> Result<(), ApiError> {
-    let AlterMirror { source, options, paused, accept_loss, reversed } = change;
-    check_active(draft.image(), name)?;
+    let AlterMirror { source, options, paused, accept_loss, reversed, verified } = change;
+    // A rollback may need other credentials.
+    if source.is_none() || options.is_some() || paused.is_some() {
+        check_active(draft.image(), name)?;
+    }
     change_link(draft, name, |link| {
         link.source = source.unwrap_or_else(|| link.source.clone());
         link.options = options.unwrap_or_else(|| link.options.clone());
@@ -98,7 +106,11 @@ fn alter(draft: &mut Draft, name: &str, change: AlterMirror) -> Result<(), ApiEr
         let id = follower(draft.image(), name, &topic)?;
         change_checkpoints(draft, id, |index, checkpoint| {
             match checkpoint.stopped.take() {
-                Some((reason, _)) if reason.is_acceptable() => checkpoint.accepted = Some(reason),
+                Some((reason, cause)) if reason.is_acceptable() => {
+                    checkpoint.accepted = Some(reason);
+                    let loss = cause.split_once("; ").map_or(&*cause, |(loss, _advice)| loss);
+                    checkpoint.note_difference(format!("an operator accepted that {loss}"));
+                }
                 Some((_, cause)) => {
                     return Err(ApiError::invalid(format!(
                         "{topic}-{index} cannot resume: {cause}"
@@ -116,6 +128,9 @@ fn alter(draft: &mut Draft, name: &str, change: AlterMirror) -> Result<(), ApiEr
                 // A partition that the source never copied must be empty here.
                 let epoch = epochs.get(index as usize).map(|epoch| epoch.cast_signed());
                 checkpoint.inherited_epoch = Some(epoch.unwrap_or(-1));
+                if let Some(&at_ms) = verified.get(&topic) {
+                    (checkpoint.start, checkpoint.synced_at_ms) = (Some(0), at_ms);
+                }
             }
             Ok(())
         })?;
@@ -141,12 +156,13 @@ fn delete(draft: &mut Draft, name: &str) -> Result<(), ApiError> {
 }
 
 fn sync_topic(draft: &mut Draft, link: &str, topic: SourceTopic) -> Result<(), ApiError> {
-    let SourceTopic { name, source_id, partitions, configs, new_id, placement_seed } = topic;
+    let SourceTopic { name, source_id, partitions, configs, own_configs, new_id, placement_seed } =
+        topic;
     check_active(draft.image(), link)?;
     let (validate_only, assignments) = (false, Vec::new());
     let Some(local) = draft.image().topic_by_name(&name).cloned() else {
         topics::check_topic_name(&name)?;
-        let request = CreateTopic {
+        let mut request = CreateTopic {
             name,
             topic_id: new_id,
             partitions,
@@ -156,8 +172,14 @@ fn sync_topic(draft: &mut Draft, link: &str, topic: SourceTopic) -> Result<(), A
             placement_seed,
             assignments,
         };
+        add_own_options(draft, &mut request, own_configs);
         topics::create(draft, &request)?;
-        let topic = MirroredTopic { link: link.to_owned(), source_id, promoted_epochs: None };
+        let topic = MirroredTopic {
+            link: link.to_owned(),
+            source_id,
+            promoted_epochs: None,
+            adopted_at: 0,
+        };
         draft.push(MirrorChanged::Topic { id: new_id, topic: Some(topic) });
         return Ok(());
     };
@@ -181,6 +203,62 @@ fn sync_topic(draft: &mut Draft, link: &str, topic: SourceTopic) -> Result<(), A
     Ok(())
 }
 
+/// A topic that is copied again keeps its options. A new one gets the source's.
+fn add_own_options(
+    draft: &mut Draft,
+    request: &mut CreateTopic,
+    mut options: std::collections::BTreeMap<String, String>,
+) {
+    let image = draft.image().clone();
+    let previous = image
+        .deleted
+        .values()
+        .filter(|it| it.topic.name == request.name)
+        .max_by_key(|it| it.offset);
+    options.extend(previous.into_iter().flat_map(|it| it.topic.config.set_options()));
+    options.retain(|name, value| {
+        !MIRRORED_OPTIONS.contains(&&**name)
+            && (image.remote.claim.is_some() || !enables_tiering(name, value))
+    });
+    let factor = previous.and_then(|it| it.partitions.first()).map_or(0, |it| it.replicas.len());
+    let mut try_with = |change: &dyn Fn(&mut CreateTopic)| {
+        let (mut changed, before) = (request.clone(), draft.mark());
+        change(&mut changed);
+        let created = topics::create(draft, &changed);
+        if super::features::within_level(draft, &before, created).is_ok() {
+            *request = changed;
+        }
+        draft.restore(&before);
+    };
+    if factor > 0 {
+        try_with(&|it| it.replication_factor = u32::try_from(factor).unwrap_or(0));
+    }
+    for (name, value) in options {
+        try_with(&|it| _ = it.configs.insert(name.clone(), value.clone()));
+    }
+}
+
+/// Starts a leader epoch in which replicas may discard committed records, as after an unclean election.
+fn rewind(draft: &mut Draft, id: PartitionId, offset: ottla_proto::Offset) {
+    let image = draft.image().clone();
+    let (partition, tiering) = (&image.partitions[&id], image.topics[&id.topic].tiering());
+    let leader_epoch = partition.leader_epoch.next();
+    draft.push(PartitionChanged {
+        leader: Some(partition.leader.into()),
+        leader_epoch,
+        unclean_epoch: Some(leader_epoch),
+        ..confirmed(id, partition)
+    });
+    if tiering != Tiering::Off {
+        let mut log = image.remote.log(id).ending_at(offset);
+        // The copy may have values that both logs have compacted away.
+        if tiering == Tiering::Copy {
+            log.copy = CopyState::Outdated;
+        }
+        draft.push(RemoteChanged::Log { id, log });
+    }
+}
+
 fn store_checkpoints(draft: &mut Draft, all: Vec<(PartitionId, LeaderEpoch, MirrorCheckpoint)>) {
     for (id, leader_epoch, checkpoint) in all {
         let image = draft.image();
@@ -188,16 +266,25 @@ fn store_checkpoints(draft: &mut Draft, all: Vec<(PartitionId, LeaderEpoch, Mirr
             && image.partitions.get(&id).is_some_and(|it| it.leader_epoch == leader_epoch)
             && image.mirrors.checkpoint(id).version + 1 == checkpoint.version
         {
+            if let Some(new) = checkpoint.rewind.filter(|it| it.epoch == leader_epoch.next()) {
+                rewind(draft, id, new.offset);
+            }
             draft.push(MirrorChanged::Partition { id, checkpoint: Some(checkpoint) });
         }
     }
 }
 
-fn promote(draft: &mut Draft, name: &str, only: Option<Vec<TopicId>>) -> Result<(), ApiError> {
+fn promote(
+    draft: &mut Draft,
+    name: &str,
+    only: Option<Vec<TopicId>>,
+    at_ms: i64,
+) -> Result<(), ApiError> {
     change_link(draft, name, |link| link.is_promoted |= only.is_none())?;
     let image = draft.image().clone();
     for (id, topic) in image.mirrors.followers_of(name) {
         if only.as_ref().is_none_or(|only| only.contains(&id)) {
+            change_link(draft, name, |link| link.promoted_at_ms = at_ms)?;
             let epochs = image.partitions_of(id).map(|(_, partition)| partition.leader_epoch);
             let promoted_epochs = Some(epochs.collect());
             let topic = MirroredTopic { promoted_epochs, ..MirroredTopic::clone(topic) };
@@ -259,6 +346,7 @@ fn change_checkpoints(
         let before = image.mirrors.checkpoint(id);
         let mut checkpoint = MirrorCheckpoint::clone(&before);
         change(id.index, &mut checkpoint)?;
+        checkpoint.restrict_to(image.feature_level);
         if checkpoint != *before {
             checkpoint.version += 1;
             draft.push(MirrorChanged::Partition { id, checkpoint: Some(checkpoint) });

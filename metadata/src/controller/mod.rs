@@ -249,9 +249,12 @@ impl Controller {
             Command::ReportLogs(request) => self.logs.receive(draft, request),
             Command::AlterPartition(request) => alter_partition::alter(draft, &request),
             Command::ReportOffline(request) => offline::report(draft, &request),
-            Command::AllocateProducerIds { node_id, broker_epoch } => {
-                producer_ids::allocate(draft, node_id, broker_epoch)
-            }
+            Command::AllocateProducerIds { node_id, broker_epoch } => producer_ids::allocate(
+                draft,
+                node_id,
+                broker_epoch,
+                self.options.new_identity.0.as_u64_pair().0,
+            ),
             Command::RecordVoterDirectory { node_id, directory } => {
                 voters::record_directory(draft, node_id, directory)
             }

@@ -5,7 +5,7 @@
 use super::draft::Draft;
 use super::{RemoteCommand, Reply, restore, unknown_topic};
 use crate::image::{Image, Topic};
-use crate::records::{BucketClaim, RemoteChanged, RemoteLog, Tiering};
+use crate::records::{BucketClaim, FeatureLevel, RemoteChanged, RemoteLog, Tiering};
 use ottla_proto::v1::ErrorReason as R;
 use ottla_proto::{ApiError, LeaderEpoch, PartitionId};
 
@@ -17,11 +17,15 @@ pub(super) fn run(draft: &mut Draft, command: RemoteCommand) -> Result<Reply, Ap
             let is_tiered = led_topic(draft.image(), id, epoch)?.tiering() != Tiering::Off;
             let log = draft.image().remote.log(id);
             if is_tiered && start > log.start {
-                draft.push(RemoteChanged::Log { id, log: log.starting_at(start) });
+                let mut log = log.starting_at(start);
+                // A new version discards the upload in flight, but older releases depend on one.
+                log.version +=
+                    u64::from(draft.image().feature_level < FeatureLevel::DISASTER_RECOVERY);
+                draft.push(RemoteChanged::Log { id, log });
             }
         }
         RemoteCommand::RestoreTopic(topic) => restore::topic(draft, *topic)?,
-        RemoteCommand::RestoreRecords(records) => restore::records(draft, records),
+        RemoteCommand::RestoreRecords(records) => restore::records(draft, records)?,
     }
     Ok(Reply::RemoteChanged)
 }
@@ -48,12 +52,17 @@ fn commit(
 ) -> Result<(), ApiError> {
     let image = draft.image();
     let (tiering, known) = (led_topic(image, id, epoch)?.tiering(), image.remote.log(id));
+    // Records may have been deleted during the upload. After an unclean election, a compacted log can
+    // also end below the known start.
+    let keeps_start = tiering == Tiering::Offload || known.start <= log.end;
+    let log =
+        if keeps_start && log.start < known.start { log.starting_at(known.start) } else { log };
     if *known == log {
         return Ok(());
     }
     let is_allowed = match tiering {
         Tiering::Off => false,
-        Tiering::Offload => log.start >= known.start && log.end >= known.end,
+        Tiering::Offload => log.end >= known.end,
         // A fresh copy replaces the previous one, unless it lacks some of its offsets.
         Tiering::Copy => log.end >= known.end || known.manifest.is_none(),
     };

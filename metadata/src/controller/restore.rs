@@ -1,6 +1,7 @@
 //! Adds the metadata of a lost cluster to this one.
 
 use super::RestoredTopic;
+use super::access::{MAX_ACLS, MAX_USERS};
 use super::draft::Draft;
 use super::placement::place;
 use super::topics::{candidates, check_topic_name, first_state, replication_factor};
@@ -35,14 +36,14 @@ pub(super) fn topic(draft: &mut Draft, restored: RestoredTopic) -> Result<(), Ap
         draft.push(partition_creation(id, &state));
         if let Some(log) = log {
             let is_restoring = tiering == Tiering::Copy && log.manifest.is_some();
-            let log = RemoteLog { is_restoring, last_epoch: None, ..log };
+            let log = RemoteLog { is_restoring, last_epoch: None, copy: Default::default(), ..log };
             draft.push(RemoteChanged::Log { id, log });
         }
     }
     Ok(())
 }
 
-pub(super) fn records(draft: &mut Draft, records: Vec<Record>) {
+pub(super) fn records(draft: &mut Draft, records: Vec<Record>) -> Result<(), ApiError> {
     for record in records {
         let image = draft.image();
         let is_new = match &record {
@@ -57,4 +58,11 @@ pub(super) fn records(draft: &mut Draft, records: Vec<Record>) {
             draft.push(record);
         }
     }
+    let access = &draft.image().access;
+    if access.users().len() > MAX_USERS || access.acls().len() > MAX_ACLS {
+        return Err(ApiError::invalid(format!(
+            "a cluster can have at most {MAX_USERS} users and {MAX_ACLS} ACLs"
+        )));
+    }
+    Ok(())
 }

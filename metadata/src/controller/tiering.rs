@@ -60,6 +60,13 @@ pub(super) fn follow_unclean_elections(draft: &mut Draft, since: &Mark) {
             }
             _ => return None,
         };
+        // A rewind has shortened the copy too.
+        let rewind = image.mirrors.checkpoint(id).rewind;
+        if rewind.is_some_and(|it| {
+            image.partitions.get(&id).is_some_and(|now| now.unclean_epoch == Some(it.epoch))
+        }) {
+            return None;
+        }
         Some(RemoteChanged::Log { id, log: image.remote_log_after_loss(id)? })
     });
     draft.extend(changes.collect::<Vec<_>>());

@@ -1,10 +1,10 @@
 //! What an image knows about the bucket.
 
 use super::Image;
-use crate::records::{BucketClaim, RemoteChanged, RemoteLog, Tiering};
+use crate::records::{BucketClaim, CopyState, RemoteChanged, RemoteLog, Tiering};
 use imbl::ordmap::DiffItem;
 use imbl::{OrdMap, OrdSet};
-use ottla_proto::{PartitionId, TopicId};
+use ottla_proto::{Offset, PartitionId, TopicId};
 use std::ops::RangeInclusive;
 use std::sync::Arc;
 
@@ -76,6 +76,22 @@ impl Image {
     pub fn offloaded(&self, id: PartitionId) -> Option<&Arc<RemoteLog>> {
         let log = self.remote.logs.get(&id)?;
         (self.topics.get(&id.topic)?.tiering() == Tiering::Offload).then_some(log)
+    }
+
+    /// The offset below which a partition may be compacted. A tombstone that is removed before its
+    /// upload would leave its key alive in the bucket.
+    #[must_use]
+    pub fn compaction_limit(&self, id: PartitionId) -> Offset {
+        let (log, uploads) =
+            (self.remote.log(id), self.topics.get(&id.topic).is_some_and(|it| it.uploads()));
+        // The leader first marks a paused copy as outdated, which earlier levels cannot store.
+        let is_marked_soon = log.manifest.is_some()
+            && self.feature_level >= crate::records::FeatureLevel::DISASTER_RECOVERY;
+        match log.copy {
+            CopyState::Current if uploads || is_marked_soon => log.end,
+            CopyState::Current | CopyState::Outdated => Offset::MAX,
+            CopyState::Replacing => 0,
+        }
     }
 
     /// The change that makes the leader of a compacted partition download the records that it lacks.

@@ -306,6 +306,11 @@ fn mirror_link() -> impl Strategy<Value = MirrorLink> {
             source_cluster_id,
             is_paused,
             is_promoted,
+            promoted_at_ms: is_promoted.into(),
+            groups: super::MirroredGroups {
+                queues: acls.iter().skip(1).copied().collect(),
+                ahead_of: Vec::new(),
+            },
             copied_acls: acls.into_iter().collect(),
         },
     )
@@ -328,6 +333,8 @@ fn mirror_checkpoint() -> impl Strategy<Value = MirrorCheckpoint> {
                 synced_at_ms,
                 stopped,
                 accepted,
+                initial_end: start.unwrap_or(0),
+                ..Default::default()
             }
         },
     )
@@ -336,7 +343,7 @@ fn mirror_checkpoint() -> impl Strategy<Value = MirrorCheckpoint> {
 fn mirror() -> impl Strategy<Value = MirrorChanged> {
     let epochs = option::of(vec(any::<u32>().prop_map(LeaderEpoch), 0..3));
     let topic = (".*", any::<[u8; 16]>(), epochs).prop_map(|(link, source_id, promoted_epochs)| {
-        MirroredTopic { link, source_id, promoted_epochs }
+        MirroredTopic { link, source_id, promoted_epochs, adopted_at: u64::from(source_id[0] % 2) }
     });
     prop_oneof![
         (".*", option::of(mirror_link()))

@@ -76,6 +76,10 @@ impl FeatureLevel {
     /// damaged segments are repaired.
     pub const SAFE_RECOVERY: Self = Self(6);
 
+    /// From this level on mirrors rewind logs and remember losses, and the bucket keeps earlier
+    /// positions.
+    pub const DISASTER_RECOVERY: Self = Self(6);
+
     /// The newest level that this release supports.
     #[expect(clippy::cast_possible_truncation, reason = "a handful")]
     pub const NEWEST: Self = Self(NEWEST_VERSIONS.len() as u16);

@@ -1,5 +1,6 @@
 //! Records about mirrors: links to other clusters, and the topics that they copy.
 
+use ottla_commitlog::Rewind;
 use ottla_proto::{LeaderEpoch, Offset, PartitionId, TopicId};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
@@ -33,6 +34,21 @@ pub enum MirrorChanged {
     Partition { id: PartitionId, checkpoint: Option<MirrorCheckpoint> },
 }
 
+impl MirrorChanged {
+    pub(super) fn needs_safe_recovery(&self) -> bool {
+        match self {
+            Self::Link { link: Some(link), .. } => {
+                !super::is_default(&link.groups) || link.promoted_at_ms != 0
+            }
+            Self::Topic { topic: Some(topic), .. } => topic.adopted_at > 0,
+            Self::Partition { checkpoint: Some(it), .. } => {
+                it.initial_end > 0 || it.rewind.is_some() || !it.differences.is_empty()
+            }
+            _ => false,
+        }
+    }
+}
+
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct MirrorLink {
     pub source: MirrorSource,
@@ -43,6 +59,20 @@ pub struct MirrorLink {
     pub is_promoted: bool,
     /// Fingerprints of the ACLs that it added, and may therefore remove.
     pub copied_acls: BTreeSet<u64>,
+    #[serde(default, skip_serializing_if = "super::is_default")]
+    pub groups: MirroredGroups,
+    /// Shows which of two clusters that were both promoted is the primary. 0 if unknown.
+    #[serde(default, skip_serializing_if = "super::is_default")]
+    pub promoted_at_ms: i64,
+}
+
+/// What the next controller must know about the copied offsets.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct MirroredGroups {
+    /// Fingerprints of the queues that came from the source, and are deleted with its own.
+    pub queues: BTreeSet<u64>,
+    /// Some of the partitions that the offsets have not waited for.
+    pub ahead_of: Vec<String>,
 }
 
 /// The fields are those of `ottla.v1.MirrorSource`.
@@ -96,6 +126,9 @@ pub struct MirroredTopic {
     pub source_id: [u8; 16],
     /// Set by promotion: for each partition, the last leader epoch in which it was copied.
     pub promoted_epochs: Option<Vec<LeaderEpoch>>,
+    /// The metadata offset at which this cluster's own topic became a copy, or 0.
+    #[serde(default, skip_serializing_if = "super::is_default")]
+    pub adopted_at: u64,
 }
 
 impl MirroredTopic {
@@ -125,6 +158,44 @@ pub struct MirrorCheckpoint {
     pub stopped: Option<(StopReason, String)>,
     /// The kind of loss that an operator accepts until the partition has caught up.
     pub accepted: Option<StopReason>,
+    /// The source's end at the first contact. Its retention may overtake the copy below that.
+    #[serde(default, skip_serializing_if = "super::is_default")]
+    pub initial_end: Offset,
+    /// Until all in-sync replicas have continued after it.
+    #[serde(default, skip_serializing_if = "super::is_default")]
+    pub rewind: Option<Rewind>,
+    /// The transaction markers that the rewind removed, and that earlier records still need.
+    #[serde(default, skip_serializing_if = "super::is_default")]
+    pub markers: Vec<Vec<u8>>,
+    /// What was skipped or set aside, a sentence each.
+    #[serde(default, skip_serializing_if = "super::is_default")]
+    pub differences: Vec<String>,
+}
+
+const MAX_DIFFERENCES: usize = 4;
+
+impl MirrorCheckpoint {
+    /// Whether the log is a former primary's, and may have records that the source lacks.
+    #[must_use]
+    pub fn needs_comparison(&self) -> bool {
+        self.inherited_epoch.is_some() && self.start.is_none()
+    }
+
+    /// At the limit, the latest difference replaces the previous one.
+    pub fn note_difference(&mut self, text: String) {
+        if !self.differences.contains(&text) {
+            let more = if self.differences.len() < MAX_DIFFERENCES { "" } else { "among others, " };
+            self.differences.truncate(MAX_DIFFERENCES - 1);
+            self.differences.push(format!("{more}{text}"));
+        }
+    }
+
+    /// Drops the fields that the feature level does not allow, and that copying does not need.
+    pub fn restrict_to(&mut self, level: super::FeatureLevel) {
+        if level < super::FeatureLevel::DISASTER_RECOVERY {
+            (self.initial_end, self.differences) = Default::default();
+        }
+    }
 }
 
 /// Why a partition is not copied.

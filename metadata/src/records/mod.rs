@@ -56,7 +56,7 @@ pub use feature::{FeatureLevel, FeatureLevelFinalised, FeatureLevels};
 pub use group::{GroupConfig, GroupConfigChanged};
 pub use mirror::{
     MIRRORED_OPTIONS, MirrorChanged, MirrorCheckpoint, MirrorLink, MirrorOptions, MirrorSource,
-    MirroredTopic, StopReason,
+    MirroredGroups, MirroredTopic, StopReason,
 };
 pub use overrides::{ConfigChanged, ConfigResource};
 pub use partition::{
@@ -64,7 +64,8 @@ pub use partition::{
 };
 pub use producer_ids::ProducerIdsAllocated;
 pub use remote::{
-    BucketClaim, ManifestSummary, ObjectId, ObjectSpan, RemoteChanged, RemoteLog, Tiering,
+    BucketClaim, CopyState, ManifestSummary, ObjectId, ObjectSpan, RemoteChanged, RemoteLog,
+    Tiering,
 };
 pub use request::RequestCarriedOut;
 pub use snapshot::SnapshotEnded;
@@ -287,9 +288,17 @@ impl MetadataRecord {
             }
             Self::BrokerRegistered(record) if !record.listeners.is_empty() => LISTENERS_VERSION,
             Self::UserChanged(record) if record.user.latest.is_some() => LISTENERS_VERSION,
+            Self::MirrorChanged(record) if record.needs_safe_recovery() => SAFE_RECOVERY_VERSION,
             Self::MirrorChanged(_) => MIRRORS_VERSION,
             Self::GroupConfigChanged(_) => GROUP_CONFIG_VERSION,
-            Self::RemoteChanged(_) => TIERING_VERSION,
+            Self::RemoteChanged(record) => match &**record {
+                RemoteChanged::Log { log, .. }
+                    if log.copy != CopyState::Current || !log.truncations.is_empty() =>
+                {
+                    SAFE_RECOVERY_VERSION
+                }
+                _ => TIERING_VERSION,
+            },
             Self::TopicGrown(_) => GROWTH_VERSION,
             Self::FeatureLevelFinalised(FeatureLevelFinalised { identity: Some(_), .. })
             | Self::PartitionCreated(PartitionCreated { unclean_epoch: Some(_), .. })
@@ -352,6 +361,10 @@ impl<'de> Deserialize<'de> for MetadataRecord {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         deserializer.deserialize_bytes(RecordVisitor)
     }
+}
+
+fn is_default<T: Default + PartialEq>(value: &T) -> bool {
+    *value == T::default()
 }
 
 struct RecordVisitor;

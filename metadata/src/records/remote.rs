@@ -23,9 +23,11 @@ pub struct BucketClaim {
 /// The part of a partition that is in the bucket. Its size does not depend on the number of objects.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RemoteLog {
-    /// Each change adds 1. Objects are named after the only version that may introduce them.
+    /// Each change except a higher start adds 1. Objects are named after the only version that may
+    /// introduce them.
     pub version: u64,
     pub start: Offset,
+    /// The manifest may list later records, which were discarded.
     pub end: Offset,
     /// The leader epoch of the record before `end`, if local logs can be compared with it.
     pub last_epoch: Option<LeaderEpoch>,
@@ -35,6 +37,24 @@ pub struct RemoteLog {
     pub uploaded_at_ms: i64,
     /// The leader downloads this compacted partition, after a restore or an unclean election.
     pub is_restoring: bool,
+    #[serde(default, skip_serializing_if = "super::is_default")]
+    pub copy: CopyState,
+    /// The version and the end after each rewind or restore, in ascending order. Earlier manifests may
+    /// list another history beyond that end.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub truncations: Vec<(u64, Offset)>,
+}
+
+/// How the bucket's copy of a compacted log limits its compaction.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub enum CopyState {
+    /// Only uploaded records are compacted, so the copy can be continued.
+    #[default]
+    Current,
+    /// Compaction does not wait for uploads. The copy would miss tombstones, and must be replaced.
+    Outdated,
+    /// Compaction waits until the replacement is uploaded.
+    Replacing,
 }
 
 /// Names the object that lists a partition's objects, and saves reading it for frequent decisions.
@@ -67,6 +87,8 @@ pub struct ObjectSpan {
     pub max_timestamp: i64,
 }
 
+const MAX_TRUNCATIONS: usize = 4;
+
 impl RemoteLog {
     /// The log start offset that clients see, if the local log starts at `local_start`.
     #[must_use]
@@ -74,16 +96,47 @@ impl RemoteLog {
         if self.manifest.is_some() { self.start } else { self.start.max(local_start) }
     }
 
-    /// The next version, without the records below `start`.
+    /// The log without the records below `start`.
     #[must_use]
     pub fn starting_at(&self, start: Offset) -> Self {
-        let version = self.version + 1;
         match start < self.end {
-            true => Self { version, start, ..self.clone() },
-            false => {
-                let is_restoring = self.is_restoring;
-                Self { version, start, end: start, is_restoring, ..Self::default() }
-            }
+            true => Self { start, ..self.clone() },
+            false => self.empty_at(start),
+        }
+    }
+
+    /// The next version, without the records from `end` on.
+    #[must_use]
+    pub fn ending_at(&self, end: Offset) -> Self {
+        let mut log = match end {
+            _ if end >= self.end => self.clone(),
+            _ if end <= self.start => self.empty_at(end),
+            _ => Self { end, last_epoch: None, ..self.clone() },
+        };
+        log.version += 1;
+        log.truncations.retain(|earlier| earlier.1 < end);
+        log.truncations.push((log.version, end));
+        if log.truncations.len() > MAX_TRUNCATIONS {
+            log.truncations[0].0 = log.truncations.remove(1).0;
+        }
+        log
+    }
+
+    /// The offset below which a manifest of an earlier version has this log's records.
+    #[must_use]
+    pub fn shared_with(&self, version: u64) -> Offset {
+        self.truncations.iter().find(|it| it.0 >= version).map_or(self.end, |it| it.1)
+    }
+
+    fn empty_at(&self, offset: Offset) -> Self {
+        let Self { version, is_restoring, .. } = *self;
+        Self {
+            version,
+            start: offset,
+            end: offset,
+            is_restoring,
+            truncations: self.truncations.clone(),
+            ..Self::default()
         }
     }
 }

@@ -202,7 +202,12 @@ async fn every_kind_of_fact_survives_a_restart() {
     };
     let mirror = |link| MetadataRecord::from(MirrorChanged::Link { name: "east".to_owned(), link });
     let mirrored = |promoted_epochs| {
-        let entry = MirroredTopic { link: "east".to_owned(), source_id: [1; 16], promoted_epochs };
+        let entry = MirroredTopic {
+            link: "east".to_owned(),
+            source_id: [1; 16],
+            promoted_epochs,
+            adopted_at: 0,
+        };
         MetadataRecord::from(MirrorChanged::Topic { id: topic(), topic: Some(entry) })
     };
     let checkpoint = |version| {

@@ -38,7 +38,7 @@ const LISTENER: &str = "\
 ";
 
 /// Examples for optional options without a default.
-const EXAMPLES: [(&str, &str); 30] = [
+const EXAMPLES: [(&str, &str); 34] = [
     ("advertise", "\"ottla-1.example.net:7401\""),
     ("authentication", "[\"scram\", \"certificate\"]"),
     ("console", "true"),
@@ -56,8 +56,12 @@ const EXAMPLES: [(&str, &str); 30] = [
     ("push_allow", "[\"https://*.example.net\", \"10.1.0.0/16\"]"),
     ("rack", "\"rack-1\""),
     ("remote_encryption_keys", "\"/etc/ottla/bucket.keys\""),
+    ("remote_storage_addressing", "\"virtual\""),
+    ("remote_storage_bulk_delete", "false"),
+    ("remote_storage_checksums", "true"),
     ("remote_storage_credentials", "\"/etc/ottla/bucket-credentials\""),
     ("remote_storage_endpoint", "\"https://s3.example.net:9000\""),
+    ("remote_storage_region", "\"eu-west-1\""),
     ("remote_storage_url", "\"s3://example-logs/production\""),
     ("rest_listen", "\"0.0.0.0:7601\""),
     ("schema_registry_credentials", "\"/etc/ottla/registry-credentials\""),

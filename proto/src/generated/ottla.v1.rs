@@ -175,7 +175,7 @@ pub struct MirrorSource {
 /// Patterns are regular expressions that must match the whole name.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct MirrorOptions {
-    /// Empty: all topics except internal ones.
+    /// Empty: all topics whose names do not start with `__`.
     #[prost(string, repeated, tag = "1")]
     pub topics: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
     #[prost(string, repeated, tag = "2")]
@@ -279,6 +279,9 @@ pub struct ReversedTopic {
     /// The source's `MirrorTopic.promoted_epochs`.
     #[prost(uint32, repeated, tag = "2")]
     pub promoted_epochs: ::prost::alloc::vec::Vec<u32>,
+    /// The promotion was planned, and this cluster was read-only then. The logs need no comparison.
+    #[prost(bool, tag = "3")]
+    pub is_verified: bool,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct AlterMirrorResponse {
@@ -331,6 +334,12 @@ pub struct Mirror {
     /// Age of the copied group offsets. Absent if the active controller has not copied any yet.
     #[prost(uint64, optional, tag = "12")]
     pub offsets_age_ms: ::core::option::Option<u64>,
+    /// How the copy differs from the source apart from its lag, a sentence each.
+    #[prost(string, repeated, tag = "13")]
+    pub warnings: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// The time of the last promotion of any of its topics, in Unix milliseconds. 0 if unknown.
+    #[prost(int64, tag = "14")]
+    pub promoted_at_ms: i64,
 }
 /// Both are absent if any partition's is unknown.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -413,6 +422,96 @@ pub struct DeleteMirrorResponse {
     #[prost(message, optional, tag = "1")]
     pub header: ::core::option::Option<ResponseHeader>,
 }
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct VerifyMirrorRequest {
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub topic: ::prost::alloc::string::String,
+    #[prost(uint32, tag = "3")]
+    pub partition: u32,
+    /// 0, or the previous response's `resume_offset`.
+    #[prost(uint64, tag = "4")]
+    pub offset: u64,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct VerifyMirrorResponse {
+    #[prost(message, optional, tag = "1")]
+    pub header: ::core::option::Option<ResponseHeader>,
+    #[prost(uint64, tag = "2")]
+    pub equal_records: u64,
+    /// The records that differ. Of a compacted topic, all records: each side compacts by itself, so
+    /// only the last record of a key counts.
+    #[prost(message, repeated, tag = "3")]
+    pub records: ::prost::alloc::vec::Vec<ComparedRecord>,
+    #[prost(bool, tag = "4")]
+    pub is_compacted: bool,
+    /// The source's offsets before and after those that are here.
+    #[prost(uint64, tag = "5")]
+    pub deleted_offsets: u64,
+    #[prost(uint64, tag = "6")]
+    pub pending_offsets: u64,
+    /// Absent: the partition is complete.
+    #[prost(uint64, optional, tag = "7")]
+    pub resume_offset: ::core::option::Option<u64>,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ComparedRecord {
+    #[prost(uint64, tag = "1")]
+    pub offset: u64,
+    #[prost(enumeration = "RecordComparison", tag = "2")]
+    pub result: i32,
+    #[prost(fixed64, tag = "3")]
+    pub key_hash: u64,
+    #[prost(bool, tag = "4")]
+    pub is_tombstone: bool,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct RollBackMirrorRequest {
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub topic: ::prost::alloc::string::String,
+    #[prost(uint32, tag = "3")]
+    pub partition: u32,
+    /// Absent, or the previous response's.
+    #[prost(message, optional, tag = "4")]
+    pub cursor: ::core::option::Option<RollbackCursor>,
+    /// Each is translated, and committed at the source, once its record is there.
+    #[prost(message, repeated, tag = "5")]
+    pub offsets: ::prost::alloc::vec::Vec<RollbackOffset>,
+    /// Appends even after records that clients have written to the source.
+    #[prost(bool, tag = "6")]
+    pub force: bool,
+}
+/// The same position here and at the source.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RollbackCursor {
+    #[prost(uint64, tag = "1")]
+    pub offset: u64,
+    #[prost(uint64, tag = "2")]
+    pub source_offset: u64,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RollbackOffset {
+    #[prost(string, tag = "1")]
+    pub group: ::prost::alloc::string::String,
+    #[prost(uint64, tag = "2")]
+    pub offset: u64,
+    #[prost(string, tag = "3")]
+    pub metadata: ::prost::alloc::string::String,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RollBackMirrorResponse {
+    #[prost(message, optional, tag = "1")]
+    pub header: ::core::option::Option<ResponseHeader>,
+    #[prost(uint64, tag = "2")]
+    pub appended_records: u64,
+    #[prost(message, optional, tag = "3")]
+    pub cursor: ::core::option::Option<RollbackCursor>,
+    #[prost(bool, tag = "4")]
+    pub is_complete: bool,
+}
 /// In increasing order of precedence: a topic has the last state of its partitions, and a mirror that
 /// of its topics.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
@@ -455,6 +554,45 @@ impl MirrorState {
             "MIRROR_STATE_WAITING" => Some(Self::Waiting),
             "MIRROR_STATE_RETRYING" => Some(Self::Retrying),
             "MIRROR_STATE_STOPPED" => Some(Self::Stopped),
+            _ => None,
+        }
+    }
+}
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+#[repr(i32)]
+pub enum RecordComparison {
+    Unspecified = 0,
+    Equal = 1,
+    Different = 2,
+    OnlyAtSource = 3,
+    OnlyHere = 4,
+    /// The copy has not reached it yet.
+    Pending = 5,
+}
+impl RecordComparison {
+    /// String value of the enum field names used in the ProtoBuf definition.
+    ///
+    /// The values are not transformed in any way and thus are considered stable
+    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+    pub fn as_str_name(&self) -> &'static str {
+        match self {
+            Self::Unspecified => "RECORD_COMPARISON_UNSPECIFIED",
+            Self::Equal => "RECORD_COMPARISON_EQUAL",
+            Self::Different => "RECORD_COMPARISON_DIFFERENT",
+            Self::OnlyAtSource => "RECORD_COMPARISON_ONLY_AT_SOURCE",
+            Self::OnlyHere => "RECORD_COMPARISON_ONLY_HERE",
+            Self::Pending => "RECORD_COMPARISON_PENDING",
+        }
+    }
+    /// Creates an enum from field names used in the ProtoBuf definition.
+    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+        match value {
+            "RECORD_COMPARISON_UNSPECIFIED" => Some(Self::Unspecified),
+            "RECORD_COMPARISON_EQUAL" => Some(Self::Equal),
+            "RECORD_COMPARISON_DIFFERENT" => Some(Self::Different),
+            "RECORD_COMPARISON_ONLY_AT_SOURCE" => Some(Self::OnlyAtSource),
+            "RECORD_COMPARISON_ONLY_HERE" => Some(Self::OnlyHere),
+            "RECORD_COMPARISON_PENDING" => Some(Self::Pending),
             _ => None,
         }
     }
@@ -607,6 +745,29 @@ pub mod mirror_service_client {
             let path = "/ottla.v1.MirrorService/DeleteMirror";
             crate::unary::call(&mut self.inner, path, request.into_request()).await
         }
+        /// Compares some committed records of a partition with the source's.
+        pub async fn verify_mirror(
+            &mut self,
+            request: impl tonic::IntoRequest<super::VerifyMirrorRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::VerifyMirrorResponse>,
+            tonic::Status,
+        > {
+            let path = "/ottla.v1.MirrorService/VerifyMirror";
+            crate::unary::call(&mut self.inner, path, request.into_request()).await
+        }
+        /// Appends to the source some of the records that a partition has received since its promotion.
+        /// Records that an earlier call has appended are recognized, and skipped.
+        pub async fn roll_back_mirror(
+            &mut self,
+            request: impl tonic::IntoRequest<super::RollBackMirrorRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::RollBackMirrorResponse>,
+            tonic::Status,
+        > {
+            let path = "/ottla.v1.MirrorService/RollBackMirror";
+            crate::unary::call(&mut self.inner, path, request.into_request()).await
+        }
     }
 }
 /// Generated server implementations.
@@ -659,6 +820,23 @@ pub mod mirror_service_server {
             request: tonic::Request<super::DeleteMirrorRequest>,
         ) -> std::result::Result<
             tonic::Response<super::DeleteMirrorResponse>,
+            tonic::Status,
+        >;
+        /// Compares some committed records of a partition with the source's.
+        async fn verify_mirror(
+            &self,
+            request: tonic::Request<super::VerifyMirrorRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::VerifyMirrorResponse>,
+            tonic::Status,
+        >;
+        /// Appends to the source some of the records that a partition has received since its promotion.
+        /// Records that an earlier call has appended are recognized, and skipped.
+        async fn roll_back_mirror(
+            &self,
+            request: tonic::Request<super::RollBackMirrorRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::RollBackMirrorResponse>,
             tonic::Status,
         >;
     }
@@ -775,6 +953,20 @@ pub mod mirror_service_server {
                         max_bytes: (self.max_decoding_message_size, self.max_encoding_message_size),
                     };
                     crate::unary::serve(config, req, &self.inner, |it, req| it.delete_mirror(req))
+                }
+                "/ottla.v1.MirrorService/VerifyMirror" => {
+                    let config = crate::unary::ServerConfig {
+                        compression: (self.accept_compression_encodings, self.send_compression_encodings),
+                        max_bytes: (self.max_decoding_message_size, self.max_encoding_message_size),
+                    };
+                    crate::unary::serve(config, req, &self.inner, |it, req| it.verify_mirror(req))
+                }
+                "/ottla.v1.MirrorService/RollBackMirror" => {
+                    let config = crate::unary::ServerConfig {
+                        compression: (self.accept_compression_encodings, self.send_compression_encodings),
+                        max_bytes: (self.max_decoding_message_size, self.max_encoding_message_size),
+                    };
+                    crate::unary::serve(config, req, &self.inner, |it, req| it.roll_back_mirror(req))
                 }
                 _ => {
                     Box::pin(async move {
@@ -2635,6 +2827,32 @@ pub struct CheckAccessResponse {
     #[prost(message, optional, tag = "4")]
     pub acl: ::core::option::Option<Acl>,
 }
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ExportAccessRequest {}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ExportAccessResponse {
+    #[prost(message, optional, tag = "1")]
+    pub header: ::core::option::Option<ResponseHeader>,
+    /// Opaque. They must be imported in this order.
+    #[prost(bytes = "bytes", repeated, tag = "2")]
+    pub entries: ::prost::alloc::vec::Vec<::prost::bytes::Bytes>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ImportAccessRequest {
+    /// At most 1,000.
+    #[prost(bytes = "bytes", repeated, tag = "1")]
+    pub entries: ::prost::alloc::vec::Vec<::prost::bytes::Bytes>,
+    #[prost(bool, tag = "2")]
+    pub validate_only: bool,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ImportAccessResponse {
+    #[prost(message, optional, tag = "1")]
+    pub header: ::core::option::Option<ResponseHeader>,
+    /// Users that exist with other passwords or rights.
+    #[prost(string, repeated, tag = "2")]
+    pub kept_users: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+}
 /// Enum values in this file match Kafka's protocol.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
 #[repr(i32)]
@@ -2986,6 +3204,28 @@ pub mod access_service_client {
             let path = "/ottla.v1.AccessService/AlterAcls";
             crate::unary::call(&mut self.inner, path, request.into_request()).await
         }
+        /// Returns all users, with their password hashes, and all ACLs, for a backup.
+        pub async fn export_access(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ExportAccessRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ExportAccessResponse>,
+            tonic::Status,
+        > {
+            let path = "/ottla.v1.AccessService/ExportAccess";
+            crate::unary::call(&mut self.inner, path, request.into_request()).await
+        }
+        /// Adds the users and ACLs of a backup. Existing users are not changed.
+        pub async fn import_access(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ImportAccessRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ImportAccessResponse>,
+            tonic::Status,
+        > {
+            let path = "/ottla.v1.AccessService/ImportAccess";
+            crate::unary::call(&mut self.inner, path, request.into_request()).await
+        }
         pub async fn list_acls(
             &mut self,
             request: impl tonic::IntoRequest<super::ListAclsRequest>,
@@ -3051,6 +3291,22 @@ pub mod access_service_server {
             request: tonic::Request<super::AlterAclsRequest>,
         ) -> std::result::Result<
             tonic::Response<super::AlterAclsResponse>,
+            tonic::Status,
+        >;
+        /// Returns all users, with their password hashes, and all ACLs, for a backup.
+        async fn export_access(
+            &self,
+            request: tonic::Request<super::ExportAccessRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ExportAccessResponse>,
+            tonic::Status,
+        >;
+        /// Adds the users and ACLs of a backup. Existing users are not changed.
+        async fn import_access(
+            &self,
+            request: tonic::Request<super::ImportAccessRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ImportAccessResponse>,
             tonic::Status,
         >;
         async fn list_acls(
@@ -3174,6 +3430,20 @@ pub mod access_service_server {
                         max_bytes: (self.max_decoding_message_size, self.max_encoding_message_size),
                     };
                     crate::unary::serve(config, req, &self.inner, |it, req| it.alter_acls(req))
+                }
+                "/ottla.v1.AccessService/ExportAccess" => {
+                    let config = crate::unary::ServerConfig {
+                        compression: (self.accept_compression_encodings, self.send_compression_encodings),
+                        max_bytes: (self.max_decoding_message_size, self.max_encoding_message_size),
+                    };
+                    crate::unary::serve(config, req, &self.inner, |it, req| it.export_access(req))
+                }
+                "/ottla.v1.AccessService/ImportAccess" => {
+                    let config = crate::unary::ServerConfig {
+                        compression: (self.accept_compression_encodings, self.send_compression_encodings),
+                        max_bytes: (self.max_decoding_message_size, self.max_encoding_message_size),
+                    };
+                    crate::unary::serve(config, req, &self.inner, |it, req| it.import_access(req))
                 }
                 "/ottla.v1.AccessService/ListAcls" => {
                     let config = crate::unary::ServerConfig {
@@ -5860,6 +6130,12 @@ pub struct RestoreClusterRequest {
     /// Proceeds even if the bucket's cluster was running a moment ago.
     #[prost(bool, tag = "2")]
     pub force: bool,
+    /// Restores the last state before this time, in milliseconds since the Unix epoch.
+    #[prost(int64, optional, tag = "3")]
+    pub as_of_ms: ::core::option::Option<i64>,
+    /// Finishes although partitions are pending. They stay read-only until they are downloaded.
+    #[prost(bool, tag = "4")]
+    pub skip_pending: bool,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct RestoreClusterResponse {
@@ -5889,6 +6165,82 @@ pub struct RestoreClusterResponse {
     /// Partitions of compacted topics that are still being downloaded.
     #[prost(uint32, tag = "11")]
     pub pending_partitions: u32,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RestoreBucketTopicRequest {
+    #[prost(string, tag = "1")]
+    pub topic: ::prost::alloc::string::String,
+    /// Empty: the same name.
+    #[prost(string, tag = "2")]
+    pub new_name: ::prost::alloc::string::String,
+    /// In later calls, the previous response's `catalog_time_ms`.
+    #[prost(int64, optional, tag = "3")]
+    pub as_of_ms: ::core::option::Option<i64>,
+    #[prost(bool, tag = "4")]
+    pub validate_only: bool,
+    /// 0, or the previous response's `resume_partition`.
+    #[prost(uint32, tag = "5")]
+    pub partition: u32,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RestoreBucketTopicResponse {
+    #[prost(message, optional, tag = "1")]
+    pub header: ::core::option::Option<ResponseHeader>,
+    #[prost(int64, tag = "2")]
+    pub catalog_time_ms: i64,
+    /// The size of the whole topic in the bucket.
+    #[prost(uint64, tag = "3")]
+    pub record_bytes: u64,
+    /// What this call has skipped.
+    #[prost(string, repeated, tag = "4")]
+    pub not_restored: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    #[prost(uint32, optional, tag = "5")]
+    pub resume_partition: ::core::option::Option<u32>,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct FlushBucketRequest {}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct FlushBucketResponse {
+    #[prost(message, optional, tag = "1")]
+    pub header: ::core::option::Option<ResponseHeader>,
+    /// What was not uploaded within the call's deadline, a sentence each.
+    #[prost(string, repeated, tag = "2")]
+    pub incomplete: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct DescribeRecoveryPointRequest {}
+/// Topics and groups that the caller may not describe are omitted.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct DescribeRecoveryPointResponse {
+    #[prost(message, optional, tag = "1")]
+    pub header: ::core::option::Option<ResponseHeader>,
+    /// The times of the newest usable catalog and of the oldest one.
+    #[prost(int64, tag = "2")]
+    pub catalog_time_ms: i64,
+    #[prost(int64, tag = "3")]
+    pub earliest_time_ms: i64,
+    #[prost(message, repeated, tag = "4")]
+    pub partitions: ::prost::alloc::vec::Vec<RestorablePartition>,
+    #[prost(uint32, tag = "5")]
+    pub queues: u32,
+    /// When a position was last stored.
+    #[prost(int64, optional, tag = "6")]
+    pub positions_time_ms: ::core::option::Option<i64>,
+    /// What damage would keep from being restored.
+    #[prost(string, repeated, tag = "7")]
+    pub problems: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct RestorablePartition {
+    #[prost(string, tag = "1")]
+    pub topic: ::prost::alloc::string::String,
+    #[prost(uint32, tag = "2")]
+    pub partition: u32,
+    #[prost(uint64, tag = "3")]
+    pub end_offset: u64,
+    /// By consumer group.
+    #[prost(map = "string, uint64", tag = "4")]
+    pub group_offsets: ::std::collections::HashMap<::prost::alloc::string::String, u64>,
 }
 /// Generated client implementations.
 pub mod bucket_service_client {
@@ -6006,6 +6358,40 @@ pub mod bucket_service_client {
             let path = "/ottla.v1.BucketService/RestoreCluster";
             crate::unary::call(&mut self.inner, path, request.into_request()).await
         }
+        /// Copies one topic from the bucket into a new topic, with the same offsets. The bucket may be this
+        /// cluster's or another's. Repeat the call until `resume_partition` is absent.
+        pub async fn restore_bucket_topic(
+            &mut self,
+            request: impl tonic::IntoRequest<super::RestoreBucketTopicRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::RestoreBucketTopicResponse>,
+            tonic::Status,
+        > {
+            let path = "/ottla.v1.BucketService/RestoreBucketTopic";
+            crate::unary::call(&mut self.inner, path, request.into_request()).await
+        }
+        /// Uploads all committed records of tiered topics, the positions of groups and queues, and a catalog.
+        pub async fn flush_bucket(
+            &mut self,
+            request: impl tonic::IntoRequest<super::FlushBucketRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::FlushBucketResponse>,
+            tonic::Status,
+        > {
+            let path = "/ottla.v1.BucketService/FlushBucket";
+            crate::unary::call(&mut self.inner, path, request.into_request()).await
+        }
+        /// Returns what a restore would return now, unless objects are damaged.
+        pub async fn describe_recovery_point(
+            &mut self,
+            request: impl tonic::IntoRequest<super::DescribeRecoveryPointRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::DescribeRecoveryPointResponse>,
+            tonic::Status,
+        > {
+            let path = "/ottla.v1.BucketService/DescribeRecoveryPoint";
+            crate::unary::call(&mut self.inner, path, request.into_request()).await
+        }
     }
 }
 /// Generated server implementations.
@@ -6036,6 +6422,31 @@ pub mod bucket_service_server {
             request: tonic::Request<super::RestoreClusterRequest>,
         ) -> std::result::Result<
             tonic::Response<super::RestoreClusterResponse>,
+            tonic::Status,
+        >;
+        /// Copies one topic from the bucket into a new topic, with the same offsets. The bucket may be this
+        /// cluster's or another's. Repeat the call until `resume_partition` is absent.
+        async fn restore_bucket_topic(
+            &self,
+            request: tonic::Request<super::RestoreBucketTopicRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::RestoreBucketTopicResponse>,
+            tonic::Status,
+        >;
+        /// Uploads all committed records of tiered topics, the positions of groups and queues, and a catalog.
+        async fn flush_bucket(
+            &self,
+            request: tonic::Request<super::FlushBucketRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::FlushBucketResponse>,
+            tonic::Status,
+        >;
+        /// Returns what a restore would return now, unless objects are damaged.
+        async fn describe_recovery_point(
+            &self,
+            request: tonic::Request<super::DescribeRecoveryPointRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::DescribeRecoveryPointResponse>,
             tonic::Status,
         >;
     }
@@ -6130,6 +6541,27 @@ pub mod bucket_service_server {
                         max_bytes: (self.max_decoding_message_size, self.max_encoding_message_size),
                     };
                     crate::unary::serve(config, req, &self.inner, |it, req| it.restore_cluster(req))
+                }
+                "/ottla.v1.BucketService/RestoreBucketTopic" => {
+                    let config = crate::unary::ServerConfig {
+                        compression: (self.accept_compression_encodings, self.send_compression_encodings),
+                        max_bytes: (self.max_decoding_message_size, self.max_encoding_message_size),
+                    };
+                    crate::unary::serve(config, req, &self.inner, |it, req| it.restore_bucket_topic(req))
+                }
+                "/ottla.v1.BucketService/FlushBucket" => {
+                    let config = crate::unary::ServerConfig {
+                        compression: (self.accept_compression_encodings, self.send_compression_encodings),
+                        max_bytes: (self.max_decoding_message_size, self.max_encoding_message_size),
+                    };
+                    crate::unary::serve(config, req, &self.inner, |it, req| it.flush_bucket(req))
+                }
+                "/ottla.v1.BucketService/DescribeRecoveryPoint" => {
+                    let config = crate::unary::ServerConfig {
+                        compression: (self.accept_compression_encodings, self.send_compression_encodings),
+                        max_bytes: (self.max_decoding_message_size, self.max_encoding_message_size),
+                    };
+                    crate::unary::serve(config, req, &self.inner, |it, req| it.describe_recovery_point(req))
                 }
                 _ => {
                     Box::pin(async move {
@@ -7384,6 +7816,32 @@ pub struct DeleteRecordsResponse {
     #[prost(uint64, tag = "2")]
     pub low_watermark: u64,
 }
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ImportBatchesRequest {
+    #[prost(string, tag = "1")]
+    pub topic: ::prost::alloc::string::String,
+    /// 16 bytes.
+    #[prost(bytes = "bytes", tag = "2")]
+    pub topic_id: ::prost::bytes::Bytes,
+    #[prost(uint32, tag = "3")]
+    pub partition: u32,
+    /// The offset at which the log is to start.
+    #[prost(uint64, tag = "4")]
+    pub log_start_offset: u64,
+    /// The offsets that the request covers. The log must be empty, or must have reached `from_offset`.
+    #[prost(uint64, tag = "5")]
+    pub from_offset: u64,
+    #[prost(uint64, tag = "6")]
+    pub until_offset: u64,
+    /// All committed batches at those offsets. Their producer IDs are removed.
+    #[prost(bytes = "bytes", tag = "7")]
+    pub record_batches: ::prost::bytes::Bytes,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ImportBatchesResponse {
+    #[prost(message, optional, tag = "1")]
+    pub header: ::core::option::Option<ResponseHeader>,
+}
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
 #[repr(i32)]
 pub enum Acks {
@@ -7723,6 +8181,18 @@ pub mod log_service_client {
             let path = "/ottla.v1.LogService/DeleteRecords";
             crate::unary::call(&mut self.inner, path, request.into_request()).await
         }
+        /// Appends batches at their own offsets, for a restore. Any node serves it, and it can be repeated.
+        /// Fails if the partition has other records at those offsets. Needs feature level 6.
+        pub async fn import_batches(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ImportBatchesRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ImportBatchesResponse>,
+            tonic::Status,
+        > {
+            let path = "/ottla.v1.LogService/ImportBatches";
+            crate::unary::call(&mut self.inner, path, request.into_request()).await
+        }
     }
 }
 /// Generated server implementations.
@@ -7809,6 +8279,15 @@ pub mod log_service_server {
             request: tonic::Request<super::DeleteRecordsRequest>,
         ) -> std::result::Result<
             tonic::Response<super::DeleteRecordsResponse>,
+            tonic::Status,
+        >;
+        /// Appends batches at their own offsets, for a restore. Any node serves it, and it can be repeated.
+        /// Fails if the partition has other records at those offsets. Needs feature level 6.
+        async fn import_batches(
+            &self,
+            request: tonic::Request<super::ImportBatchesRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ImportBatchesResponse>,
             tonic::Status,
         >;
     }
@@ -8070,6 +8549,13 @@ pub mod log_service_server {
                         max_bytes: (self.max_decoding_message_size, self.max_encoding_message_size),
                     };
                     crate::unary::serve(config, req, &self.inner, |it, req| it.delete_records(req))
+                }
+                "/ottla.v1.LogService/ImportBatches" => {
+                    let config = crate::unary::ServerConfig {
+                        compression: (self.accept_compression_encodings, self.send_compression_encodings),
+                        max_bytes: (self.max_decoding_message_size, self.max_encoding_message_size),
+                    };
+                    crate::unary::serve(config, req, &self.inner, |it, req| it.import_batches(req))
                 }
                 _ => {
                     Box::pin(async move {

@@ -194,7 +194,8 @@ fn settle(context: &Arc<Context>, image: &Image, id: PartitionId, start: Option<
         image.mirrors.following(id.topic).is_some() || image.remote.restoring.contains(&id);
     let remote = image.offloaded(id).cloned();
     let renamed_at = topic.renamed.and_then(|(epoch, count)| (id.index < count).then_some(epoch));
-    let config = LogConfig { journaled, mirrored, renamed_at, ..log_config(&topic.config) };
+    let rewind = image.mirrors.checkpoints.get(&id).and_then(|it| it.rewind);
+    let config = LogConfig { journaled, mirrored, renamed_at, rewind, ..log_config(&topic.config) };
     let config =
         if COORDINATOR_TOPICS.contains(&&*topic.name) { for_coordinator(config) } else { config };
     if let Some(known) = context.partition(id) {

@@ -79,7 +79,8 @@ impl Replicas {
                 &remote,
                 self.storage()?.read(target.id, &remote, offset..local_start, max_bytes),
             )
-            .await?
+            .await
+            .map_err(|error| error.with("local_start_offset", local_start))?
         } else {
             RemoteBatches::gap(offset..local_start)
         };
@@ -109,7 +110,17 @@ impl Replicas {
         let newest = summary.max_timestamp;
         let timestamp = match position {
             OffsetPosition::Timestamp(timestamp) if timestamp <= newest => timestamp,
-            OffsetPosition::MaxTimestamp if local.is_none_or(|(_, it)| it <= newest) => newest,
+            OffsetPosition::MaxTimestamp if local.is_none_or(|(_, it)| it <= newest) => {
+                match summary.oldest.from < remote.start {
+                    true => {
+                        let live = self
+                            .download(id, &remote, self.storage()?.max_time(id, &remote))
+                            .await?;
+                        local.map_or(live, |(_, it)| it.max(live))
+                    }
+                    false => newest,
+                }
+            }
             // Queues ask for the log start, which must not depend on the bucket.
             OffsetPosition::Offset(from) if from <= offsets.start => {
                 return Ok(Some((offsets.start, summary.oldest.first_timestamp)));
@@ -167,7 +178,7 @@ impl Replicas {
         match timeout_at(deadline, download).await {
             Ok(Err(error)) if error.reason == R::RemoteObjectCorrupt => {
                 let image = self.context.cluster.current_image(deadline).await;
-                let is_current = image.is_ok_and(|it| it.remote.log(id).version == remote.version);
+                let is_current = image.is_ok_and(|it| *it.remote.log(id) == *remote);
                 Err(if is_current { error } else { retry("the partition's objects have changed") })
             }
             Ok(result) => result,

@@ -23,6 +23,15 @@ pub(super) async fn read(
     isolation: IsolationLevel,
 ) -> Result<Vec<Record>, ClientError> {
     let end = client.offset_of(topic, partition, StartPosition::End).await?;
+    read_until(client, (topic, partition), isolation, end).await
+}
+
+pub(in crate::sim) async fn read_until(
+    client: &Client,
+    (topic, partition): (&str, u32),
+    isolation: IsolationLevel,
+    end: Offset,
+) -> Result<Vec<Record>, ClientError> {
     let options = ReaderOptions { isolation, ..ReaderOptions::default() };
     let reader = PartitionReader::open(client, topic, partition, StartPosition::Start, options);
     let (mut reader, mut records) = (reader.await?.read_until(end), Vec::new());
@@ -36,7 +45,9 @@ fn has_key(record: &Record, key: &str) -> bool {
     record.key.as_deref() == Some(key.as_bytes())
 }
 
-async fn partitions(client: &Client) -> Result<Vec<(&'static str, u32)>, ClientError> {
+pub(in crate::sim) async fn partitions(
+    client: &Client,
+) -> Result<Vec<(&'static str, u32)>, ClientError> {
     let mut all = Vec::new();
     for name in TOPICS {
         let partitions = client.admin().describe_topic(name).await?.topic.partitions;
@@ -46,7 +57,7 @@ async fn partitions(client: &Client) -> Result<Vec<(&'static str, u32)>, ClientE
 }
 
 /// No fault of the simulation makes the source lose or delete records, so nothing may stop.
-pub(super) async fn nothing_is_stopped(copy: &Client) -> anyhow::Result<()> {
+pub(in crate::sim) async fn nothing_is_stopped(copy: &Client) -> anyhow::Result<()> {
     for mirror in copy.admin().describe_mirrors("", false).await? {
         ensure!(mirror.state() != MirrorState::Stopped, "a partition stopped: {mirror:?}");
     }
@@ -76,7 +87,10 @@ pub(super) async fn offset_is_not_ahead(copy: &Client) -> anyhow::Result<()> {
     Ok(())
 }
 
-pub(super) async fn offsets_are_equal(source: &Client, copy: &Client) -> anyhow::Result<()> {
+pub(in crate::sim) async fn offsets_are_equal(
+    source: &Client,
+    copy: &Client,
+) -> anyhow::Result<()> {
     let (expected, found) = (committed(source).await?, committed(copy).await?);
     ensure!(found == expected, "the group's offset is {found:?}, and {expected:?} at the source");
     Ok(())
@@ -135,7 +149,11 @@ impl Comparison<'_> {
 }
 
 /// Each cluster compacts by itself, so either may lack a record whose key has a later one.
-fn compare(source: &[Record], copy: &[Record], compacted: Option<&[Record]>) -> anyhow::Result<()> {
+pub(in crate::sim) fn compare(
+    source: &[Record],
+    copy: &[Record],
+    compacted: Option<&[Record]>,
+) -> anyhow::Result<()> {
     for record in copy {
         let mut written = source.iter().chain(compacted.unwrap_or_default());
         ensure!(written.any(|it| it == record), "the source never committed {record:?}");

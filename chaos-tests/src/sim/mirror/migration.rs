@@ -17,7 +17,7 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
 
-const MIRROR: &str = "east";
+pub(in crate::sim) const MIRROR: &str = "east";
 
 /// How long the applications write after a reversal.
 const REVERSED_FOR: Duration = Duration::from_millis(1_500);
@@ -188,7 +188,7 @@ impl Migration<'_> {
     }
 }
 
-fn kafka_ports(nodes: RangeInclusive<u64>) -> v1::MirrorSource {
+pub(in crate::sim) fn kafka_ports(nodes: RangeInclusive<u64>) -> v1::MirrorSource {
     let bootstrap_servers = nodes.map(|node| format!("{}:{KAFKA_PORT}", name(node))).collect();
     v1::MirrorSource { bootstrap_servers, ..Default::default() }
 }

@@ -1,10 +1,10 @@
 //! Two clusters, of which the second mirrors the first through faults on both sides. The run ends
 //! with a planned promotion, a forced one, or a reversal.
 
-mod checks;
-mod migration;
+pub(super) mod checks;
+pub(super) mod migration;
 mod plan;
-mod workload;
+pub(super) mod workload;
 
 use super::cluster::Cluster;
 use super::network::Links;

@@ -15,10 +15,10 @@ use std::cell::{Cell, RefCell};
 use std::time::Duration;
 use tokio::time::sleep;
 
-pub(super) const PLAIN: &str = "plain";
+pub(in crate::sim) const PLAIN: &str = "plain";
 pub(super) const TRANSACTIONAL: &str = "transactional";
-pub(super) const COMPACTED: &str = "compacted";
-pub(super) const TOPICS: [&str; 3] = [PLAIN, TRANSACTIONAL, COMPACTED];
+pub(in crate::sim) const COMPACTED: &str = "compacted";
+pub(in crate::sim) const TOPICS: [&str; 3] = [PLAIN, TRANSACTIONAL, COMPACTED];
 
 /// The initial partitions of the first two.
 pub(super) const PARTITIONS: u32 = 2;
@@ -34,7 +34,7 @@ const COMPACTED_KEYS: u32 = 4;
 const FETCH_BYTES: u32 = 64 * 1024;
 const PAUSE: Duration = Duration::from_millis(100);
 
-pub(super) async fn create_topics(client: &Client) -> anyhow::Result<()> {
+pub(in crate::sim) async fn create_topics(client: &Client) -> anyhow::Result<()> {
     created(client, PLAIN, PARTITIONS).await?;
     created(client, TRANSACTIONAL, PARTITIONS).await?;
     created(client, COMPACTED, 1).await?;
@@ -49,7 +49,7 @@ pub(super) async fn create_topics(client: &Client) -> anyhow::Result<()> {
 }
 
 /// Returns the group's committed offset.
-pub(super) async fn committed(client: &Client) -> Result<Option<Offset>, ClientError> {
+pub(in crate::sim) async fn committed(client: &Client) -> Result<Option<Offset>, ClientError> {
     match client.admin().describe_group(GROUP).await {
         Ok(group) => Ok(group.offsets.first().map(|committed| committed.offset)),
         Err(error) if error.is(ErrorReason::UnknownGroup) => Ok(None),
@@ -58,15 +58,15 @@ pub(super) async fn committed(client: &Client) -> Result<Option<Offset>, ClientE
 }
 
 #[derive(Default)]
-pub(super) struct Workload {
+pub(in crate::sim) struct Workload {
     is_stopping: Cell<bool>,
     /// The acknowledged records of [`COMPACTED`], of which either cluster may have removed some.
-    pub(super) compacted: RefCell<Vec<Record>>,
+    pub(in crate::sim) compacted: RefCell<Vec<Record>>,
 }
 
 impl Workload {
     /// Runs until [`Self::stop`], and leaves no write in flight and no transaction open.
-    pub(super) async fn run(&self, client: &Client) -> anyhow::Result<()> {
+    pub(in crate::sim) async fn run(&self, client: &Client) -> anyhow::Result<()> {
         tokio::try_join!(
             self.write_plain(client).boxed_local(),
             self.write_transactions(client).boxed_local(),
@@ -77,7 +77,7 @@ impl Workload {
         Ok(())
     }
 
-    pub(super) fn stop(&self) {
+    pub(in crate::sim) fn stop(&self) {
         self.is_stopping.set(true);
     }
 
@@ -99,7 +99,10 @@ impl Workload {
 
     async fn write_transactions(&self, client: &Client) -> anyhow::Result<()> {
         let transactional_id = Some("writer".to_owned());
-        let options = ProducerOptions { transactional_id, ..Default::default() };
+        // A failback waits for the transactions that a disaster has left open.
+        let transaction_timeout = Duration::from_secs(10);
+        let options =
+            ProducerOptions { transactional_id, transaction_timeout, ..Default::default() };
         let producer = Producer::new(client, options);
         let topic = producer.topic(TRANSACTIONAL).await?;
         for number in self.numbers() {

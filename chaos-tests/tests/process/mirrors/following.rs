@@ -49,7 +49,7 @@ async fn selected_topics_follow_with_their_options_in_force() -> anyhow::Result<
     assert!(is_equal, "the records differ");
     assert_eq!(option(&target, "retention.ms").await?, "-1");
     assert_eq!(option(&target, "max.message.bytes").await?, (11 * 1024 * 1024).to_string());
-    assert_ne!(option(&target, "flush.messages").await?, "5");
+    assert_eq!(option(&target, "flush.messages").await?, "5");
 
     let set = one_option("retention.ms", "86400000");
     admin.alter_topic(TOPIC, TopicChange { set, ..Default::default() }).await?;

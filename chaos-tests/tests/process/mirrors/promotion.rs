@@ -1,4 +1,4 @@
-//! What applications find after a promotion or a reversal.
+//! What applications find after a promotion.
 
 use super::{MIRROR, Side, TOPIC, assert_fails, mirroring, pair};
 use crate::kafka_calls::{connect, produce};
@@ -6,7 +6,7 @@ use crate::queue_edges::next;
 use anyhow::ensure;
 use futures::FutureExt as _;
 use ottla_chaos::process::wait_until;
-use ottla_client::v1::{self, ErrorReason as R, MirrorState};
+use ottla_client::v1::{self, ErrorReason as R};
 use ottla_client::{
     IsolationLevel, Producer, ProducerOptions, ProducerRecord, StartPosition, TopicChange,
 };
@@ -21,15 +21,6 @@ async fn first_batch(side: &Side) -> anyhow::Result<(ErrorCode, i64)> {
     Ok((partition.error_code, partition.base_offset))
 }
 
-async fn await_offset(target: &Side, offset: u64) -> anyhow::Result<()> {
-    wait_until("the group's offset is copied", async || {
-        let found = target.offsets_of(GROUP).await?;
-        ensure!(found.iter().any(|committed| committed.offset == offset), "{found:?}");
-        Ok(())
-    })
-    .await
-}
-
 /// Returns once the target has tried to copy the source's current group offsets. Each cycle creates
 /// topics before it copies offsets, and the first may have read the offsets earlier.
 async fn await_offset_cycle(source: &Side, target: &Side) -> anyhow::Result<()> {
@@ -40,7 +31,7 @@ async fn await_offset_cycle(source: &Side, target: &Side) -> anyhow::Result<()> 
     Ok(())
 }
 
-/// Traps: both clusters use the same producer ids, and a committed leader epoch of the source would
+/// Traps: both clusters may use the same producer ids, and a committed leader epoch of the source would
 /// stall Java's consumer.
 #[tokio::test]
 async fn producer_ids_and_leader_epochs_are_not_copied() -> anyhow::Result<()> {
@@ -68,7 +59,7 @@ async fn producer_ids_and_leader_epochs_are_not_copied() -> anyhow::Result<()> {
     };
     let earlier = v1::OffsetCommit { offset: 0, ..commit.clone() };
     source.client.admin().commit_offsets(GROUP, vec![earlier]).await?;
-    await_offset(&target, 0).await?;
+    target.await_offset(GROUP, Some(0)).await?;
     // The promotion must not miss the last commit.
     source.client.admin().commit_offsets(GROUP, vec![commit]).await?;
     assert_eq!(target.promote(false).await?.topics.len(), 1);
@@ -108,7 +99,7 @@ async fn an_open_transaction_holds_back_its_records_and_group_offsets() -> anyho
 
     transaction.abort().await?;
     drop(transaction);
-    await_offset(&target, 2).await?;
+    target.await_offset(GROUP, Some(2)).await?;
     assert_eq!(target.values(OUTPUT, 0).await?, "1=result");
 
     let _open = producer.begin().await?;
@@ -153,30 +144,5 @@ async fn a_queue_continues_at_its_position_only_after_the_promotion() -> anyhow:
     assert!(jobs.next().now_or_never().is_none(), "a job was delivered before the promotion");
     target.promote(true).await?;
     assert_eq!(next(&mut jobs).await?.value_str(), "c");
-    Ok(())
-}
-
-/// Trap: after a forced promotion, both clusters have accepted writes at the same offsets.
-#[tokio::test]
-async fn failing_back_stops_only_the_partition_that_diverged() -> anyhow::Result<()> {
-    let (old, new) = mirroring(2).await?;
-    old.write(TOPIC, 1, &["x"]).await?;
-    new.await_values(TOPIC, 1, "0=x").await?;
-    new.set_paused(true).await?;
-    old.write(TOPIC, 0, &["stranded"]).await?;
-    new.promote(true).await?;
-    new.write(TOPIC, 0, &["c", "d"]).await?;
-    new.write(TOPIC, 1, &["y"]).await?;
-
-    let (admin, other) = (new.client.admin(), old.client.admin());
-    Box::pin(admin.reverse_mirror(MIRROR, &other, new.as_source())).await?;
-    let error = old.await_state(MirrorState::Stopped).await?;
-    assert!(error.contains("offsets 2 to 2"), "{error}");
-    new.write(TOPIC, 1, &["z"]).await?;
-    old.await_values(TOPIC, 1, "0=x 1=y 2=z").await?;
-    assert_eq!(old.values(TOPIC, 0).await?, "0=a 1=b 2=stranded");
-    let producer = old.client.producer();
-    assert_fails(producer.send_and_wait(TOPIC, ProducerRecord::value("x")).await, R::TopicReadOnly);
-    assert_fails(old.accept_loss().await, R::InvalidRequest);
     Ok(())
 }

@@ -95,3 +95,20 @@ async fn a_mirror_logs_in_copies_acls_and_is_audited() -> anyhow::Result<()> {
     }
     Ok(())
 }
+
+#[tokio::test]
+async fn a_wildcard_does_not_reveal_an_unreplicated_tail() -> anyhow::Result<()> {
+    const SAVED: &str = "__unreplicated.secret.7";
+    let guarded = Guarded::start().await?;
+    guarded.admin.create_topic(NewTopic::new(SAVED, 1)).await?;
+    let alice = guarded.client_as("alice").await?;
+    for (grant, is_allowed) in [
+        (acl("alice", O::Read, K::Topic, "*"), false),
+        (acl("alice", O::Alter, K::Cluster, CLUSTER_NAME), true),
+    ] {
+        guarded.admin.alter_acls(vec![grant], vec![]).await?;
+        let read = alice.fetch(SAVED, 0, 0, 1, std::time::Duration::ZERO).await;
+        assert_eq!(read.is_ok(), is_allowed, "{:?}", read.err());
+    }
+    Ok(())
+}

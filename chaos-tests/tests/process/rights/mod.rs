@@ -41,6 +41,8 @@ enum Needs {
     Right(Operation, ResourceKind),
     /// An ACL on the group [`NAME`], and a second one.
     GroupAnd(Operation, (Operation, ResourceKind)),
+    /// An ACL on the cluster, and one on the topic [`NAME`].
+    ClusterAndTopic(Operation, Operation),
 }
 
 /// Who calls.
@@ -64,7 +66,9 @@ impl Caller {
         match needs {
             Needs::Nothing => true,
             Needs::ToBeNode => self == Self::Node,
-            Needs::Right(..) | Needs::GroupAnd(..) => matches!(self, Self::Alice | Self::Node),
+            Needs::Right(..) | Needs::GroupAnd(..) | Needs::ClusterAndTopic(..) => {
+                matches!(self, Self::Alice | Self::Node)
+            }
         }
     }
 }
@@ -179,6 +183,11 @@ impl Guarded {
         let (operation, kind) = match needs {
             Needs::Nothing | Needs::ToBeNode => return Ok(()),
             Needs::Right(operation, kind) => (operation, kind),
+            Needs::ClusterAndTopic(on_cluster, on_topic) => {
+                Box::pin(self.prepare(caller, Needs::Right(on_cluster, ResourceKind::Cluster)))
+                    .await?;
+                (on_topic, ResourceKind::Topic)
+            }
             Needs::GroupAnd(on_group, other) => {
                 Box::pin(self.prepare(caller, Needs::Right(on_group, ResourceKind::Group))).await?;
                 other

@@ -5,7 +5,7 @@ use super::{TIERED, TOPIC, files, options, read, start, tiering, until_offloaded
 use crate::queue_edges::{JOBS, next};
 use crate::queues::client;
 use anyhow::ensure;
-use ottla_chaos::process::{Cluster, ottla, wait_until};
+use ottla_chaos::process::{Cluster, wait_until};
 use ottla_client::ProducerRecord;
 use serde_json::json;
 use std::path::Path;
@@ -134,23 +134,21 @@ async fn a_lost_object_of_a_compacted_topic_is_discarded_only_on_request() -> an
     lost.node(1).kill()?;
 
     let new = Cluster::start_patient_with(1, &options(dir.path())).await?;
-    let (client, bootstrap) = (client(&new).await?, new.bootstrap());
-    let restore =
-        tokio::task::spawn_blocking(move || ottla(&bootstrap, &["bucket", "restore", "--force"]));
-    for (topic, number) in topics {
-        let remedy = format!("topic delete-records {topic} --partition 0 --before {}", number + 1);
-        wait_until("the download has stopped", async || {
-            let error = tiering(&client, topic).await?.1.error;
-            ensure!(error.contains(&remedy), "{error}");
+    let client = client(&new).await?;
+    let report = new.ottla(&["bucket", "restore", "--force"])?["not_restored"].to_string();
+    let remedy = "topic delete-records middle --partition 0 --before 2";
+    assert!(report.contains(remedy) && report.contains("offsets 2 to 2 of last-0"), "{report}");
+    new.ottla(&remedy.split(' ').collect::<Vec<_>>())?;
+    for (topic, end, expected) in [("middle", 3, &[2, 3][..]), ("last", 2, &[0, 1, 3])] {
+        let record = ProducerRecord::keyed("3", value(3));
+        wait_until("the partition is writable", async || {
+            assert_eq!(
+                client.producer().send_and_wait(topic, record.clone()).await?.offset,
+                Some(end)
+            );
             Ok(())
         })
         .await?;
-        new.ottla(&remedy.split(' ').collect::<Vec<_>>())?;
-    }
-    restore.await??;
-    for (topic, expected) in [("middle", &[2, 3][..]), ("last", &[3])] {
-        let record = ProducerRecord::keyed("3", value(3));
-        assert_eq!(client.producer().send_and_wait(topic, record).await?.offset, Some(3));
         assert_eq!(read(&new, topic)?, expected);
     }
     assert_eq!(new.ottla(&["bucket", "verify", "--deep"])?["problems"], json!([]));

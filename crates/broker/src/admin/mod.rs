@@ -1,6 +1,7 @@
 //! Operations on the cluster's metadata: topics, nodes, configuration, users and ACLs.
 
 mod access;
+pub(crate) mod access_backup;
 mod addresses;
 mod cluster;
 mod conditions;

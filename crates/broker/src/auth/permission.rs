@@ -28,8 +28,10 @@ impl<'a> Permission<'a> {
 
     pub(crate) fn topic(operation: Operation, name: &'a str) -> Self {
         let on_topic = Self::On(operation, Resource::topic(name));
-        // It has the secrets of webhooks, which a wildcard on topics must not reveal.
-        match operation == Operation::Read && name == ottla_proto::SHARES_TOPIC {
+        // A wildcard on topics must reveal neither the secrets of webhooks, nor the copy of a denied topic.
+        let is_restricted = name == ottla_proto::SHARES_TOPIC
+            || name.starts_with(ottla_mirror::UNREPLICATED_PREFIX);
+        match operation == Operation::Read && is_restricted {
             true => on_topic.and(Self::cluster(Operation::Alter)),
             false => on_topic,
         }

@@ -1,7 +1,10 @@
 //! Operations on the bucket of tiered storage.
 
+pub(crate) mod flush;
 pub(crate) mod positions;
+mod recovery_point;
 mod restore;
+mod restore_topic;
 
 use crate::Broker;
 use crate::operation::{Call, Operation};
@@ -44,7 +47,7 @@ impl Operation for v1::VerifyBucketRequest {
     ) -> Result<Self::Response, ApiError> {
         let tier = broker.bucket(R::InvalidRequest)?;
         let image = broker.metadata.current_image(deadline).await?;
-        let id: PartitionId = crate::share::partition_of(&image, &self.topic, self.partition)?;
+        let id: PartitionId = crate::log::partition_of(&image, &self.topic, self.partition)?;
         let log = image.remote.log(id);
         let verified = tier.bucket.verify(id, &log, self.offset, self.deep).boxed().await?;
         Ok(v1::VerifyBucketResponse { header: broker.header(), ..verified })

@@ -1,5 +1,5 @@
 //! Stores the positions of groups and queues in the bucket, for a restore. Each coordinator partition
-//! has one object, which its leader replaces when something has changed.
+//! has one slot, which its leader writes when something has changed.
 
 use crate::Broker;
 use ottla_coordinator::share;
@@ -16,36 +16,63 @@ use tokio::time::{Instant, sleep, timeout};
 
 const EXPORT_TIMEOUT: Duration = Duration::from_secs(30);
 
+/// The coordinator partitions, each with its topic and the name of its slot.
+pub(super) fn slots(image: &Image) -> Vec<(PartitionId, &'static str, String)> {
+    let of_topic = |(topic, kind): (&'static str, &'static str)| {
+        let partitions =
+            image.topic_by_name(topic).into_iter().flat_map(|it| image.partitions_of(it.id));
+        partitions.map(move |(id, _)| (id, topic, format!("{kind}-{}", id.index)))
+    };
+    [(GROUPS_TOPIC, "groups"), (SHARES_TOPIC, "queues")].into_iter().flat_map(of_topic).collect()
+}
+
 pub(crate) async fn run(broker: &Broker, tier: &Tier) {
-    // For each partition, a hash of what was stored, by whom and with which key.
-    let mut stored = BTreeMap::<PartitionId, u64>::new();
     loop {
         sleep(tier.catalog_interval()).await;
-        let (image, mut result) = (broker.metadata.image(), Ok(()));
-        for (topic, kind) in [(GROUPS_TOPIC, "groups"), (SHARES_TOPIC, "queues")] {
-            let partitions = image.topic_by_name(topic).into_iter();
-            let partitions = partitions.flat_map(|topic| image.partitions_of(topic.id));
-            let led: Vec<_> =
-                partitions.filter(|(_, it)| it.leader == Some(broker.node_id)).collect();
-            for (id, partition) in led {
-                let Some(key_id) = tier.writes_with() else { break };
-                let exported = timeout(EXPORT_TIMEOUT, export(broker, &image, topic, id)).await;
-                // The coordinator is loading or has moved. The previous object stays.
-                let Ok(Ok(mut positions)) = exported else { continue };
-                let mut hasher = DefaultHasher::new();
-                (positions.encode_to_vec(), partition.leader_epoch, key_id).hash(&mut hasher);
-                if stored.get(&id) != Some(&hasher.finish()) {
-                    positions.written_ms = broker.now_ms();
-                    let name = format!("{kind}-{}", id.index);
-                    match tier.put_positions(&name, positions.encode_to_vec()).await {
-                        Ok(()) => drop(stored.insert(id, hasher.finish())),
-                        Err(error) => result = Err(error),
-                    }
-                }
-            }
-        }
+        // The check of the bucket reports why this node may not write.
+        let result = if tier.writes_with().is_ok() {
+            store(broker, tier, false).await.map(drop)
+        } else {
+            Ok(())
+        };
         tier.report("storing positions", result);
     }
+}
+
+/// Stores the partitions that this node leads, and returns those whose slots are current.
+pub(super) async fn store(
+    broker: &Broker,
+    tier: &Tier,
+    even_unchanged: bool,
+) -> Result<Vec<PartitionId>, ApiError> {
+    // Held throughout, so that an older export never becomes the newer version.
+    let mut stored = broker.stored_positions.lock().await;
+    let (image, key_id) = (broker.metadata.image(), tier.writes_with()?);
+    let (mut hashes, mut changed) = (BTreeMap::new(), Vec::new());
+    for (id, topic, slot) in slots(&image) {
+        let partition = &image.partitions[&id];
+        if partition.leader != Some(broker.node_id) {
+            continue;
+        }
+        let exported = timeout(EXPORT_TIMEOUT, export(broker, &image, topic, id)).await;
+        // The coordinator is loading or has moved. The previous version stays.
+        let Ok(Ok(mut positions)) = exported else { continue };
+        let mut hasher = DefaultHasher::new();
+        (positions.encode_to_vec(), partition.leader_epoch, key_id, image.feature_level)
+            .hash(&mut hasher);
+        hashes.insert(id, hasher.finish());
+        if even_unchanged || stored.get(&id) != hashes.get(&id) {
+            // A write that fails may still have been applied.
+            stored.remove(&id);
+            positions.written_ms = broker.now_ms();
+            changed.push((slot, positions.encode_to_vec()));
+        }
+    }
+    if !changed.is_empty() {
+        tier.put_positions(changed).await?;
+    }
+    *stored = hashes;
+    Ok(stored.keys().copied().collect())
 }
 
 async fn export(
@@ -67,6 +94,7 @@ async fn export(
             partition: partition.index,
             offset: record.offset,
             metadata: record.metadata,
+            ..Default::default()
         });
         let (group, offsets) = (group.to_string(), offsets.collect());
         positions.groups.push(internal::MirroredOffsets { group, offsets, ..Default::default() });
@@ -82,7 +110,7 @@ async fn export_queue(
     let name = queue.group.as_ref().map(|it| it.group.clone()).unwrap_or_default();
     let (mut export, mut topics) = (QueueExport::new(&name, queue), BTreeSet::new());
     for one in &queue.partitions {
-        let Ok(id) = crate::share::partition_of(image, &one.topic, one.partition) else { continue };
+        let Ok(id) = crate::log::partition_of(image, &one.topic, one.partition) else { continue };
         let (mut pages, mut resume) = (Vec::new(), Some(0));
         while let Some(offset) = resume {
             let request = internal::ShareListJobs { partition: share::partition(id), offset };

@@ -166,6 +166,7 @@ fn resolve(call: Call<'_>, image: &Image, commit: &v1::OffsetCommit) -> Result<C
         offset,
         leader_epoch,
         metadata: commit.metadata.clone(),
+        standby: image.mirrors.following(topic).map(|it| it.adopted_at),
     })
 }
 

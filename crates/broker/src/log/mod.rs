@@ -7,6 +7,7 @@ mod fetch;
 mod fetch_many;
 mod fetch_session;
 mod filter;
+mod import;
 mod offsets;
 mod partitions;
 mod payload;
@@ -35,9 +36,26 @@ pub(crate) use fetch::read;
 pub(crate) use partitions::{Partitions, Records};
 pub(crate) use positions::Position;
 
+use ottla_metadata::image::Image;
 use ottla_proto::v1::ErrorReason;
-use ottla_proto::{ApiError, LeaderEpoch, is_internal_topic};
+use ottla_proto::{ApiError, LeaderEpoch, PartitionId, is_internal_topic};
 use std::cmp::Ordering;
+
+pub(crate) fn partition_of(
+    image: &Image,
+    topic: &str,
+    index: u32,
+) -> Result<PartitionId, ApiError> {
+    let unknown =
+        || ApiError::new(ErrorReason::UnknownTopic, format!("topic {topic:?} does not exist"));
+    let topic = image.topic_by_name(topic).ok_or_else(unknown)?;
+    if index >= topic.partitions {
+        let (name, count) = (&topic.name, topic.partitions);
+        let message = format!("topic {name} has partitions 0 to {}, not {index}", count - 1);
+        return Err(ApiError::new(ErrorReason::UnknownPartition, message));
+    }
+    Ok(PartitionId { topic: topic.id, index })
+}
 
 fn check_not_internal(topic: &str) -> Result<(), ApiError> {
     if is_internal_topic(topic) {

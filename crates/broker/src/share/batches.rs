@@ -2,7 +2,8 @@
 
 use super::admin::send;
 use super::members::{PartitionErrors, acknowledge, authorize_read, join};
-use super::{AcquiredRecord, Leased, MemberKey, Verdict, acknowledgement};
+use super::unreadable::is_unreadable;
+use super::{Acknowledgement, AcquiredRecord, Leased, MemberKey, Verdict, acknowledgement};
 use crate::auth::Permission;
 use crate::log::{self, FetchParams, Isolation, ReadFrom};
 use crate::operation::{Call, Operation};
@@ -108,7 +109,9 @@ impl Operation for AcquireBatches {
         for (partition, mut leases) in by_partition {
             let limit = (left, result.batches.is_empty());
             let (batches, end) =
-                read_batches(step(), &image, partition, &leases, limit).await.unwrap_or_default();
+                read_batches(step(), &image, partition, (&mut leases, &mut returned), limit)
+                    .await
+                    .unwrap_or_default();
             left = left.saturating_sub(batches.len());
             let unread = leases.split_off(&end).into_values();
             returned.extend(unread.map(|lease| {
@@ -125,16 +128,16 @@ impl Operation for AcquireBatches {
 }
 
 /// Reads the batches with the leased offsets, up to a byte limit that only the first batch of a
-/// response may exceed. Also returns where they end.
+/// response may exceed. Also returns where they end. Unreadable jobs move to `returned`.
 async fn read_batches(
     Call { broker, context, deadline }: Call<'_>,
     image: &Image,
     id: PartitionId,
-    leases: &BTreeMap<Offset, Leased>,
+    (leases, returned): (&mut BTreeMap<Offset, Leased>, &mut Vec<Acknowledgement>),
     (mut left, is_first): (usize, bool),
 ) -> Option<(Bytes, Offset)> {
     let (topic, mut pieces, mut end) = (&image.topics.get(&id.topic)?.name, Vec::new(), 0);
-    while let Some((&offset, _)) = leases.range(end..).next()
+    while let Some((&offset, &lease)) = leases.range(end..).next()
         && left > 0
     {
         let params = FetchParams {
@@ -147,7 +150,16 @@ async fn read_batches(
             from: ReadFrom::Leader,
             isolation: Isolation::ReadUncommitted,
         };
-        let read = log::read(broker, context, &params, deadline).await.ok()?;
+        let (outages, read) =
+            (&broker.shares.records.outages, log::read(broker, context, &params, deadline));
+        let read = match outages.guard(&broker.partitions, (id, offset), Box::pin(read)).await {
+            Err(error) if is_unreadable(&error) => {
+                leases.remove(&offset);
+                returned.push(outages.postpone(AcquiredRecord { partition: id, lease }, &error));
+                continue;
+            }
+            read => read.ok()?,
+        };
         let (bytes, may_exceed) = (read.fetched.batches.len(), is_first && pieces.is_empty());
         if bytes == 0 || (bytes > left && !may_exceed) {
             break;

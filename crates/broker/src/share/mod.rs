@@ -13,6 +13,7 @@ mod redrive;
 pub(crate) mod retention;
 mod routing;
 mod subscription;
+mod unreadable;
 mod worker;
 
 pub use admin::{DescribeShareGroup, ListShareGroups};
@@ -31,10 +32,10 @@ pub(crate) use admin::{backlog, send};
 pub(crate) use records::JobRecords;
 
 use crate::forward::Router;
+use crate::log::partition_of;
 use ottla_coordinator::share::ShareCoordinator;
 use ottla_metadata::image::Image;
-use ottla_proto::v1::ErrorReason as R;
-use ottla_proto::{ApiError, PartitionId};
+use ottla_proto::PartitionId;
 use std::collections::BTreeSet;
 
 pub(crate) struct Shares {
@@ -42,21 +43,6 @@ pub(crate) struct Shares {
     pub(crate) records: JobRecords,
     pub(crate) redrives: redrive::RedriveLocks,
     pub(crate) full: full::FullTopics,
-}
-
-pub(crate) fn partition_of(
-    image: &Image,
-    topic: &str,
-    index: u32,
-) -> Result<PartitionId, ApiError> {
-    let unknown = || ApiError::new(R::UnknownTopic, format!("topic {topic:?} does not exist"));
-    let topic = image.topic_by_name(topic).ok_or_else(unknown)?;
-    if index >= topic.partitions {
-        let (name, count) = (&topic.name, topic.partitions);
-        let message = format!("topic {name} has partitions 0 to {}, not {index}", count - 1);
-        return Err(ApiError::new(R::UnknownPartition, message));
-    }
-    Ok(PartitionId { topic: topic.id, index })
 }
 
 /// An acknowledgement without a cause.

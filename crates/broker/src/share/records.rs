@@ -39,6 +39,7 @@ pub(crate) struct JobRecords {
     pub(super) partitions: Partitions,
     pub(super) authorizer: Arc<Authorizer>,
     recent: Arc<Recent>,
+    pub(super) outages: Arc<super::unreadable::Outages>,
     /// Held while a large dead letter is in memory.
     pub(super) large_letter: Arc<tokio::sync::Mutex<()>>,
     last_warning: Arc<Mutex<Option<Instant>>>,
@@ -71,8 +72,8 @@ impl JobLog for JobRecords {
 
 impl JobRecords {
     pub(crate) fn new(partitions: Partitions, authorizer: Arc<Authorizer>) -> Self {
-        let (recent, large_letter, last_warning) = Default::default();
-        Self { partitions, authorizer, recent, large_letter, last_warning }
+        let (recent, outages, large_letter, last_warning) = Default::default();
+        Self { partitions, authorizer, recent, outages, large_letter, last_warning }
     }
 
     fn warn_rate_limited(&self, partition: PartitionId, error: &ApiError) {
@@ -159,6 +160,7 @@ impl JobRecords {
     ) -> Result<Option<v1::ConsumedRecord>, ApiError> {
         // A limit of one byte reads exactly one batch.
         let read = self.records(id, offset, 1, REQUEST_TIMEOUT);
+        let read = self.outages.guard(&self.partitions, (id, offset), Box::pin(read));
         match self.recent.get(id, offset, read).await {
             // Only a confirmed leader returns this: the record was deleted, or lost in an unclean
             // election.

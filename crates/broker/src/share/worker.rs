@@ -2,6 +2,7 @@
 
 use super::leases::KnownLeases;
 use super::subscription;
+use super::unreadable::is_unreadable;
 use super::{
     Acknowledgement, AcquiredRecord, Leased, Verdict, acknowledgement, partition_of, partitions_of,
 };
@@ -259,11 +260,16 @@ impl Worker {
             }))
         });
         let mut reads: FuturesOrdered<_> = reads.collect();
+        let mut renewals = std::pin::pin!(self.renew_undelivered());
         let limit = self.context.quota.limit_read(MAX_TAKE_BYTES);
         let (mut jobs, mut count, mut bytes) = (Vec::new(), 0, 0);
         while bytes < limit
             && (bytes == 0 || !self.context.lacks_memory())
-            && let Some(job) = reads.try_next().await?
+            && let Some(job) = tokio::select! {
+                biased;
+                job = reads.try_next() => job?,
+                () = &mut renewals => None,
+            }
         {
             count += 1;
             bytes += job.as_ref().map_or(0, v1::SharedJob::encoded_len);
@@ -366,6 +372,16 @@ impl Worker {
         }
     }
 
+    /// Keeps a slow read from costing its jobs a delivery. Never completes.
+    async fn renew_undelivered(&self) {
+        loop {
+            sleep(Duration::from_millis((self.lease_ms() / 3).into()).max(RETRY_BACKOFF)).await;
+            let renew = |record: &AcquiredRecord| acknowledgement(*record, Verdict::Renew);
+            let renewals = self.undelivered.lock().iter().map(renew).collect();
+            Box::pin(self.acknowledge(renewals, 0)).await;
+        }
+    }
+
     /// Returns the undelivered leases after the first `keep`, without counting a delivery.
     async fn return_undelivered(&self, keep: usize) {
         let returned = |record: &AcquiredRecord| acknowledgement(*record, Verdict::Return(0));
@@ -393,6 +409,12 @@ impl Worker {
                     let (mut errors, _) =
                         self.acknowledge(vec![acknowledgement(acquired, Verdict::Lost)], 0).await;
                     return errors.pop().flatten().map_or(Ok(None), Err);
+                }
+                Err(error) if is_unreadable(&error) => {
+                    let postponed = self.broker.shares.records.outages.postpone(acquired, &error);
+                    // If this fails, the lease expires.
+                    self.acknowledge(vec![postponed], 0).await;
+                    return Ok(None);
                 }
                 Err(error)
                     if (error.is_retriable() || error.is_indefinite())

@@ -5,7 +5,9 @@ use crate::operation::{Call, Operation};
 use bytes::Bytes;
 use futures::FutureExt as _;
 use futures::future::{BoxFuture, join_all};
-use ottla_commitlog::format::{EndTxnMarker, Premise, TxnOutcome, ValidBatch, encode_marker};
+use ottla_commitlog::format::{
+    BatchHeader, EndTxnMarker, Premise, TxnOutcome, ValidBatch, decode_marker, encode_marker,
+};
 use ottla_coordinator::group::GroupCoordinator;
 use ottla_coordinator::transaction::{
     Marker, MarkerWriter, Producer, decode_partitions, encode_partitions,
@@ -16,7 +18,7 @@ use ottla_metadata::image::Image;
 use ottla_metadata::records::DeletionState;
 use ottla_proto::internal::v1 as internal;
 use ottla_proto::v1::ErrorReason as R;
-use ottla_proto::{ApiError, GROUPS_TOPIC, Leader, NodeId, PartitionId, TopicId};
+use ottla_proto::{ApiError, GROUPS_TOPIC, Leader, LeaderEpoch, NodeId, PartitionId, TopicId};
 use ottla_replication::{Acks, LocalPartition, ProduceOptions, Replicas, leader_in};
 use prost::Message as _;
 use std::collections::{BTreeMap, BTreeSet};
@@ -119,6 +121,20 @@ impl Markers {
 
     fn controller_deadline(&self) -> Instant {
         Instant::now() + CONTROLLER_TIMEOUT + self.metadata.slack()
+    }
+
+    /// Writes a marker that a mirror's rewind has removed from a log.
+    pub(crate) async fn write_again(&self, id: PartitionId, batch: Bytes) -> bool {
+        let (Ok(header), Ok(end)) = (BatchHeader::parse(&batch), decode_marker(&batch)) else {
+            return false;
+        };
+        let marker = Marker {
+            producer: Producer { id: header.producer_id, epoch: header.producer_epoch },
+            epoch: header.producer_epoch,
+            commit: end.kind == TxnOutcome::Commit,
+            coordinator_epoch: LeaderEpoch(end.coordinator_epoch.unsigned_abs()),
+        };
+        self.write_everywhere(marker, [id].into()).await.is_empty()
     }
 
     /// Writes the stored markers of a restored topic, in order. Returns whether all are written.

@@ -4,13 +4,16 @@ use super::copied::Copied;
 use super::cut::{self, Cut};
 use super::error::BackupError;
 use super::manifest::{
-    FORMAT, FORMAT_WITH_QUEUES, Manifest, PartitionEntry, TopicEntry, partition_dir, topic_dir,
+    FORMAT, FORMAT_WITH_ACCESS, FORMAT_WITH_QUEUES, Manifest, PartitionEntry, TopicEntry,
+    partition_dir, topic_dir,
 };
 use super::queues::{self, Queue};
 use super::source::Source;
 use super::{PARTIAL_WARNING, Selection, summary, topics_json, warn};
 use crate::connection::Connection;
 use anyhow::Context as _;
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
 use futures::stream::{self, StreamExt as _, TryStreamExt as _};
 use ottla_cli::output::{self, Format};
@@ -53,6 +56,9 @@ pub(crate) struct Create {
     /// Do not pause transaction commits. The backup may then contain partial transactions.
     #[arg(long)]
     no_pause: bool,
+    /// Also back up all users, with their password hashes, and all ACLs.
+    #[arg(long)]
+    access: bool,
 
     #[command(flatten)]
     pub(super) connection: Connection,
@@ -68,6 +74,7 @@ pub(super) async fn run(args: &Create) -> anyhow::Result<ExitCode> {
     let (groups, queues) = (admin.list_groups().await?, queues::names(&admin).await?);
     let groups = groups.iter().map(|group| &*group.group);
     let (_, queues) = args.selection.groups(groups, queues.iter().map(String::as_str))?;
+    let access = if args.access { Some(admin.export_access().await?) } else { None };
     prepare(&args.dir)?;
     // Before the records are copied, so that the record of every unfinished job is below the cut.
     let (mut queues, mut warnings) = export(&admin, &queues, &topics).await?;
@@ -86,7 +93,12 @@ pub(super) async fn run(args: &Create) -> anyhow::Result<ExitCode> {
     };
     let topics = cut.topics.iter().map(entry).collect();
     let manifest = Manifest {
-        format: if queues.is_empty() { FORMAT } else { FORMAT_WITH_QUEUES },
+        format: match (args.access, queues.is_empty()) {
+            (true, _) => FORMAT_WITH_ACCESS,
+            (false, false) => FORMAT_WITH_QUEUES,
+            (false, true) => FORMAT,
+        },
+        access: access.map(|entries| entries.iter().map(|entry| STANDARD.encode(entry)).collect()),
         created_at,
         ottla_version: ottla_node::VERSION.to_owned(),
         cluster_id,

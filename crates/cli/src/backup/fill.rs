@@ -31,7 +31,7 @@ use tokio::sync::mpsc::{Receiver, channel};
 use tokio::task::spawn_blocking;
 
 /// Partitions filled at once.
-const PARTITIONS_AT_ONCE: usize = 8;
+pub(super) const PARTITIONS_AT_ONCE: usize = 8;
 
 /// Shortest delivery timeout. It starts when a record is queued behind the producer's 32 MiB,
 /// which take this long at a tenth of a megabyte a second. Also, minutes without a leader
@@ -120,7 +120,10 @@ impl Filler {
 
 /// Reads the batches of a partition's files on a thread that may block on the disk. Finds
 /// damage that came after the files were checked.
-fn read_ahead(dir: PathBuf, files: Vec<FileEntry>) -> Receiver<Result<ReadBatch, Damage>> {
+pub(super) fn read_ahead(
+    dir: PathBuf,
+    files: Vec<FileEntry>,
+) -> Receiver<Result<ReadBatch, Damage>> {
     let (sender, batches) = channel(READ_AHEAD);
     spawn_blocking(move || {
         let send = |batch| sender.blocking_send(batch).is_ok();

@@ -10,12 +10,14 @@ use sha2::{Digest as _, Sha256};
 use std::collections::BTreeMap;
 use std::fs::{self, File};
 use std::io::{self, ErrorKind, Write as _};
+use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::{Path, PathBuf};
 
 /// The format of a backup without queues, which earlier releases can restore.
 pub(super) const FORMAT: u32 = 1;
 
 pub(super) const FORMAT_WITH_QUEUES: u32 = 2;
+pub(super) const FORMAT_WITH_ACCESS: u32 = 3;
 
 const NAME: &str = "manifest.json";
 
@@ -36,6 +38,9 @@ pub(super) struct Manifest {
     pub(super) groups: Vec<GroupEntry>,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(super) queues: Vec<QueueEntry>,
+    /// Users and ACLs as the cluster exports them, in base64.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) access: Option<Vec<String>>,
     /// Of this file with an empty string in this place.
     pub(super) sha256: String,
 }
@@ -147,7 +152,10 @@ impl Manifest {
         let text = self.sealed().with_context(writing)?;
         let write = || {
             let new = path.with_extension("json.tmp");
-            let mut file = File::create(&new)?;
+            // Password hashes can be attacked offline.
+            let mode = if self.access.is_some() { 0o600 } else { 0o666 };
+            let mut file =
+                File::options().write(true).create(true).truncate(true).mode(mode).open(&new)?;
             file.write_all(text.as_bytes())?;
             file.sync_all()?;
             fs::rename(&new, &path)?;
@@ -177,9 +185,9 @@ impl Manifest {
         // damaged.
         let Version { format } =
             serde_json::from_str(text).map_err(|error| damaged(error.to_string()))?;
-        if !(FORMAT.into()..=FORMAT_WITH_QUEUES.into()).contains(&format) {
+        if !(FORMAT.into()..=FORMAT_WITH_ACCESS.into()).contains(&format) {
             let path = path.to_owned();
-            return Err(BackupError::Format { path, found: format, expected: FORMAT_WITH_QUEUES });
+            return Err(BackupError::Format { path, found: format, expected: FORMAT_WITH_ACCESS });
         }
         let manifest: Self =
             serde_json::from_str(text).map_err(|error| damaged(error.to_string()))?;
@@ -250,6 +258,7 @@ pub(super) mod tests {
                 }],
             }],
             queues: Vec::new(),
+            access: None,
             sha256: String::new(),
         }
     }
@@ -296,9 +305,9 @@ pub(super) mod tests {
     #[test]
     fn a_later_format_and_names_that_lead_elsewhere_are_refused() {
         let path = Path::new("m");
-        let later = r#"{"format": 3, "something": "new"}"#;
+        let later = r#"{"format": 4, "something": "new"}"#;
         let error = Manifest::parse(path, later).expect_err("later").to_string();
-        assert_eq!(error, "m: format 3, this release reads 2");
+        assert_eq!(error, "m: format 4, this release reads 3");
         for name in ["..", ".", "", "a/b", "/etc"] {
             let text = manifest(vec![topic(name)]).sealed().expect("JSON");
             let error = Manifest::parse(path, &text).expect_err(name).to_string();

@@ -8,14 +8,9 @@
 //! partition is copied up to it (`copied`). The manifest is written last: a directory without one
 //! is no backup.
 //!
-//! **Restore.** A new partition begins at offset 0, and its leader assigns the offsets. To
-//! keep the old ones, a restore would have to write filler records up to the first offset and
-//! delete them. That takes a batch for every two million offsets, leaves a log of filler when
-//! it is interrupted, and cannot restore the gaps of a compacted topic. So records are
-//! numbered from 0 without gaps, and each group's offset becomes the number of records before
-//! it (`mapping`). Other programs that store offsets have to map them themselves: `ottla
-//! backup restore --dry-run --format json` shows the new offset for each of a group's, so a
-//! group with these offsets can be used to ask.
+//! **Restore.** By default, a producer writes the records (`fill`). They are numbered from 0 without
+//! gaps, and each group's offset becomes the number of records before it (`mapping`). With
+//! `--keep-offsets`, the batches are imported as they are (`import`).
 //!
 //! Every byte is checked, and the cluster is asked whether it can create everything, before
 //! anything is created. A topic that exists is refused: two histories would be mixed.
@@ -47,6 +42,7 @@ mod create;
 mod cut;
 mod error;
 mod fill;
+mod import;
 mod journal;
 mod manifest;
 mod mapping;

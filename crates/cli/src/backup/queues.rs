@@ -1,6 +1,5 @@
 //! Work queues in a backup: their options, bindings and unfinished jobs.
 
-use super::check::Checked;
 use super::manifest::QueueEntry;
 use anyhow::Context as _;
 use base64::Engine as _;
@@ -89,7 +88,7 @@ impl Queue {
         })
     }
 
-    /// The offsets that [`Self::translate`] needs.
+    /// The offsets that a restore translates.
     pub(super) fn offsets(&self) -> Vec<(String, u32, u64)> {
         let mut offsets = Vec::new();
         self.export.clone().map_offsets(|topic, partition, offset| {
@@ -97,12 +96,6 @@ impl Queue {
             offset
         });
         offsets
-    }
-
-    pub(super) fn translate(&mut self, checked: &Checked) {
-        self.export.map_offsets(|topic, partition, offset| {
-            checked.offset(topic, partition, offset).unwrap_or(0)
-        });
     }
 
     /// Can be repeated after a failure.

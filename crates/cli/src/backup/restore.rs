@@ -18,13 +18,15 @@ use super::{PARTIAL_WARNING, Selection, as_given, summary, topics_json, warn};
 use crate::connection::Connection;
 use crate::produce::INTERRUPTED;
 use anyhow::Context as _;
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
 use ottla_cli::failure::diagnose;
 use ottla_cli::output::{self, Format};
 use ottla_cli::progress::{Progress, Unit};
 use ottla_client::v1;
 use ottla_proto::redrive::{self, progress_group};
 use serde_json::{Value, json};
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 use std::process::ExitCode;
 use std::sync::Arc;
@@ -34,7 +36,8 @@ use tokio::task::block_in_place;
 ///
 /// The topics must not exist yet (use --as to restore one under another name), and the groups must
 /// have no members. Partition counts, record order, keys, values, headers and timestamps are
-/// preserved. Offsets restart at 0, and group offsets are translated to point to the same records.
+/// preserved. Without --keep-offsets, offsets restart at 0, and group offsets are translated to point
+/// to the same records.
 ///
 /// Every file is verified before anything is created. To resume an interrupted restore, run the
 /// same command again.
@@ -70,6 +73,12 @@ pub(crate) struct Restore {
     /// Also restore the cluster configuration.
     #[arg(long)]
     cluster_options: bool,
+    /// Give every record its original offset. Needs Alter on the cluster.
+    #[arg(long)]
+    keep_offsets: bool,
+    /// Also restore users and ACLs. Existing ones are kept.
+    #[arg(long)]
+    access: bool,
 
     /// File that tracks progress until the restore completes. Default: one file per target cluster,
     /// next to the manifest.
@@ -103,10 +112,17 @@ pub(super) async fn run(args: Restore) -> anyhow::Result<ExitCode> {
         let (dir, problems) = (args.dir, checked.damages.len());
         return Err(BackupError::Damaged { dir, problems }.into());
     }
-    let groups = Group::all(&manifest.groups, &redrives, |topic, partition, offset| {
-        checked.offset(topic, partition, offset)
-    })?;
-    queues.iter_mut().for_each(|queue| queue.translate(&checked));
+    let by_name = BTreeMap::from_iter(topics.iter().map(|topic| (&*topic.name, topic)));
+    let map = |topic: &str, partition: u32, offset: u64| match args.keep_offsets {
+        true => Some(offset.min(by_name.get(topic)?.partitions.get(partition as usize)?.until)),
+        false => checked.offset(topic, partition, offset),
+    };
+    let groups = Group::all(&manifest.groups, &redrives, map)?;
+    for queue in &mut queues {
+        queue
+            .export
+            .map_offsets(|topic, partition, offset| map(topic, partition, offset).unwrap_or(0));
+    }
     let is_partial = topics.len() < manifest.topics.len() || groups.len() < all_groups;
     let may_split = is_partial && (checked.has_transactions || !groups.is_empty());
     let mut warnings = Vec::from_iter(may_split.then(|| PARTIAL_WARNING.to_owned()));
@@ -123,6 +139,10 @@ pub(super) async fn run(args: Restore) -> anyhow::Result<ExitCode> {
     let pending: Vec<_> =
         queues.iter().filter(|queue| !begun.queues.contains(&queue.name)).collect();
     target.check_queues(pending.iter().map(|queue| &*queue.name).collect()).await?;
+    if args.keep_offsets {
+        super::import::check(feature_level)?;
+    }
+    warnings.extend(restore_access(&args, &manifest, &client.admin()).await?);
     warn(&warnings);
     if !args.dry_run {
         tokio::select! {
@@ -135,6 +155,27 @@ pub(super) async fn run(args: Restore) -> anyhow::Result<ExitCode> {
     }
     show(&args, &topics, &groups, &queues, &warnings)?;
     Ok(ExitCode::SUCCESS)
+}
+
+/// Precedes the records, so that they are never readable without their denials. Returns warnings.
+async fn restore_access(
+    args: &Restore,
+    manifest: &Manifest,
+    admin: &ottla_client::Admin,
+) -> anyhow::Result<Vec<String>> {
+    let entries = match (&manifest.access, args.access) {
+        (None, false) => return Ok(Vec::new()),
+        (Some(_), false) => {
+            return Ok(vec!["users and ACLs are not restored without --access".to_owned()]);
+        }
+        (None, true) => {
+            anyhow::bail!("the backup has no users and ACLs: it was created without --access")
+        }
+        (Some(entries), true) => entries.iter().map(|text| STANDARD.decode(text).map(Into::into)),
+    };
+    let entries: Vec<_> = entries.collect::<Result<_, _>>().context("the users in the manifest")?;
+    let kept = admin.import_access(&entries, args.dry_run).await?;
+    Ok(kept.iter().map(|name| format!("user {name:?} already exists, and is unchanged")).collect())
 }
 
 const GOES_ON: &str = "the restore is not finished: run the same command to resume it";
@@ -199,6 +240,7 @@ impl Restore {
             .extend(self.replication_factor.map(|factor| format!("--replication-factor {factor}")));
         asked.extend(self.configs.iter().map(|(key, value)| format!("--config {key}={value}")));
         asked.extend(self.cluster_options.then(|| "--cluster-options".to_owned()));
+        asked.extend(self.keep_offsets.then(|| "--keep-offsets".to_owned()));
         asked.join(" ")
     }
 }
@@ -226,7 +268,10 @@ async fn carry_out(
             progress: Arc::new(Progress::new(Unit::Bytes, Some(bytes), true)),
             producers: Arc::default(),
         };
-        filler.fill(topics).await?;
+        match args.keep_offsets {
+            true => super::import::run(&filler, topics).await?,
+            false => filler.fill(topics).await?,
+        }
         journal.note(&Line::Filled)?;
     }
     // Before the final options: retention and compaction must know which jobs are unfinished.

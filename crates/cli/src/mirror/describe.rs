@@ -68,6 +68,7 @@ fn text(mirror: &v1::Mirror, with_partitions: bool) -> String {
     if with_partitions && mirror.topics.iter().any(|topic| !topic.partitions.is_empty()) {
         text += &format!("\n\n{}", partition_table(&mirror.topics, "LAG"));
     }
+    text += &section("warnings", &mirror.warnings);
     text += &section("problems", &mirror.problems);
     text + &section("partitions that are not copying", &errors(&mirror.topics))
 }
@@ -100,7 +101,7 @@ fn facts(mirror: &v1::Mirror) -> Vec<(&'static str, String)> {
             ("behind", behind),
             ("rate", rate(mirror.bytes_per_second as f64) + &limit),
             ("remaining", or_unknown(mirror.remaining_ms.map(span))),
-            ("group offsets", age.unwrap_or_else(|| "waiting for the records".to_owned())),
+            ("group offsets", age.unwrap_or_else(|| "not all copied yet".to_owned())),
         ]);
     } else {
         facts.push(("copied", format!("no topic is being copied{limit}")));
@@ -230,7 +231,9 @@ mod tests {
             lag,
             bytes_per_second: 2_000_000,
             remaining_ms: None,
+            warnings: Vec::new(),
             offsets_age_ms: Some(1_250),
+            promoted_at_ms: 0,
         }
     }
 

@@ -50,6 +50,7 @@ pub(super) fn mirror(mirror: &v1::Mirror) -> Value {
         "state": state(mirror.state()),
         "topics": mirror.topics.iter().map(topic).collect::<Value>(),
         "problems": mirror.problems,
+        "warnings": mirror.warnings,
         "lag": mirror.lag.map(lag),
         "bytes_per_second": mirror.bytes_per_second,
         "remaining_ms": mirror.remaining_ms,

@@ -5,8 +5,10 @@ mod create;
 mod describe;
 pub(crate) mod json;
 mod promote;
+mod rollback;
 mod selection;
 mod source;
+mod verify;
 
 use crate::connection::Connection;
 use clap::Subcommand;
@@ -39,12 +41,14 @@ Examples:
   ottla mirror pause old-kafka")]
     Pause(Named),
     Resume(Resume),
+    Verify(verify::Verify),
     Promote(promote::Promote),
+    Rollback(rollback::Rollback),
     Reverse(Box<promote::Reverse>),
     /// Delete a mirror and its credentials. Promoted topics are kept.
     ///
     /// First promote its topics, or pause the mirror and delete them. A deleted mirror cannot be
-    /// reversed.
+    /// reversed or rolled back.
     #[command(after_help = "\
 Examples:
   ottla mirror delete old-kafka")]
@@ -91,6 +95,8 @@ pub(crate) async fn run(command: Command) -> anyhow::Result<ExitCode> {
             mirror.set_paused(false, accept_loss).await?;
             mirror.confirm("resumed")?;
         }
+        Command::Verify(args) => return verify::run(&args).await,
+        Command::Rollback(args) => return rollback::run(&args).await,
         Command::Promote(args) => promote::promote(&args).await?,
         Command::Reverse(args) => promote::reverse(&args).await?,
         Command::Delete(mirror) => {

@@ -7,8 +7,9 @@ use anyhow::Context as _;
 use ottla_cli::failure::warn;
 use ottla_cli::flags::span;
 use ottla_cli::output::{Format, count, printable};
-use ottla_client::{Client, ClientError, Credentials, HostPort, v1};
+use ottla_client::{Admin, Client, ClientError, Credentials, HostPort, v1};
 use ottla_profiles::ProfileFile;
+use std::collections::BTreeSet;
 use std::path::PathBuf;
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
@@ -47,8 +48,8 @@ pub(crate) struct Promote {
 ///
 /// Run it against the cluster that has the mirror, after stopping the other cluster's clients. It
 /// makes the other cluster's topics read-only, promotes them here, and creates a mirror with the
-/// same name there. After a forced promotion, it turns the recovered cluster into the copy. If it
-/// is interrupted, run it again.
+/// same name there. After a forced promotion, it turns the recovered cluster into the copy: records
+/// that only it has move to another topic there. If the command is interrupted, run it again.
 #[derive(clap::Args)]
 #[command(after_help = "\
 Examples:
@@ -102,6 +103,10 @@ pub(super) async fn reverse(args: &Reverse) -> anyhow::Result<()> {
     }
     let admin = connection.client().await?.admin();
     let other = Box::pin(args.other()).await.context("connecting to the other cluster")?.admin();
+    let mirror = args.mirror.fetch(&admin, false).await?;
+    let is_failback = mirror.state() == v1::MirrorState::Promoted;
+    let unmatched =
+        if is_failback { only_in_other(&mirror, &admin, &other).await? } else { Vec::new() };
     let attempt = || Box::pin(admin.reverse_mirror(name, &other, back.clone()));
     let result = until_caught_up(args.wait, connection.format, attempt).await;
     if result.is_err()
@@ -114,16 +119,75 @@ pub(super) async fn reverse(args: &Reverse) -> anyhow::Result<()> {
         );
         warn(&advice, connection.format);
     }
-    let promoted = result?;
+    let mut promoted = result?;
+    promoted.warnings.extend(unmatched);
+    let compared = until_compared(args, &other).await;
+    promoted.warnings.extend(
+        compared.context(
+            "the topics are writable here, but the other cluster does not copy them all",
+        )?,
+    );
     let text = || {
         format!(
             "reversed mirror {name}: the topics are writable here, and the other cluster copies \
-             them{}\n\nrun `ottla mirror describe {name}` against the other cluster to check that \
-             no partition stops",
+             them{}",
             section("warnings", &promoted.warnings)
         )
     };
     Ok(connection.format.print(text, || json::promotion(&promoted))?)
+}
+
+/// Describes what was never copied here, or was deleted here during the outage.
+async fn only_in_other(
+    mirror: &v1::Mirror,
+    here: &Admin,
+    other: &Admin,
+) -> Result<Vec<String>, ClientError> {
+    let copies = other.describe_mirrors("", false).await?.into_iter().flat_map(|it| it.topics);
+    let copies = BTreeSet::from_iter(
+        copies.filter(|it| it.state() != v1::MirrorState::Promoted).map(|it| it.name),
+    );
+    let copied = BTreeSet::from_iter(mirror.topics.iter().map(|it| &it.source_topic_id));
+    let mut topics = other.list_topics().await?;
+    topics.retain(|it| {
+        !it.name.starts_with("__") && !copied.contains(&it.topic_id) && !copies.contains(&it.name)
+    });
+    let topics = topics.iter().map(|it| format!("the other cluster keeps its own topic `{}`, which has no copy here: delete it there, unless you need it", it.name));
+    let groups = async |admin: &Admin| {
+        let groups =
+            admin.list_groups().await?.into_iter().map(|it| format!("group `{}`", it.group));
+        let queues =
+            admin.list_share_groups().await?.into_iter().map(|it| format!("queue `{}`", it.group));
+        Ok::<BTreeSet<_>, ClientError>(groups.chain(queues).collect())
+    };
+    let groups = (&groups(other).await? - &groups(here).await?).into_iter();
+    Ok(topics
+        .chain(groups.map(|it| {
+            format!(
+                "only the other cluster had {it}, which is deleted there if the mirror selects it"
+            )
+        }))
+        .collect())
+}
+
+/// Waits until the other cluster has compared its logs with this one's, and returns the differences.
+async fn until_compared(args: &Reverse, other: &Admin) -> anyhow::Result<Vec<String>> {
+    let deadline = Instant::now() + args.wait;
+    loop {
+        let mirror = args.mirror.fetch(other, false).await?;
+        if mirror.lag.is_some_and(|lag| lag.records.is_some()) {
+            return Ok(mirror
+                .warnings
+                .iter()
+                .map(|it| format!("in the other cluster, {it}"))
+                .collect());
+        }
+        if mirror.state() == v1::MirrorState::Stopped || Instant::now() >= deadline {
+            let cause = errors(&mirror.topics).into_iter().chain(mirror.problems).next();
+            anyhow::bail!("{}", cause.as_deref().unwrap_or("it is still comparing the logs"));
+        }
+        sleep(RETRY_INTERVAL).await;
+    }
 }
 
 impl Reverse {
@@ -181,7 +245,15 @@ fn text(name: &str, promoted: &v1::PromoteMirrorResponse, is_forced: bool) -> St
             section("partitions that were not copying", &errors(topics)),
         )
     } else {
-        format!("{done}; nothing is missing. Restart the clients with this cluster's addresses")
+        let verdict = if promoted.warnings.is_empty() {
+            "nothing is missing"
+        } else {
+            "the copy has caught up, but see the warnings"
+        };
+        format!(
+            "{done}; {verdict}. Restart the clients with this cluster's addresses\n\n{}",
+            partition_table(topics, "MISSING")
+        )
     };
     text + &section("warnings", &promoted.warnings)
 }
@@ -235,6 +307,8 @@ mod tests {
             assert!(forced.contains(expected), "{forced}");
         }
         assert!(!forced.contains("nothing is missing"));
+        assert!(!text("m", &promoted, false).contains("nothing is missing"));
+        let promoted = v1::PromoteMirrorResponse { warnings: Vec::new(), ..promoted };
         assert!(text("m", &promoted, false).contains("nothing is missing"));
     }
 

@@ -23,6 +23,7 @@ mod codec;
 mod encode;
 mod error;
 mod header;
+mod legacy;
 mod marker;
 mod premise;
 mod records;
@@ -39,6 +40,7 @@ pub use encode::{
 };
 pub use error::{FormatError, Reserved};
 pub use header::{BatchHeader, HEADER_LEN, batch_headers, check_batch, dated};
+pub use legacy::upgrade_message;
 pub use marker::{EndTxnMarker, TxnOutcome, decode_marker, encode_marker};
 pub use premise::Premise;
 pub use records::decode_records;

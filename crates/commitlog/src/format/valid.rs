@@ -22,7 +22,16 @@ pub struct ValidBatch {
     records: Records,
     premise: Premise,
     waits_for: Option<i32>,
-    is_mirrored: bool,
+    origin: Origin,
+    starts_log: bool,
+}
+
+/// Which logs accept a batch. Only a producer's batch gets new offsets.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Origin {
+    Producer,
+    Mirror,
+    Import,
 }
 
 /// Properties of all records that the header does not have.
@@ -85,7 +94,7 @@ impl ValidBatch {
             seal(&mut bytes);
         }
         let header = BatchHeader::parse(&bytes)?;
-        Ok(Self { is_mirrored: true, ..Self::checked(bytes, header, records) })
+        Ok(Self { origin: Origin::Mirror, ..Self::checked(bytes, header, records) })
     }
 
     /// A placeholder for offsets at which another cluster has no committed records.
@@ -107,18 +116,54 @@ impl ValidBatch {
         });
         let header = BatchHeader::parse(&bytes).expect("just encoded");
         let records = Records::of_node(&header);
-        Self { is_mirrored: true, ..Self::checked(bytes, header, records) }
+        Self { origin: Origin::Mirror, ..Self::checked(bytes, header, records) }
     }
 
     fn checked(bytes: BytesMut, header: BatchHeader, records: Records) -> Self {
         let premise = Premise::Nothing;
-        Self { bytes, header, records, premise, waits_for: None, is_mirrored: false }
+        Self {
+            bytes,
+            header,
+            records,
+            premise,
+            waits_for: None,
+            origin: Origin::Producer,
+            starts_log: false,
+        }
     }
 
     /// Whether it is a copy from another cluster, and is appended only at its own base offset.
     #[must_use]
     pub fn is_mirrored(&self) -> bool {
-        self.is_mirrored
+        self.origin != Origin::Producer
+    }
+
+    /// Whether it keeps its offsets in a log that is not a mirror.
+    #[must_use]
+    pub fn is_imported(&self) -> bool {
+        self.origin == Origin::Import
+    }
+
+    #[must_use]
+    pub fn into_imported(self) -> Self {
+        Self { origin: Origin::Import, ..self }
+    }
+
+    #[must_use]
+    pub fn into_mirrored(self) -> Self {
+        Self { origin: Origin::Mirror, ..self }
+    }
+
+    /// A placeholder that makes a log without offsets continue at `end`, which must be positive.
+    #[must_use]
+    pub fn mirrored_start(end: Offset) -> Self {
+        Self { starts_log: true, ..Self::mirrored_gap(end - 1..end, -1) }
+    }
+
+    /// The offset to which a log without offsets is reset before this batch.
+    #[must_use]
+    pub fn log_start(&self) -> Option<Offset> {
+        self.starts_log.then_some(self.header.base_offset)
     }
 
     /// Validates `bytes`, a transaction marker that a node made, and takes them.

@@ -68,11 +68,11 @@ impl Log {
             let mut next = state.end;
             for batch in &mut batches {
                 check_offset(next)?;
-                if let Some(place) = admission.check_origin(batch, next, config.mirrored) {
+                if let Some(place) = admission.check_origin(batch, next, &config) {
                     placed.push(place);
                     continue;
                 }
-                match append_time {
+                match append_time.filter(|_| !batch.is_mirrored()) {
                     Some(append_time) => batch.set_append_time(append_time),
                     None => batch.set_arrival_time(now_ms),
                 }

@@ -48,6 +48,7 @@ mod read;
 mod recovery;
 mod recovery_point;
 mod retention;
+mod rewind;
 mod roll;
 mod salvage;
 mod scrub;

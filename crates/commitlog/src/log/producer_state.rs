@@ -67,15 +67,22 @@ impl<'a> Admission<'a> {
         &self,
         batch: &ValidBatch,
         next: Offset,
-        is_mirrored_log: bool,
+        config: &crate::LogConfig,
     ) -> Option<Placement> {
         let header = batch.header();
-        let refusal = match (is_mirrored_log, batch.is_mirrored()) {
+        let refusal = match (config.mirrored, batch.is_mirrored()) {
             (false, false) => return None,
-            (true, true) if header.base_offset == next => return None,
+            (is_mirror, true) if header.base_offset == next && is_mirror != batch.is_imported() => {
+                return None;
+            }
             (_, true) => ProducerRefusal::Misplaced { offset: header.base_offset },
-            // A transaction that was open when the log became a mirror must still end.
-            (true, false) if header.is_control() && self.judge.is_open(header.producer_id) => {
+            // A transaction that was open when the log became a mirror must still end. One that a
+            // rewind has reopened ends at its original offset.
+            (true, false)
+                if header.is_control()
+                    && config.rewind.is_none()
+                    && self.judge.is_open(header.producer_id) =>
+            {
                 return None;
             }
             // Any other marker succeeds once the log is committed: it may repeat one that is not.

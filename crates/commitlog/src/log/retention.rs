@@ -44,6 +44,24 @@ struct Plan {
 }
 
 impl Log {
+    /// The offset below which [`Log::retain_by`] would delete records.
+    ///
+    /// # Errors
+    /// `Io`, `Corrupt`.
+    pub fn retained_from(
+        &self,
+        retention: Retention,
+        now_ms: i64,
+        up_to: Offset,
+        held: Option<&Held>,
+    ) -> Result<Offset, LogError> {
+        let (slots, end) = {
+            let state = self.state.read();
+            (state.slots.clone(), state.end)
+        };
+        Ok(self.plan(retention, now_ms, &slots, (end, up_to), held)?.start)
+    }
+
     /// The first offset that compaction must not reach.
     ///
     /// # Errors

@@ -187,6 +187,27 @@ impl GroupCoordinator {
         .await
     }
 
+    /// Follows a mirror's source. A group that loses its last offset is deleted, unless it is in use.
+    pub async fn mirror(
+        &self,
+        group: &str,
+        commits: Vec<Commit>,
+        deleted: Vec<Commit>,
+    ) -> Result<()> {
+        self.execute(group, move |shard, batch, id| {
+            let records = shard.groups.mirror(id, commits, &deleted, shard.now())?;
+            shard.try_apply(batch, &records)?;
+            if shard.groups.get(id).is_ok_and(|it| it.offsets.is_empty() && it.pending.is_empty())
+                && shard.check_not_classic(id).is_ok()
+                && let Ok(records) = shard.groups.delete(id)
+            {
+                shard.try_apply(batch, &records)?;
+            }
+            Ok(())
+        })
+        .await
+    }
+
     /// Deletes a group that has no members.
     pub async fn delete(&self, group: &str) -> Result<()> {
         self.execute(group, move |shard, batch, id| {

@@ -84,6 +84,21 @@ impl ShareCoordinator {
         self.runtime.call(id, |shard, batch, reply| batch.respond(reply, Ok(shard.list()))).await
     }
 
+    /// Gives a queue the position of a mirror's source, and its options and bindings. Workers may be
+    /// waiting, because they get no jobs from a copy.
+    ///
+    /// # Errors
+    /// Another node coordinates it, or the definition is invalid.
+    pub async fn mirror(
+        &self,
+        id: &GroupId,
+        start: super::requests::SetStart,
+        definition: Option<ottla_proto::v1::RestoreShareGroupRequest>,
+        deadline: Instant,
+    ) -> Result<(), ApiError> {
+        self.execute(id, deadline, (start, definition), Shard::mirror).await
+    }
+
     /// Runs a handler that may keep its reply for a later batch.
     pub(super) async fn call<Q: Send + 'static, T: Send + 'static>(
         &self,

@@ -117,6 +117,9 @@ pub struct Delete {
     pub fencing_token: Option<u64>,
 }
 
+/// Starts the cause of a job that is returned because its record cannot be read.
+pub const UNREADABLE_PREFIX: &str = "cannot read jobs: ";
+
 /// The outcome of a job.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Acknowledgement {

@@ -116,6 +116,8 @@ pub(crate) struct Entry<T> {
     pub(crate) users: WorkerUsers,
     /// Why the last dead letter that failed was not written.
     pub(crate) letter_problem: Option<String>,
+    /// The last job whose record could not be read, and why.
+    pub(crate) read_problem: Option<(PartitionId, ottla_proto::Offset, String)>,
     /// The id of the last cancellation, and its count in each partition.
     pub(crate) cancelled: (u64, BTreeMap<PartitionId, u64>),
     /// Since when it is known to have no workers or leases.
@@ -140,6 +142,7 @@ impl<T> Default for Entry<T> {
             set,
             cache,
             users,
+            read_problem: None,
             letter_problem,
             cancelled,
             idle_since,
@@ -237,6 +240,16 @@ impl<T> Entry<T> {
     ) -> bool {
         self.idle_since = None;
         let is_held = self.group.settle(member, record, verdict, now).is_ok();
+        let job = (record.partition, record.lease.offset);
+        self.read_problem.take_if(|(id, offset, _)| {
+            is_held && verdict != Verdict::Renew && (*id, *offset) == job
+        });
+        if is_held
+            && matches!(verdict, Verdict::Return(_))
+            && cause.starts_with(super::requests::UNREADABLE_PREFIX)
+        {
+            self.read_problem = Some((job.0, job.1, cause.chars().take(1_000).collect()));
+        }
         if is_held
             && matches!(verdict, Verdict::Release(_) | Verdict::Reject)
             && let Some(queue) = self.group.queue(record.partition)

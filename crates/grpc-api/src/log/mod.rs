@@ -69,6 +69,13 @@ impl v1::log_service_server::LogService for Api {
         Ok(answer(consume::serve(self, context, request.into_inner()), MAX_GRPC_MESSAGE_BYTES))
     }
 
+    async fn import_batches(
+        &self,
+        request: Request<v1::ImportBatchesRequest>,
+    ) -> Reply<v1::ImportBatchesResponse> {
+        Ok(Response::new(self.run(request, Ok).await?))
+    }
+
     async fn delete_records(
         &self,
         request: Request<v1::DeleteRecordsRequest>,

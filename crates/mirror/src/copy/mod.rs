@@ -95,6 +95,11 @@ pub(crate) async fn run(link: Arc<Link>) {
     }
 }
 
+fn may_copy(image: &Image, id: PartitionId) -> bool {
+    let checkpoint = image.mirrors.checkpoint(id);
+    checkpoint.stopped.is_none() && !checkpoint.needs_comparison()
+}
+
 async fn look_up(mut source: Source, names: Vec<String>) -> (Source, Result<Topology>) {
     let topology = source.topology(Some(&names.iter().map(String::as_str).collect())).await;
     (source, topology)
@@ -109,7 +114,7 @@ impl Copier {
         });
         let led: BTreeSet<_> = led.map(|(id, _)| id).collect();
         self.link.state.progress.lock().partitions.retain(|id, _| led.contains(id));
-        let is_running = |id: &PartitionId| image.mirrors.checkpoint(*id).stopped.is_none();
+        let is_running = |id: &PartitionId| may_copy(&image, *id);
         // One that is in a round stays until it returns, so that it gets no second cursor.
         self.cursors.retain(|id, cursor| cursor.is_none() || (led.contains(id) && is_running(id)));
         for id in led.into_iter().filter(is_running) {
@@ -150,10 +155,7 @@ impl Copier {
                 .get(&id)
                 .is_some_and(|partition| partition.leader == Some(self.link.node.id));
             let mirrors = &self.image.mirrors;
-            if is_led
-                && mirrors.following(id.topic).is_some()
-                && mirrors.checkpoint(id).stopped.is_none()
-            {
+            if is_led && mirrors.following(id.topic).is_some() && may_copy(&self.image, id) {
                 self.cursors.insert(id, Some(cursor));
             } else {
                 self.cursors.remove(&id);

@@ -2,6 +2,7 @@
 
 mod append;
 mod fetch;
+mod validate;
 
 use crate::Result;
 use crate::core::batches::{Conversion, Converted};
@@ -11,6 +12,7 @@ use crate::link::Link;
 use crate::source::{Address, Connection, SourceLeader, unavailable};
 use append::Pending;
 use fetch::Observation;
+use ottla_commitlog::format::ValidBatch;
 use ottla_host::blocking;
 use ottla_metadata::controller::MirrorAction;
 use ottla_metadata::image::Image;
@@ -52,6 +54,8 @@ pub(super) struct Cursor {
     pending: Option<Pending>,
     /// When it last got records. The source fills a response in the order of the request.
     served_at: Option<Instant>,
+    /// A high watermark of the source that the copy has yet to reach, and its time.
+    goal: Option<(Offset, i64)>,
     failures: u32,
     retry_at: Option<Instant>,
 }
@@ -66,6 +70,7 @@ impl Cursor {
             position: None,
             pending: None,
             served_at: None,
+            goal: None,
             failures: 0,
             retry_at: None,
         }
@@ -161,8 +166,7 @@ impl Round {
         let pending = unchecked.filter_map(|cursor| cursor.pending.take()).collect();
         append::settle(&link, pending).await;
         let (image, max_bytes) = (link.node.metadata.image(), self.max_bytes_now());
-        let mut observed =
-            fetch::validate(&link, &image, &mut connection, &mut self.cursors).await?;
+        let mut observed = validate::run(&link, &image, &mut connection, &mut self.cursors).await?;
         let pending = self.cursors.iter_mut().filter_map(|cursor| cursor.pending.take()).collect();
         let allowed_at = *self.next_fetch.lock();
         let fetch = async {
@@ -180,6 +184,9 @@ impl Round {
             }
         }
         let fetched = fetched?.into_iter();
+        if connection.throttled_until.is_some() {
+            link.state.progress.lock().throttled_until = connection.throttled_until;
+        }
         observed.extend(fetched.filter(|(cursor, _)| self.cursors[*cursor].position.is_some()));
         self.charge(observed.iter().map(|(_, observation)| observation.bytes()).sum());
         let observed =
@@ -258,11 +265,12 @@ impl Round {
                 now_ms,
             };
             let mut checkpoint = MirrorCheckpoint::clone(&image.mirrors.checkpoint(cursor.id));
-            if let Observation::OutOfRange { start, .. } = observation
-                && follows_deletes(&self.link.settings.options, &cursor.topic)
-                && has_no_retention(config)
-            {
-                checkpoint::purged(&mut checkpoint, situation.position, start);
+            if let Observation::OutOfRange { start, .. } = observation {
+                if !has_no_retention(config) {
+                    checkpoint::expired(&mut checkpoint, situation.position, start);
+                } else if follows_deletes(&self.link.settings.options, &cursor.topic) {
+                    checkpoint::purged(&mut checkpoint, situation.position, start);
+                }
             }
             Some((Step { cursor: index, checkpoint, fetched: None }, observation, situation))
         };
@@ -282,6 +290,7 @@ impl Round {
         let mut changed = Vec::new();
         for Step { cursor, checkpoint, .. } in &mut steps {
             let cursor = &self.cursors[*cursor];
+            checkpoint.restrict_to(image.feature_level);
             if *checkpoint != *image.mirrors.checkpoint(cursor.id) {
                 checkpoint.version += 1;
                 changed.push((cursor.id, cursor.leader_epoch, checkpoint.clone()));
@@ -336,7 +345,10 @@ fn apply(mut step: Step, observation: Observation, at: Situation) -> Step {
                 aborted: partition.aborted_transactions.as_deref().unwrap_or_default(),
                 skips_unsupported: stored.accepted == Some(StopReason::Unsupported),
             };
-            let (converted, at_ms) = (conversion.run(), at.now_ms);
+            let (mut converted, at_ms) = (conversion.run(), at.now_ms);
+            for marker in stored.markers.iter().flat_map(|bytes| ValidBatch::marker(&bytes[..])) {
+                converted.insert_marker(marker);
+            }
             checkpoint::fetched(stored, &converted, &Situation { source_end: stable_end, ..at });
             step.fetched = Some(Fetched {
                 converted,

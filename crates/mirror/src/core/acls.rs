@@ -64,7 +64,7 @@ pub(crate) struct Plan {
     pub(crate) copied: BTreeSet<u64>,
 }
 
-/// An ACL that existed here before the mirror is never removed.
+/// An ACL that existed here before the mirror is never removed, unless a reversal has adopted it.
 pub(crate) fn plan<'a>(
     source: &BTreeSet<Acl>,
     local: impl Iterator<Item = &'a Acl>,
@@ -87,10 +87,16 @@ pub(crate) fn plan<'a>(
 }
 
 /// Stored in the metadata, so it must not change between releases.
-fn fingerprint(Acl { kind, name, pattern, user, host, operation, permission }: &Acl) -> u64 {
+pub(crate) fn fingerprint(
+    Acl { kind, name, pattern, user, host, operation, permission }: &Acl,
+) -> u64 {
     let codes = [kind.code(), pattern.code(), operation.code(), permission.code()];
     let codes = codes.map(i8::cast_unsigned);
     let fields = [&codes[..], host.as_bytes(), user.as_bytes(), name.as_bytes()];
-    let hash = digest(&SHA256, &fields.join(&0xff));
+    hash(&fields.join(&0xff))
+}
+
+pub(crate) fn hash(bytes: &[u8]) -> u64 {
+    let hash = digest(&SHA256, bytes);
     hash.as_ref()[..8].iter().fold(0, |sum, byte| sum << 8 | u64::from(*byte))
 }

@@ -1,17 +1,24 @@
 //! Turns the batches of a `read_committed` fetch into batches for the local log.
 
-use ottla_commitlog::format::{BatchHeader, FormatError, ValidBatch};
+use bytes::Bytes;
+use ottla_commitlog::format::{
+    BatchHeader, FormatError, Record, ValidBatch, decode_records, upgrade_message,
+};
 use ottla_commitlog::{AbortedTxn, MAX_OFFSET};
 use ottla_kafka::messages::AbortedTransaction;
 use ottla_proto::Offset;
+use std::borrow::Cow;
 use std::collections::BTreeSet;
 
 /// The offsets that one append may span. It goes into one segment, whose offsets have 31 bits.
-const MAX_SPAN: u64 = 1 << 30;
+pub(crate) const MAX_SPAN: u64 = 1 << 30;
 
 /// Every format starts with an offset, a length, four more bytes and the format's version.
 const PREFIX_BYTES: usize = 17;
 const LENGTH_END: usize = 12;
+
+/// The memory after which no further batch is decoded.
+const DECODED_BYTES: usize = 4 * 1024 * 1024;
 
 /// Bounds a checkpoint.
 const MAX_EPOCHS: usize = 16;
@@ -51,8 +58,9 @@ pub(crate) enum Obstacle {
 
 /// One batch of any format.
 struct Entry<'a> {
-    bytes: &'a [u8],
-    /// `None` for formats 0 and 1, which state only their last offset.
+    /// In format 2, or why an older one cannot be converted.
+    bytes: Result<Cow<'a, [u8]>, String>,
+
     header: Option<BatchHeader>,
     next_offset: Offset,
     epoch: i32,
@@ -76,16 +84,12 @@ pub fn committed_batches(
     records: &[u8],
     aborted: &[AbortedTxn],
 ) -> Result<Vec<ValidBatch>, String> {
-    let listed = |it: &AbortedTxn| AbortedTransaction {
-        producer_id: it.producer_id,
-        first_offset: it.first_offset.cast_signed(),
-    };
     let conversion = Conversion {
         position,
         fetch_offset: position,
         source_end: MAX_OFFSET,
         records,
-        aborted: &aborted.iter().map(listed).collect::<Vec<_>>(),
+        aborted: &listed(aborted),
         skips_unsupported: false,
     };
     match conversion.run() {
@@ -96,8 +100,109 @@ pub fn committed_batches(
     }
 }
 
+pub(crate) fn listed(aborted: &[AbortedTxn]) -> Vec<AbortedTransaction> {
+    let listed = |it: &AbortedTxn| AbortedTransaction {
+        producer_id: it.producer_id,
+        first_offset: it.first_offset.cast_signed(),
+    };
+    aborted.iter().map(listed).collect()
+}
+
+/// Returns those stored batches that have committed records, and the offset after all of them.
+///
+/// # Errors
+/// A batch is malformed.
+pub fn committed_only(
+    records: &[u8],
+    aborted: &[AbortedTxn],
+) -> Result<(Bytes, Option<Offset>), String> {
+    let (mut kept, mut next) = (Vec::new(), None);
+    let visited = visit(records, &listed(aborted), 0, |entry, is_data| {
+        kept.extend_from_slice(entry.bytes.as_deref().ok().filter(|_| is_data).unwrap_or_default());
+        next = Some(entry.next_offset);
+        Ok(true)
+    });
+    visited.map(|()| (kept.into(), next)).map_err(|it| it.to_string())
+}
+
+/// Committed records, each with the base offset of its batch.
+#[derive(Default)]
+pub(crate) struct Decoded {
+    pub(crate) records: std::collections::VecDeque<(Offset, Record)>,
+    /// The offset after the decoded batches.
+    pub(crate) next: Offset,
+}
+
+/// Decodes the first of the batches that have offsets from `from` on.
+pub(crate) fn decode(
+    records: &[u8],
+    aborted: &[AbortedTransaction],
+    from: Offset,
+) -> Result<Decoded, String> {
+    let (mut decoded, mut memory) = (Decoded { next: from, ..Decoded::default() }, 0);
+    let visited = visit(records, aborted, from, |entry, is_data| {
+        if is_data && entry.next_offset > from {
+            let batch = validate(entry).map_err(|cause| unsupported(decoded.next, cause))?;
+            let (header, bytes) = (batch.header(), Bytes::copy_from_slice(batch.as_bytes()));
+            memory += batch.inflated_len() + header.record_count as usize * size_of::<Record>();
+            let records = decode_records(&bytes).flatten().filter(|it| it.offset >= from);
+            decoded.records.extend(records.map(|record| (header.base_offset, record)));
+        }
+        decoded.next = decoded.next.max(entry.next_offset);
+        Ok(memory < DECODED_BYTES)
+    });
+    match visited {
+        Err(obstacle) if decoded.next == from => Err(obstacle.to_string()),
+        _ => Ok(decoded),
+    }
+}
+
+/// The base offset of the first batch.
+pub(crate) fn first_offset(mut records: &[u8]) -> Option<Offset> {
+    Some(next_entry(&mut records, 0).ok()??.header?.base_offset)
+}
+
+impl std::fmt::Display for Obstacle {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str(match self {
+            Self::Unsupported(cause) => cause,
+            Self::Overlaps => "a batch overlaps the end of the log",
+        })
+    }
+}
+
+impl Converted {
+    /// Puts a transaction marker back at its own offset, if that is in a gap.
+    pub(crate) fn insert_marker(&mut self, marker: ValidBatch) {
+        let offset = marker.header().base_offset;
+        let index = self.batches.partition_point(|it| it.header().next_offset() <= offset);
+        let gap = self.batches.get(index).map(|it| *it.header());
+        let Some(gap) = gap.filter(|it| it.is_placeholder() && it.base_offset <= offset) else {
+            return;
+        };
+        let [before, after] =
+            [gap.base_offset..offset, offset + 1..gap.next_offset()].map(|rest| {
+                (!rest.is_empty()).then(|| ValidBatch::mirrored_gap(rest, gap.max_timestamp))
+            });
+        self.batches.splice(
+            index..=index,
+            [before, Some(marker.into_mirrored()), after].into_iter().flatten(),
+        );
+    }
+}
+
 impl Conversion<'_> {
     pub(crate) fn run(&self) -> Converted {
+        // Placeholders up to a high start would take a segment for every two of them.
+        if self.position == 0 && self.fetch_offset > MAX_SPAN {
+            let first = first_offset(self.records)
+                .or((self.source_end == self.fetch_offset).then_some(self.fetch_offset));
+            if let Some(position @ 1..=MAX_OFFSET) = first.map(|it| it.min(self.fetch_offset)) {
+                let mut converted = Conversion { position, ..*self }.run();
+                converted.batches.insert(0, ValidBatch::mirrored_start(position));
+                return converted;
+            }
+        }
         let mut output = Output {
             converted: Converted { end: self.position, ..Converted::default() },
             gap_end: self.position,
@@ -108,34 +213,13 @@ impl Conversion<'_> {
         if self.source_end == self.fetch_offset {
             output.gap_end = self.fetch_offset;
         }
-        output.converted.obstacle = self.convert(&mut output).err();
+        output.converted.obstacle =
+            visit(self.records, self.aborted, output.gap_end, |entry, is_data| {
+                Ok(entry.next_offset <= output.gap_end || self.add(&mut output, entry, is_data)?)
+            })
+            .err();
         output.close_gap();
         output.converted
-    }
-
-    fn convert(&self, output: &mut Output) -> Result<(), Obstacle> {
-        let mut upcoming: Vec<_> = self.aborted.iter().collect();
-        upcoming.sort_by_key(|transaction| std::cmp::Reverse(transaction.first_offset));
-        let (mut rest, mut aborting) = (self.records, BTreeSet::new());
-        while let Some(entry) = next_entry(&mut rest, output.gap_end)? {
-            while let Some(transaction) =
-                upcoming.pop_if(|it| it.first_offset < entry.next_offset.cast_signed())
-            {
-                aborting.insert(transaction.producer_id);
-            }
-            let is_data = entry.header.as_ref().is_none_or(|header| {
-                if header.is_control() {
-                    aborting.remove(&header.producer_id);
-                }
-                let is_aborted =
-                    header.is_transactional() && aborting.contains(&header.producer_id);
-                !header.is_control() && !header.is_placeholder() && !is_aborted
-            });
-            if entry.next_offset > output.gap_end && !self.add(output, &entry, is_data)? {
-                break;
-            }
-        }
-        Ok(())
     }
 
     /// Adds a batch or its placeholder. Returns false if the output is full.
@@ -191,10 +275,7 @@ impl Output {
 }
 
 fn validate(entry: &Entry) -> Result<ValidBatch, String> {
-    match entry.header {
-        Some(_) => ValidBatch::mirrored(entry.bytes).map_err(|error| error.to_string()),
-        None => Err("it has the message format of Kafka 0.10 or older".to_owned()),
-    }
+    ValidBatch::mirrored(entry.bytes.as_ref()?).map_err(|error| error.to_string())
 }
 
 fn unsupported(offset: Offset, cause: impl std::fmt::Display) -> Obstacle {
@@ -217,10 +298,18 @@ fn next_entry<'a>(rest: &mut &'a [u8], position: Offset) -> Result<Option<Entry<
     let entry = match BatchHeader::of_client(bytes) {
         Ok(header) => {
             let epoch = number(LENGTH_END..16) as i32;
-            Entry { bytes, header: Some(header), next_offset: header.next_offset(), epoch }
+            Entry {
+                bytes: Ok(bytes.into()),
+                header: Some(header),
+                next_offset: header.next_offset(),
+                epoch,
+            }
         }
         Err(FormatError::Magic(_) | FormatError::Truncated { .. }) if prefix[16] < 2 => {
-            Entry { bytes, header: None, next_offset: number(0..8).saturating_add(1), epoch: -1 }
+            let bytes =
+                upgrade_message(bytes).map(|it| Cow::Owned(it.into())).map_err(|it| it.to_string());
+            let header = bytes.as_deref().ok().and_then(|it| BatchHeader::parse(it).ok());
+            Entry { bytes, header, next_offset: number(0..8).saturating_add(1), epoch: -1 }
         }
         Err(error) => return Err(unsupported(position, error)),
     };
@@ -228,4 +317,35 @@ fn next_entry<'a>(rest: &mut &'a [u8], position: Offset) -> Result<Option<Entry<
         true => Err(unsupported(position, "its offsets are too large")),
         false => Ok(Some(entry)),
     }
+}
+
+/// Passes on each batch, with whether it has committed records, until `each` returns false.
+fn visit(
+    records: &[u8],
+    aborted: &[AbortedTransaction],
+    mut position: Offset,
+    mut each: impl FnMut(&Entry, bool) -> Result<bool, Obstacle>,
+) -> Result<(), Obstacle> {
+    let mut upcoming: Vec<_> = aborted.iter().collect();
+    upcoming.sort_by_key(|transaction| std::cmp::Reverse(transaction.first_offset));
+    let (mut rest, mut aborting) = (records, BTreeSet::new());
+    while let Some(entry) = next_entry(&mut rest, position)? {
+        while let Some(transaction) =
+            upcoming.pop_if(|it| it.first_offset < entry.next_offset.cast_signed())
+        {
+            aborting.insert(transaction.producer_id);
+        }
+        let is_data = entry.header.as_ref().is_none_or(|header| {
+            if header.is_control() {
+                aborting.remove(&header.producer_id);
+            }
+            let is_aborted = header.is_transactional() && aborting.contains(&header.producer_id);
+            !header.is_control() && !header.is_placeholder() && !is_aborted
+        });
+        position = position.max(entry.next_offset);
+        if !each(&entry, is_data)? {
+            break;
+        }
+    }
+    Ok(())
 }

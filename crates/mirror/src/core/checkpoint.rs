@@ -69,6 +69,7 @@ pub(crate) fn out_of_range(
         // The source's leader changed in between.
     } else if checkpoint.start.is_none() && position == 0 {
         (checkpoint.start, checkpoint.synced_at_ms) = (Some(start), now_ms);
+        checkpoint.initial_end = end;
     } else if checkpoint.accepted == Some(StopReason::Overtaken) {
         checkpoint.skip_to = start;
     } else {
@@ -78,6 +79,18 @@ pub(crate) fn out_of_range(
             start - 1
         );
         checkpoint.stopped = Some((StopReason::Overtaken, message));
+    }
+}
+
+/// Skips records that the source's retention deleted during the first copy. A mirror that had started
+/// later would lack them too.
+pub(crate) fn expired(checkpoint: &mut MirrorCheckpoint, position: Offset, start: Offset) {
+    let end = checkpoint.initial_end;
+    if (fetch_offset(checkpoint, position) + 1..=end).contains(&start) {
+        checkpoint.skip_to = start;
+        checkpoint.note_difference(format!(
+            "the source deleted some records below offset {end} during their first copy"
+        ));
     }
 }
 
@@ -106,6 +119,13 @@ pub(crate) struct Situation {
 pub(crate) fn fetched(checkpoint: &mut MirrorCheckpoint, converted: &Converted, at: &Situation) {
     if checkpoint.start.is_none() {
         (checkpoint.start, checkpoint.synced_at_ms) = (Some(0), at.now_ms);
+        checkpoint.initial_end = at.source_end;
+    }
+    let markers =
+        checkpoint.markers.iter().filter_map(|marker| super::batches::first_offset(marker));
+    if checkpoint.rewind.is_some_and(|it| markers.fold(it.offset, Offset::max) < at.high_watermark)
+    {
+        (checkpoint.rewind, checkpoint.markers) = Default::default();
     }
     let age = |since_ms: i64| u64::try_from(at.now_ms.saturating_sub(since_ms)).unwrap_or(0);
     let behind_ms = age(checkpoint.synced_at_ms.max(at.synced_at_ms.unwrap_or(0)));

@@ -29,7 +29,9 @@ impl Selection {
     }
 
     pub(crate) fn has_topic(&self, name: &str) -> bool {
-        !is_internal_topic(name) && self.topics.matches(name)
+        // Services such as MSK write their own topics continuously.
+        let is_service_topic = self.topics.include.is_empty() && name.starts_with("__");
+        !is_service_topic && !is_internal_topic(name) && self.topics.matches(name)
     }
 
     pub(crate) fn has_group(&self, name: &str) -> bool {

@@ -61,11 +61,14 @@ pub(crate) struct Options {
     pub(crate) copied: BTreeMap<String, String>,
     /// `NAME=VALUE` of options that will differ here.
     pub(crate) different: Vec<String>,
+    /// The other options that are set on the topic, if the source is Ottla.
+    pub(crate) own: BTreeMap<String, String>,
 }
 
 /// Fails with the reason if an essential option is missing or invalid.
 pub(crate) fn options(source: &[Config]) -> Result<Options, String> {
     let mut options = Options::default();
+    let is_ottla = source.iter().any(|config| config.name == "durability");
     for Config { name, value, config_source, .. } in source {
         let Some(value) = value else { continue };
         let is_mirrored = MIRRORED_OPTIONS.contains(&name.as_str());
@@ -75,6 +78,10 @@ pub(crate) fn options(source: &[Config]) -> Result<Options, String> {
             _ => value.clone(),
         };
         let is_copied = is_mirrored && TopicConfig::parse([(name, &local)]).is_ok();
+        if is_ottla && !is_mirrored && *config_source == SET_ON_TOPIC {
+            options.own.insert(name.clone(), local);
+            continue;
+        }
         if (is_mirrored || *config_source == SET_ON_TOPIC) && (!is_copied || local != *value) {
             options.different.push(format!("{name}={value}"));
         }

@@ -4,7 +4,7 @@ use super::{Address, unavailable};
 use crate::Result;
 use bytes::{BufMut as _, Bytes, BytesMut};
 use ottla_host::Stream;
-use ottla_kafka::messages::{ApiVersion, ApiVersionsRequest};
+use ottla_kafka::messages::{ApiVersion, ApiVersionsRequest, FetchRequest, FetchResponse};
 use ottla_kafka::{Request, encode_request_of, read_response};
 use ottla_proto::ApiError;
 use std::io;
@@ -21,6 +21,8 @@ const MAX_RESPONSE_BYTES: usize = 100 * 1024 * 1024;
 /// Applies to each read, so that a large response may take longer on a slow link.
 const SILENCE_TIMEOUT: Duration = Duration::from_secs(10);
 
+const MAX_THROTTLE: Duration = Duration::from_secs(600);
+
 pub(crate) struct Connection {
     stream: Stream,
     pub(super) address: Address,
@@ -28,12 +30,20 @@ pub(crate) struct Connection {
     correlation_id: i32,
     /// When to replace it, before the broker ends its login.
     pub(super) expires: Option<Instant>,
+    /// Until then the broker reads nothing from it, because a quota is exceeded.
+    pub(crate) throttled_until: Option<Instant>,
 }
 
 impl Connection {
     pub(super) async fn new(stream: Stream, address: Address) -> Result<Self> {
-        let mut this =
-            Self { stream, address, versions: Vec::new(), correlation_id: 0, expires: None };
+        let mut this = Self {
+            stream,
+            address,
+            versions: Vec::new(),
+            correlation_id: 0,
+            expires: None,
+            throttled_until: None,
+        };
         let response = this.call_in(0, &ApiVersionsRequest::default()).await.map_err(|error| {
             unavailable(format!(
                 "{}; check that it is a Kafka port, and whether it needs TLS",
@@ -49,7 +59,7 @@ impl Connection {
     }
 
     /// The newest version that both sides support.
-    pub(super) fn version<R: Request>(&self) -> Option<i16> {
+    pub(crate) fn version<R: Request>(&self) -> Option<i16> {
         let theirs = self.versions.iter().find(|api| api.api_key == R::API.key)?;
         let version = theirs.max_version.min(*R::API.versions.end());
         (version >= theirs.min_version && R::API.versions.contains(&version)).then_some(version)
@@ -61,7 +71,22 @@ impl Connection {
         self.call_in(self.version::<R>().ok_or_else(unsupported)?, request).await
     }
 
+    pub(crate) async fn fetch(&mut self, request: &FetchRequest) -> Result<FetchResponse> {
+        let response = self.call(request).await?;
+        self.throttle(response.throttle_time_ms);
+        Ok(response)
+    }
+
+    /// Delays the next request (KIP-219).
+    pub(crate) fn throttle(&mut self, ms: i32) {
+        let time = u64::try_from(ms).ok().filter(|ms| *ms > 0).map(Duration::from_millis);
+        self.throttled_until = time.map(|time| Instant::now() + time.min(MAX_THROTTLE));
+    }
+
     async fn call_in<R: Request>(&mut self, version: i16, request: &R) -> Result<R::Response> {
+        if let Some(until) = self.throttled_until.take() {
+            tokio::time::sleep_until(until).await;
+        }
         self.correlation_id = self.correlation_id.wrapping_add(1);
         let request = encode_request_of(Some(CLIENT_ID), self.correlation_id, version, request);
         let name = R::API.name;

@@ -10,8 +10,8 @@ mod topology;
 
 pub(crate) use connection::Connection;
 pub(crate) use connector::{Connector, SaslMechanism};
-pub(crate) use groups::{GroupKey, SourceGroup};
-pub(crate) use offsets::{EARLIEST, LATEST, list_offsets};
+pub(crate) use groups::{GroupKey, Groups};
+pub(crate) use offsets::{EARLIEST, LATEST, SourcePartition, list_offsets, sample};
 pub(crate) use topology::{SourceLeader, TopicInfo, Topology};
 
 use crate::Result;
@@ -102,7 +102,7 @@ impl Source {
     }
 
     /// Takes a connection out of the pool, so that a failed or cancelled call drops it.
-    async fn checkout(&mut self, address: &Address) -> Result<Connection> {
+    pub(crate) async fn checkout(&mut self, address: &Address) -> Result<Connection> {
         match self.connections.remove(address).filter(|open| open.is_usable_for(address)) {
             Some(connection) => Ok(connection),
             None => self.connector.connect(address).await,

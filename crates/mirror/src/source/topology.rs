@@ -74,7 +74,9 @@ impl Topology {
             }
             let mut leaders = vec![None; topic.partitions.len()];
             for partition in topic.partitions {
-                let (broker, epoch) = (partition.leader_id, partition.leader_epoch);
+                // Old brokers can report stale epochs (KAFKA-9212). They also lack topic ids.
+                let epoch = if topic.topic_id == [0; 16] { -1 } else { partition.leader_epoch };
+                let broker = partition.leader_id;
                 let slot = usize::try_from(partition.index).ok().and_then(|at| leaders.get_mut(at));
                 if let Some(slot) = slot.filter(|_| topology.brokers.contains_key(&broker)) {
                     *slot = Some(SourceLeader { broker, epoch });

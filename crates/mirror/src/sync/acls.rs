@@ -28,6 +28,9 @@ async fn follow(link: &Link, source: &mut Source) -> Result<()> {
     if during != *before {
         link.change(MirrorAction::CopiedAcls(during.clone())).await?;
     }
+    for acl in &plan.remove {
+        tracing::info!(mirror = link.name, %acl, "removing an ACL that the source does not have");
+    }
     let wire = |acls: &[Acl]| acls.iter().map(acl_to_wire).collect::<Vec<_>>();
     let additions = plan.add.chunks(MAX_ACLS_AT_ONCE).map(|acls| (wire(acls), Vec::new()));
     let removals = plan.remove.chunks(MAX_ACLS_AT_ONCE).map(|acls| (Vec::new(), wire(acls)));

@@ -2,13 +2,16 @@
 //! controller, so that one node writes group offsets.
 
 mod acls;
+mod local;
 mod offsets;
 mod promote;
 mod topics;
 
+pub(crate) use local::LocalGroups;
 pub(crate) use promote::{forced, planned};
 
 use crate::Result;
+use crate::core::barrier::{Barrier, PartitionState};
 use crate::link::{Cluster, Link};
 use crate::source::Source;
 use crate::status::Status;
@@ -30,6 +33,8 @@ struct Syncer {
     /// Offsets that wait for the copy to reach them.
     waiting: Option<Snapshot>,
     published: Published,
+    barrier: Barrier,
+    started: Instant,
 }
 
 /// Runs until it is dropped.
@@ -41,6 +46,8 @@ pub(crate) async fn run(link: Arc<Link>, cluster: Arc<dyn Cluster>) {
             cluster: Arc::clone(&cluster),
             source: link.source(),
             waiting: None,
+            barrier: Barrier::default(),
+            started: Instant::now(),
             published: Published::new(term),
         };
         tokio::select! {
@@ -48,7 +55,8 @@ pub(crate) async fn run(link: Arc<Link>, cluster: Arc<dyn Cluster>) {
             _ = quorum.wait_for(|quorum| !quorum.active_here || quorum.term != term) => {}
             () = Box::pin(syncer.run()) => {}
         }
-        link.state.progress.lock().problems.clear();
+        let mut progress = link.state.progress.lock();
+        (progress.problems, progress.warnings) = Default::default();
     }
 }
 
@@ -73,25 +81,57 @@ impl Syncer {
         // Before the topics: whatever a group's work has produced must be among them.
         let groups = match &self.waiting {
             Some(_) => None,
-            None => Some(offsets::read(link, &mut self.source, false).await),
+            None => Some(offsets::read(link, cluster, &mut self.source, false).await),
         };
         let topology = topics::sync(link, &mut self.source, problems).await?;
         if link.settings.options.acls {
             acls::sync(link, &mut self.source, problems).await;
         }
         if let Some(groups) = groups.transpose()? {
-            let ends = self.source.ends(&topology, false).await?;
+            let ends = self.source.ends(&topology, false).await;
             self.waiting = Some(Snapshot::new(link, groups, &ends, promotions));
         }
         let image = link.node.metadata.image();
+        if let Some(Snapshot { ends, .. }) = &mut self.waiting {
+            // A topic that was promoted or deleted never reaches its end.
+            ends.retain(|id, _| {
+                image.topics.get(&id.topic).is_some_and(|it| topology.topics.contains_key(&it.name))
+            });
+            if ends.values().any(Option::is_none) {
+                let later = self.source.ends(&topology, false).await;
+                for (id, end) in ends {
+                    *end = end.or_else(|| {
+                        later.get(&(image.topics[&id.topic].name.clone(), id.index))?.clone().ok()
+                    });
+                }
+            }
+        }
         let status = Status::gather(cluster, &image, &link.name).await;
         let promotions = link.state.promotions.lock().await;
         self.waiting.take_if(|snapshot| snapshot.promotions != *promotions);
-        if let Some(snapshot) =
-            self.waiting.take_if(|it| it.first_missing(&image, &status).is_none())
-        {
+        let states = self.waiting.iter().flat_map(|it| &it.ends).map(|(&id, &source_end)| {
+            let checkpoint = image.mirrors.checkpoint(id);
+            let known = status.partitions.get(&id).filter(|_| !checkpoint.needs_comparison());
+            let is_blocked = known.is_some_and(|it| it.is_held_back || !it.error.is_empty());
+            (
+                id,
+                PartitionState {
+                    source_end,
+                    copied: known.map(|it| it.end_offset),
+                    is_blocked,
+                    is_stopped: checkpoint.stopped.is_some(),
+                },
+            )
+        });
+        let stuck = self.barrier.check(states, self.started.elapsed().as_millis() as u64);
+        if let Some(mut snapshot) = self.waiting.take_if(|_| stuck.is_some()) {
+            snapshot.prepare(link, stuck.as_ref()).await?;
             self.published.publish(cluster, &snapshot, *promotions).await;
-            link.state.progress.lock().offsets_read_at = Some(snapshot.read_at);
+            let mut progress = link.state.progress.lock();
+            progress.warnings = snapshot.warnings;
+            if self.published.problems.is_empty() {
+                progress.offsets_read_at = Some(snapshot.read_at);
+            }
         }
         problems.extend(self.published.problems.iter().cloned());
         Ok(())

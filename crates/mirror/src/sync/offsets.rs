@@ -1,48 +1,77 @@
-//! Copies group offsets, never ahead of the data.
-//!
-//! Offsets are read first, then the ends of *all* mirrored partitions, and are stored once the copy
-//! has reached those ends. So whatever a group produced from the records below its offsets is here:
-//! after a disaster, a pipeline may repeat work but skips none.
+//! Copies the offsets of groups and the definitions of queues, and follows their deletion.
 
+use super::LocalGroups;
 use crate::Result;
+use crate::core::acls::hash;
 use crate::link::{Cluster, Link};
-use crate::source::{GroupKey, PartitionName, Source, SourceGroup, explain};
-use crate::status::Status;
+use crate::source::{GroupKey, Groups, PartitionName, Source, explain};
 use futures::stream::{self, StreamExt as _};
-use ottla_metadata::image::Image;
-use ottla_proto::internal::v1 as internal;
-use ottla_proto::v1::ErrorReason;
-use ottla_proto::{Offset, PartitionId};
-use std::collections::BTreeMap;
+use ottla_metadata::controller::MirrorAction;
+use ottla_metadata::records::{FeatureLevel, MirroredGroups};
+use ottla_proto::internal::v1::{MirroredOffset, MirroredOffsets};
+use ottla_proto::v1::{self, ErrorReason};
+use ottla_proto::{Offset, PartitionId, TopicId};
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 use tokio::time::Instant;
 
 const CONCURRENT_COMMITS: usize = 16;
 
-/// With metadata of 4 KiB each, these fit into one of the coordinator's batches.
-const OFFSETS_PER_COMMIT: usize = 200;
+/// With metadata of 4 KiB each, these are within the coordinator's limit.
+const OFFSETS_PER_COMMIT: usize = 64;
 
 /// Unchanged offsets are stored again after this long, so that they do not expire here.
 const REFRESH_INTERVAL: Duration = Duration::from_secs(120);
 
-pub(super) type Groups = BTreeMap<GroupKey, SourceGroup>;
+/// The stuck partitions that are named.
+const MAX_NAMED: usize = 20;
 
-/// Reads the selected groups, and returns them with the time before.
-pub(super) async fn read(
-    link: &Link,
-    source: &mut Source,
-    is_stable: bool,
-) -> Result<(Groups, Instant)> {
-    let read_at = Instant::now();
-    Ok((source.groups(|name| link.selection.has_group(name), is_stable).await?, read_at))
+/// The selected groups on both sides.
+#[derive(Clone)]
+pub(super) struct GroupReading {
+    pub(super) source: Groups,
+    /// Without the queues that were created here.
+    pub(super) local: LocalGroups,
+    read_at: Instant,
 }
 
-/// Offsets of mirrored partitions, and the ends that the copy must reach first.
+pub(super) async fn read(
+    link: &Link,
+    cluster: &dyn Cluster,
+    source: &mut Source,
+    is_stable: bool,
+) -> Result<GroupReading> {
+    let image = link.node.metadata.image();
+    let (mut local, read_at) =
+        (LocalGroups::read(cluster, &image, &link.name).await, Instant::now());
+    let queues = &image.mirrors.link(&link.name)?.groups.queues;
+    local.groups.retain(|key, _| {
+        link.selection.has_group(&key.name)
+            && (!key.is_share || queues.contains(&hash(key.name.as_bytes())))
+    });
+    let mut groups = source.groups(|name| link.selection.has_group(name), is_stable).await?;
+    for (key, offsets) in &local.groups {
+        if !groups.contains_key(key) && offsets.iter().any(|it| !it.is_local) {
+            source.add_unlisted(key, &mut groups).await?;
+        }
+    }
+    Ok(GroupReading { source: groups, local, read_at })
+}
+
+fn id_of(offset: &MirroredOffset) -> Option<PartitionId> {
+    Some(PartitionId { topic: TopicId::from_wire(&offset.topic_id)?, index: offset.partition })
+}
+
+/// The changes to each group, and the ends that the copy must reach first.
 pub(super) struct Snapshot {
-    pub(super) offsets: BTreeMap<GroupKey, Vec<internal::MirroredOffset>>,
-    pub(super) ends: BTreeMap<PartitionId, Offset>,
+    pub(super) groups: BTreeMap<GroupKey, MirroredOffsets>,
+    /// `None` while the source has no leader for the partition.
+    pub(super) ends: BTreeMap<PartitionId, Option<Offset>>,
     /// Groups whose offsets could not be read, a sentence each.
     unreadable: Vec<String>,
+    pub(super) warnings: Vec<String>,
+    /// The fingerprints of the copied queues that exist here, if all are known.
+    queues: Option<BTreeSet<u64>>,
     pub(super) read_at: Instant,
     /// The number of planned promotions before it was read.
     pub(super) promotions: u64,
@@ -51,47 +80,124 @@ pub(super) struct Snapshot {
 impl Snapshot {
     pub(super) fn new(
         link: &Link,
-        (groups, read_at): (Groups, Instant),
-        ends: &BTreeMap<PartitionName, Offset>,
+        reading: GroupReading,
+        ends: &BTreeMap<PartitionName, Result<Offset>>,
         promotions: u64,
     ) -> Self {
-        let image = link.node.metadata.image();
+        let (image, GroupReading { source, mut local, read_at }) =
+            (link.node.metadata.image(), reading);
         let id = |(topic, index): &PartitionName| {
             Some(PartitionId { topic: *image.topic_ids.get(topic)?, index: *index })
         };
-        let (mut offsets, mut unreadable) = (BTreeMap::new(), Vec::new());
-        for (key, group) in groups {
+        let ends = BTreeMap::from_iter(
+            ends.iter().filter_map(|(name, end)| Some((id(name)?, end.clone().ok()))),
+        );
+        let queues = local.is_complete.then(|| fingerprints(local.groups.keys()).collect());
+        let (mut groups, mut unreadable, mut warnings) = (BTreeMap::new(), Vec::new(), Vec::new());
+        for (key, group) in source {
             if let Some(code) = group.error {
                 unreadable.push(not_copied(&key, &explain(code)));
                 continue;
             }
-            let mirrored = group.offsets.into_iter().filter(|(name, _)| ends.contains_key(name));
-            let mirrored = mirrored.filter_map(|(name, (offset, metadata))| {
-                let topic_id = id(&name)?.topic.to_wire().into();
-                Some(internal::MirroredOffset { topic_id, partition: name.1, offset, metadata })
+            let lacks = group.not_copied(&key);
+            let offsets = Vec::from_iter(group.offsets.into_iter().filter_map(
+                |(name, (offset, metadata))| {
+                    let topic_id =
+                        id(&name).filter(|id| ends.contains_key(id))?.topic.to_wire().into();
+                    Some(MirroredOffset {
+                        topic_id,
+                        partition: name.1,
+                        offset,
+                        metadata,
+                        is_local: false,
+                    })
+                },
+            ));
+            // A queue has whole topics.
+            let unit = |it: &MirroredOffset| {
+                (it.topic_id.clone(), (!key.is_share).then_some(it.partition))
+            };
+            let (kept, mut deleted) = (
+                BTreeSet::from_iter(offsets.iter().map(unit)),
+                local.groups.remove(&key).unwrap_or_default(),
+            );
+            if deleted.iter().any(|it| it.is_local && kept.contains(&unit(it))) {
+                warnings.push(format!(
+                    "group {:?} has committed offsets here, which are kept instead of the source's",
+                    key.name
+                ));
+            }
+            deleted.retain(|it| {
+                !it.is_local
+                    && !kept.contains(&unit(it))
+                    && id_of(it).is_some_and(|id| ends.contains_key(&id))
             });
-            offsets.insert(key, mirrored.collect::<Vec<_>>());
+            if !offsets.is_empty() || !deleted.is_empty() {
+                warnings.extend(lacks);
+                let queue = group.queue.map(|it| v1::RestoreShareGroupRequest {
+                    options: it.options,
+                    bindings: it.bindings,
+                    ..Default::default()
+                });
+                let (group, is_share_group) = (key.name.clone(), key.is_share);
+                groups.insert(
+                    key,
+                    MirroredOffsets {
+                        group,
+                        is_share_group,
+                        offsets,
+                        deleted,
+                        queue,
+                        ..Default::default()
+                    },
+                );
+            }
         }
-        offsets.retain(|_, offsets| !offsets.is_empty());
-        let ends = ends.iter().filter_map(|(name, end)| Some((id(name)?, *end))).collect();
-        Self { offsets, ends, unreadable, read_at, promotions }
+        Self { groups, ends, unreadable, warnings, queues, read_at, promotions }
     }
 
-    /// A partition whose copy has not reached its end. Promoted and deleted topics do not count.
-    pub(super) fn first_missing(&self, image: &Image, status: &Status) -> Option<PartitionId> {
-        let required =
-            self.ends.iter().filter(|(id, _)| image.mirrors.following(id.topic).is_some());
-        let has = |id, end| {
-            status.partitions.get(id).is_some_and(|it| !it.is_stopped && it.end_offset >= end)
+    /// Keeps the offsets in stuck partitions within their copies, and stores what a forced promotion
+    /// must report. `stuck` is `None` if the snapshot has only some of the topics.
+    pub(super) async fn prepare(
+        &mut self,
+        link: &Link,
+        stuck: Option<&BTreeMap<PartitionId, Option<Offset>>>,
+    ) -> Result<()> {
+        let image = link.node.metadata.image();
+        let before = &image.mirrors.link(&link.name)?.groups;
+        let mut next = MirroredGroups {
+            queues: self.queues.take().unwrap_or_else(|| before.queues.clone()),
+            ahead_of: before.ahead_of.clone(),
         };
-        required.filter(|(id, end)| !has(id, **end)).map(|(id, _)| *id).next()
+        if image.feature_level >= FeatureLevel::DISASTER_RECOVERY {
+            next.queues.extend(fingerprints(self.groups.keys()));
+        }
+        if let Some(stuck) = stuck {
+            for group in self.groups.values_mut() {
+                group.offsets.retain_mut(|it| match id_of(it).and_then(|id| stuck.get(&id)) {
+                    Some(end) => end.inspect(|end| it.offset = it.offset.min(*end)).is_some(),
+                    None => true,
+                });
+            }
+            let names = stuck.keys().filter_map(|id| {
+                Some(format!("{}-{}", image.topics.get(&id.topic)?.name, id.index))
+            });
+            let more = (stuck.len() > MAX_NAMED).then(|| "and others".to_owned());
+            next.ahead_of =
+                names.take(MAX_NAMED).chain(more).filter(|_| !self.groups.is_empty()).collect();
+        }
+        if next == *before { Ok(()) } else { link.change(MirrorAction::Groups(next)).await }
     }
+}
+
+fn fingerprints<'a>(keys: impl Iterator<Item = &'a GroupKey>) -> impl Iterator<Item = u64> {
+    keys.filter(|key| key.is_share).map(|key| hash(key.name.as_bytes()))
 }
 
 /// The offsets that this controller has stored.
 pub(super) struct Published {
     term: u64,
-    offsets: BTreeMap<GroupKey, Vec<internal::MirroredOffset>>,
+    groups: BTreeMap<GroupKey, MirroredOffsets>,
     /// When all were last stored, and after how many planned promotions.
     refreshed: (Instant, u64),
     /// The groups that were left out, a sentence each.
@@ -100,12 +206,7 @@ pub(super) struct Published {
 
 impl Published {
     pub(super) fn new(term: u64) -> Self {
-        Self {
-            term,
-            offsets: BTreeMap::new(),
-            refreshed: (Instant::now(), 0),
-            problems: Vec::new(),
-        }
+        Self { term, groups: BTreeMap::new(), refreshed: (Instant::now(), 0), problems: Vec::new() }
     }
 
     /// Stores the offsets that changed.
@@ -116,19 +217,23 @@ impl Published {
         promotions: u64,
     ) {
         if self.refreshed.0.elapsed() >= REFRESH_INTERVAL || self.refreshed.1 != promotions {
-            (self.offsets, self.refreshed) = (BTreeMap::new(), (Instant::now(), promotions));
+            (self.groups, self.refreshed) = (BTreeMap::new(), (Instant::now(), promotions));
         }
         let mut commits = Vec::new();
-        for (key, offsets) in &snapshot.offsets {
-            if self.offsets.get(key) != Some(offsets) {
-                commits.push(commit(cluster, key, offsets, self.term));
+        for (key, group) in &snapshot.groups {
+            if self.groups.get(key) != Some(group) {
+                commits.push(commit(
+                    cluster,
+                    key,
+                    MirroredOffsets { term: self.term, ..group.clone() },
+                ));
             }
         }
         let results: Vec<_> = stream::iter(commits).buffered(CONCURRENT_COMMITS).collect().await;
-        self.offsets.clone_from(&snapshot.offsets);
+        self.groups.clone_from(&snapshot.groups);
         self.problems.clone_from(&snapshot.unreadable);
         for (key, cause) in results.into_iter().flatten() {
-            self.offsets.remove(key);
+            self.groups.remove(key);
             self.problems.push(not_copied(key, &cause));
         }
     }
@@ -138,22 +243,16 @@ impl Published {
 async fn commit<'a>(
     cluster: &dyn Cluster,
     key: &'a GroupKey,
-    offsets: &[internal::MirroredOffset],
-    term: u64,
+    mut group: MirroredOffsets,
 ) -> Option<(&'a GroupKey, String)> {
-    for offsets in offsets.chunks(OFFSETS_PER_COMMIT) {
-        let (group, is_share_group, offsets) = (key.name.clone(), key.is_share, offsets.to_vec());
-        match cluster
-            .commit(internal::MirroredOffsets {
-                is_restore: false,
-                group,
-                is_share_group,
-                offsets,
-                term,
-            })
-            .await
-        {
+    let mut rest = [&mut group.offsets, &mut group.deleted].map(std::mem::take);
+    while rest.iter().any(|it| !it.is_empty()) {
+        let [offsets, deleted] =
+            rest.each_mut().map(|it| it.split_off(it.len().saturating_sub(OFFSETS_PER_COMMIT)));
+        match cluster.commit(MirroredOffsets { offsets, deleted, ..group.clone() }).await {
             Ok(()) => {}
+            // An earlier part has deleted the queue.
+            Err(error) if error.reason == ErrorReason::UnknownGroup => {}
             Err(error) if error.reason == ErrorReason::GroupNotEmpty => {
                 return Some((key, "it has members here; stop them, or exclude the group".into()));
             }

@@ -1,6 +1,6 @@
 //! Promotion: planned, with a proof that nothing is missing, or forced.
 
-use super::offsets::{self, Groups, Published, Snapshot};
+use super::offsets::{self, GroupReading, Published, Snapshot};
 use super::{acls, topics};
 use crate::Result;
 use crate::link::{Cluster, Link, Node};
@@ -8,6 +8,7 @@ use crate::source::{PartitionName, Source, Topology};
 use crate::status::Status;
 use ottla_metadata::controller::{MirrorAction, unknown_topic};
 use ottla_metadata::image::Image;
+use ottla_metadata::records::FeatureLevel;
 use ottla_proto::v1::{self, ErrorReason, MirrorState};
 use ottla_proto::{ApiError, Offset, TopicId};
 use std::collections::BTreeMap;
@@ -24,6 +25,13 @@ const RESERVE: Duration = Duration::from_secs(1);
 
 fn not_ready(message: String) -> ApiError {
     ApiError::new(ErrorReason::MirrorNotReady, message)
+}
+
+fn action(node: &Node, only: Option<Vec<TopicId>>) -> MirrorAction {
+    match node.metadata.image().feature_level >= FeatureLevel::DISASTER_RECOVERY {
+        true => MirrorAction::PromoteAt(only, node.metadata.clock().now_ms()),
+        false => MirrorAction::Promote(only),
+    }
 }
 
 /// The requested topics that are not promoted yet; `None` for the whole mirror.
@@ -65,8 +73,27 @@ pub(crate) async fn forced(
     let image = node.metadata.current_image(deadline).await?;
     let only = resolve(&image, request)?;
     let mirror = describe(&image, &Status::gather(cluster, &image, &request.name).await, request)?;
-    node.change(&request.name, MirrorAction::Promote(only), deadline).await?;
-    let mut warnings = mirror.problems;
+    node.change(&request.name, action(node, only), deadline).await?;
+    let mut warnings = [mirror.problems, mirror.warnings].concat();
+    for (&id, checkpoint) in &image.mirrors.checkpoints {
+        let name = &image.topics[&id.topic].name;
+        let is_promoted = || mirror.topics.iter().any(|it| it.name == *name);
+        let Some(rewind) = checkpoint.rewind.filter(|_| is_promoted()) else { continue };
+        // No coordinator would end the transactions that the rewind has reopened.
+        let close = async {
+            for marker in &checkpoint.markers {
+                while !cluster.write_marker(id, marker.clone().into()).await {
+                    sleep(POLL_INTERVAL).await;
+                }
+            }
+        };
+        let is_closed = tokio::time::timeout_at(deadline - RESERVE, close).await.is_ok();
+        let open = if is_closed { "" } else { ", and a transaction remains open" };
+        warnings.push(format!(
+            "a failback has truncated {name}-{} at offset {}{open}",
+            id.index, rewind.offset
+        ));
+    }
     if let Some(longest) = mirror
         .topics
         .iter()
@@ -89,9 +116,11 @@ pub(crate) async fn forced(
 
 /// The source's state, as far as it concerns the topics to promote.
 struct Reading {
-    groups: (Groups, Instant),
+    groups: GroupReading,
     topology: Topology,
-    ends: BTreeMap<PartitionName, Offset>,
+    ends: BTreeMap<PartitionName, Result<Offset>>,
+    /// Mirrored topics that were excluded since, and are not verified.
+    excluded: Vec<String>,
 }
 
 /// Promotes once the source is quiet and everything is copied. Runs on the active controller's node.
@@ -111,13 +140,15 @@ pub(crate) async fn planned(
         return Err(not_ready(format!("mirror `{}` is paused: resume it first", link.name)));
     }
     let (first, quiet_at) =
-        (read(link, &mut source, request).await?, Instant::now() + QUIET_PERIOD);
-    let snapshot = Snapshot::new(link, first.groups.clone(), &first.ends, 0);
-    let mirror = catch_up(link, cluster, request, (&snapshot, &first.topology), deadline).await?;
+        (read(link, cluster, &mut source, request).await?, Instant::now() + QUIET_PERIOD);
+    let mut snapshot = Snapshot::new(link, first.groups.clone(), &first.ends, 0);
+    let status = catch_up(link, cluster, (&snapshot, &first.topology), deadline).await?;
+    let options = topics::differing_options(link, &mut source, &first.topology).await?;
     sleep_until(quiet_at).await;
 
     let mut promotions = link.state.promotions.lock().await;
     *promotions += 1;
+    snapshot.prepare(link, only.is_none().then_some(&BTreeMap::new())).await?;
     let mut published = Published::new(node.metadata.quorum().term);
     published.publish(cluster, &snapshot, *promotions).await;
     let mut problems = published.problems;
@@ -128,7 +159,7 @@ pub(crate) async fn planned(
         return Err(not_ready(problem));
     }
     // Last, so that as little time as possible passes between this check and the promotion.
-    let second = read(link, &mut source, request).await?;
+    let second = read(link, cluster, &mut source, request).await?;
     if let Some(((topic, index), _)) =
         second.ends.iter().find(|(name, end)| first.ends.get(name) != Some(end))
     {
@@ -137,22 +168,30 @@ pub(crate) async fn planned(
     if second.topology.topics != first.topology.topics {
         return Err(not_ready("a leader at the source changed during the check: retry".into()));
     }
-    let later = Snapshot::new(link, second.groups, &second.ends, 0).offsets;
-    if let Some((key, _)) = later.iter().find(|(key, it)| snapshot.offsets.get(key) != Some(it)) {
+    let later = Snapshot::new(link, second.groups, &second.ends, 0);
+    let has_changed = |key: &&_| {
+        let [before, after] =
+            [&snapshot, &later].map(|it| it.groups.get(*key).map_or(&[][..], |it| &it.offsets));
+        before != after
+    };
+    if let Some(key) = later.groups.keys().chain(snapshot.groups.keys()).find(has_changed) {
         let name = &key.name;
         return Err(not_ready(format!(
             "group {name:?} still consumes at the source: stop it first"
         )));
     }
-    node.change(&link.name, MirrorAction::Promote(only), deadline).await?;
-    let active = snapshot.offsets.keys().filter(|key| first.groups.0[key].has_members);
-    let warnings =
-        active.map(|key| format!("group {:?} still has members at the source", key.name));
-    Ok(v1::PromoteMirrorResponse {
-        header: None,
-        topics: mirror.topics,
-        warnings: warnings.collect(),
-    })
+    let v1::Mirror { topics, warnings, .. } = describe(&node.metadata.image(), &status, request)?;
+    node.change(&link.name, action(node, only), deadline).await?;
+    let active = snapshot.groups.keys().filter(|key| first.groups.source[key].has_members);
+    let active = active.map(|key| format!("group {:?} still has members at the source", key.name));
+    let excluded = first
+        .excluded
+        .iter()
+        .map(|name| format!("topic `{name}` is excluded, and was not verified"));
+    let warnings = std::collections::BTreeSet::from_iter(
+        active.chain(excluded).chain(warnings).chain(later.warnings).chain(options),
+    );
+    Ok(v1::PromoteMirrorResponse { header: None, topics, warnings: warnings.into_iter().collect() })
 }
 
 fn still_written(topic: &str, index: u32) -> ApiError {
@@ -161,11 +200,22 @@ fn still_written(topic: &str, index: u32) -> ApiError {
 
 async fn read(
     link: &Link,
+    cluster: &dyn Cluster,
     source: &mut Source,
     request: &v1::PromoteMirrorRequest,
 ) -> Result<Reading> {
-    let is_requested = |name: &String| request.topics.is_empty() || request.topics.contains(name);
-    let (groups, mut problems) = (offsets::read(link, source, true).await?, Vec::new());
+    let is_requested = |name: &String| match request.topics.is_empty() {
+        true => link.selection.has_topic(name),
+        false => request.topics.contains(name),
+    };
+    let (mut groups, mut problems) =
+        (offsets::read(link, cluster, source, true).await?, Vec::new());
+    // Nodes of older releases do not list their groups.
+    if link.node.metadata.image().feature_level
+        >= ottla_metadata::records::FeatureLevel::DISASTER_RECOVERY
+    {
+        groups.local = groups.local.complete()?;
+    }
     let mut topology = topics::sync(link, source, &mut problems).await?;
     let concerns =
         |problem: &String| request.topics.iter().any(|it| problem.contains(&format!("`{it}`")));
@@ -175,17 +225,18 @@ async fn read(
     }
     topology.topics.retain(|name, _| is_requested(name));
     let image = link.node.metadata.image();
-    let mut names = image.mirrors.followers_of(&link.name).map(|(id, _)| &image.topics[&id].name);
-    if let Some(name) =
-        names.find(|name| is_requested(name) && !topology.topics.contains_key(*name))
-    {
+    let names =
+        image.mirrors.followers_of(&link.name).map(|(id, _)| image.topics[&id].name.clone());
+    let (names, mut excluded): (Vec<_>, Vec<_>) = names.partition(is_requested);
+    excluded.retain(|_| request.topics.is_empty());
+    if let Some(name) = names.iter().find(|name| !topology.topics.contains_key(*name)) {
         return Err(not_ready(format!(
             "the source's topic `{name}` was deleted: delete it here, or promote it with --force"
         )));
     }
-    let ends = source.ends(&topology, false).await?;
-    for (name, stable) in source.ends(&topology, true).await? {
-        let (end, (topic, index)) = (ends[&name], name);
+    let ends = source.ends(&topology, false).await;
+    for (name, stable) in source.ends(&topology, true).await {
+        let (stable, end, (topic, index)) = (stable?, ends[&name].clone()?, name);
         if stable > end {
             return Err(still_written(&topic, index));
         }
@@ -197,22 +248,22 @@ async fn read(
             .with("open_transaction", true));
         }
     }
-    Ok(Reading { groups, topology, ends })
+    Ok(Reading { groups, topology, ends, excluded })
 }
 
 /// Waits until each partition equals the source's, and was checked against its current leader.
 async fn catch_up(
     link: &Link,
     cluster: &dyn Cluster,
-    request: &v1::PromoteMirrorRequest,
     (snapshot, topology): (&Snapshot, &Topology),
     deadline: Instant,
-) -> Result<v1::Mirror> {
+) -> Result<Status> {
     loop {
         let image = link.node.metadata.image();
         let status = Status::gather(cluster, &image, &link.name).await;
         let mut behind = None;
-        for (id, &end) in &snapshot.ends {
+        for (id, end) in &snapshot.ends {
+            let Some(end) = *end else { continue };
             let name = &image.topics.get(&id.topic).ok_or_else(|| unknown_topic("?"))?.name;
             let (index, known) = (id.index, status.partitions.get(id));
             if let Some((_, cause)) = &image.mirrors.checkpoint(*id).stopped {
@@ -231,7 +282,7 @@ async fn catch_up(
             }
         }
         match behind {
-            None => return describe(&image, &status, request),
+            None => return Ok(status),
             Some(behind) if Instant::now() + RESERVE >= deadline => {
                 let error = not_ready(format!("the copy has not caught up: {behind}"));
                 return Err(error.with("catching_up", true));

@@ -1,7 +1,7 @@
 //! Creates the source's topics here, and follows their partitions and options.
 
 use crate::Result;
-use crate::core::topics::{Local, classify, options};
+use crate::core::topics::{Local, Options, classify, options};
 use crate::link::Link;
 use crate::source::{Source, TopicInfo, Topology};
 use ottla_metadata::controller::{MirrorAction, SourceTopic};
@@ -27,11 +27,12 @@ pub(super) async fn sync(
             Err(cause) => problems.push(format!("topic `{name}` is not copied: {cause}")),
         }
     }
-    let mut configs = source.configs(&names, false).await?;
+    let has_new = names.iter().any(|name| !image.topic_ids.contains_key(*name));
+    let mut configs = source.configs(&names, has_new).await?;
     for name in names {
         let found = configs.remove(name).unwrap_or_else(|| Ok(Vec::new()));
         let result = match found.and_then(|configs| options(&configs)) {
-            Ok(options) => update(link, &image, name, &topology.topics[name], options.copied).await,
+            Ok(options) => update(link, &image, name, &topology.topics[name], options).await,
             Err(cause) => Err(cause),
         };
         problems
@@ -45,12 +46,35 @@ pub(super) async fn sync(
     Ok(topology)
 }
 
+/// The options that are set on an Ottla source's topics, and have other values here.
+pub(super) async fn differing_options(
+    link: &Link,
+    source: &mut Source,
+    topology: &Topology,
+) -> Result<Vec<String>> {
+    let (image, names) =
+        (link.node.metadata.image(), Vec::from_iter(topology.topics.keys().map(String::as_str)));
+    let mut all = Vec::new();
+    for (topic, configs) in source.configs(&names, true).await? {
+        let own = configs.and_then(|it| options(&it)).unwrap_or_default().own;
+        for (name, here, _) in
+            image.topic_by_name(&topic).into_iter().flat_map(|it| it.config.entries())
+        {
+            let there = own.get(name).filter(|there| **there != here);
+            all.extend(there.map(|there| {
+                format!("topic `{topic}` has {name}={here} here, and {there} at the source")
+            }));
+        }
+    }
+    Ok(all)
+}
+
 async fn update(
     link: &Link,
     image: &Image,
     name: &str,
     topic: &TopicInfo,
-    configs: BTreeMap<String, String>,
+    Options { copied: configs, own: own_configs, .. }: Options,
 ) -> std::result::Result<(), String> {
     if is_current(image, name, topic, &configs) {
         return Ok(());
@@ -60,6 +84,7 @@ async fn update(
         source_id: topic.id,
         partitions: topic.partitions(),
         configs,
+        own_configs,
         new_id: TopicId::random(),
         placement_seed: rand::random(),
     };

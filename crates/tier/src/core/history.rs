@@ -33,7 +33,9 @@ pub(crate) fn divergence(
     }
     catalog.remote.logs.iter().find_map(|(id, log)| {
         let (name, own) = (&current.topics.get(&id.topic)?.name, current.remote.log(*id));
-        (log.version >= own.version && *log != own)
+        // A deletion raises the start within a version.
+        let is_same = *log == own || (log.start < own.start && log.starting_at(own.start) == *own);
+        (log.version >= own.version && !is_same)
             .then(|| format!("it has unknown uploads of {name}-{}", id.index))
     })
 }

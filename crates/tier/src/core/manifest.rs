@@ -19,6 +19,14 @@ pub(crate) struct Entry {
     pub(crate) cipher: Cipher,
 }
 
+impl Entry {
+    /// The part below the end of the log, which a restore or a failback may have lowered.
+    pub(crate) fn below(&self, end: Offset) -> Option<Self> {
+        let span = ObjectSpan { until: self.span.until.min(end), ..self.span };
+        (span.from < end).then_some(Self { span, ..*self })
+    }
+}
+
 /// Entries are sorted and do not overlap. The first page may begin with some below the log start.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Manifest {

@@ -28,12 +28,22 @@ pub(crate) fn partition_dir(id: PartitionId) -> String {
     format!("{}/{}", topic_dir(id.topic), id.index)
 }
 
+impl Kind {
+    fn extension(self) -> &'static str {
+        match self {
+            Self::Records => "records",
+            Self::Page => "page",
+            Self::Manifest => "manifest",
+        }
+    }
+}
+
+pub(crate) fn is(name: &str, kind: Kind) -> bool {
+    name.rsplit_once('.').is_some_and(|(_, extension)| extension == kind.extension())
+}
+
 pub(crate) fn object(partition: PartitionId, id: ObjectId, kind: Kind) -> String {
-    let extension = match kind {
-        Kind::Records => "records",
-        Kind::Page => "page",
-        Kind::Manifest => "manifest",
-    };
+    let extension = kind.extension();
     format!("{}/{:012}-{:016x}.{extension}", partition_dir(partition), id.version, id.nonce)
 }
 
@@ -73,4 +83,26 @@ pub(crate) fn catalog(incarnation: u64, offset: MetadataOffset, time_ms: i64) ->
 pub(crate) fn catalog_time(name: &str) -> Option<i64> {
     let (offset, time_ms) = name.rsplit_once('/')?.1.split_once('-')?;
     offset.parse::<u64>().ok().and(time_ms.parse().ok())
+}
+
+pub(crate) fn positions_dir(incarnation: u64) -> String {
+    format!("{POSITIONS}/{incarnation:016x}")
+}
+
+/// One version of the positions in a coordinator partition, whose name is `slot`.
+pub(crate) fn positions(incarnation: u64, slot: &str, time_ms: i64) -> String {
+    format!("{}/{slot}.{time_ms:014}", positions_dir(incarnation))
+}
+
+/// The only version below feature level 6.
+pub(crate) fn unversioned_positions(slot: &str) -> String {
+    format!("{POSITIONS}/{slot}")
+}
+
+/// The slot and the time in a name of either kind. An unversioned one has the time 0.
+pub(crate) fn positions_version(name: &str) -> Option<(&str, i64)> {
+    let file = name.rsplit_once('/')?.1;
+    let (slot, time_ms) = file.split_once('.').unwrap_or((file, "0"));
+    let ("groups" | "queues", index) = slot.split_once('-')? else { return None };
+    index.parse::<u32>().ok().and(Some(slot).zip(time_ms.parse().ok()))
 }

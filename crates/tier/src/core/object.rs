@@ -141,3 +141,13 @@ pub(crate) fn find_time(
     }
     Ok(None)
 }
+
+/// The largest timestamp of the records in `offsets`.
+pub(crate) fn max_time(block: &Bytes, offsets: &Range<Offset>) -> Option<i64> {
+    let of_batch = |(_, range): (_, Range<usize>)| {
+        let batch = block.slice(range);
+        let records = decode_records(&batch).flatten().filter(|it| offsets.contains(&it.offset));
+        records.map(|record| record.timestamp_ms).max()
+    };
+    batch_headers(block).flatten().filter_map(of_batch).max()
+}

@@ -1,7 +1,7 @@
 //! What a leader does next for a tiered partition.
 
 use ottla_commitlog::{Held, Retention};
-use ottla_metadata::records::{ObjectSpan, RemoteLog, Tiering};
+use ottla_metadata::records::{CopyState, ManifestSummary, ObjectSpan, RemoteLog, Tiering};
 use ottla_proto::Offset;
 
 /// A copy of a compacted log is replaced once it is this many times as large as the log.
@@ -20,6 +20,10 @@ pub(crate) enum Step {
     /// Writes the manifest again: without deleted objects, and with the current key.
     Rewrite,
     Upload,
+    /// Lets compaction pass the copy of a compacted log, while nothing can be uploaded.
+    Abandon,
+    /// Suspends compaction, once the store accepts writes.
+    PrepareRecopy,
     /// Replaces the copy of a compacted log.
     Recopy,
 }
@@ -39,6 +43,15 @@ pub(crate) struct Situation<'a> {
     /// The local bytes after the remote log.
     pub(crate) pending_bytes: u64,
     pub(crate) object_bytes: u64,
+    /// The pending bytes at which an upload is due. Less than `object_bytes` on a slow link.
+    pub(crate) due_bytes: u64,
+    /// Records below this offset are uploaded immediately.
+    pub(crate) flush_until: Offset,
+    /// Whether steps have been failing for some seconds.
+    pub(crate) is_stalled: bool,
+    pub(crate) max_compaction_lag_ms: u64,
+    /// Whether the feature level allows a [`CopyState`].
+    pub(crate) has_copy_states: bool,
     pub(crate) interval_ms: u64,
     pub(crate) key_id: u64,
     pub(crate) now_ms: i64,
@@ -66,20 +79,49 @@ impl Situation<'_> {
             if is_copy && self.local_start > remote.start {
                 return Some(Step::Delete(self.local_start));
             }
-            if summary.oldest.until <= remote.start || summary.key_id != self.key_id {
-                return Some(Step::Rewrite);
+            // This needs no manifest, so it works during an outage.
+            let ManifestSummary { bytes, max_timestamp, oldest, .. } = *summary;
+            let all = ObjectSpan { until: remote.end, bytes, max_timestamp, ..oldest };
+            if !is_copy && self.retained_from([all]) > remote.start {
+                return Some(Step::Delete(remote.end));
             }
-            if !is_copy && self.retained_from([summary.oldest]) > remote.start {
+            if !is_copy && self.retained_from([oldest]) > remote.start {
                 return Some(Step::Expire);
             }
         }
-        let waited_ms = self.now_ms.abs_diff(remote.uploaded_at_ms);
-        let is_due = self.pending_bytes >= self.object_bytes || waited_ms >= self.interval_ms;
-        if !self.uploads || !is_due || self.upload_from() >= self.stable_end {
-            return None;
-        }
+        let is_stale =
+            |it: ManifestSummary| it.oldest.until <= remote.start || it.key_id != self.key_id;
+        // An upload writes a new manifest too.
+        let upload = if is_copy { self.copy_step() } else { self.is_due().then_some(Step::Upload) };
+        upload.or(remote.manifest.is_some_and(is_stale).then_some(Step::Rewrite))
+    }
+
+    fn waited_ms(&self) -> u64 {
+        self.now_ms.abs_diff(self.remote.uploaded_at_ms)
+    }
+
+    fn is_due(&self) -> bool {
+        let is_urgent = self.pending_bytes >= self.due_bytes
+            || self.waited_ms() >= self.interval_ms
+            || self.upload_from() < self.flush_until;
+        self.uploads && is_urgent && self.upload_from() < self.stable_end
+    }
+
+    fn copy_step(&self) -> Option<Step> {
+        let needs_compaction = self.pending_bytes >= self.object_bytes.max(self.local_bytes / 2)
+            || self.waited_ms() >= self.max_compaction_lag_ms;
+        let is_blocked = self.upload_from() < self.stable_end
+            && (!self.uploads || (self.is_stalled && needs_compaction));
         let is_bloated = self.remote_bytes() > COPY_GROWTH * self.local_bytes + self.object_bytes;
-        Some(if is_copy && is_bloated { Step::Recopy } else { Step::Upload })
+        match self.remote.copy {
+            CopyState::Current if is_blocked && self.has_copy_states => Some(Step::Abandon),
+            CopyState::Current if !self.is_due() => None,
+            CopyState::Current if !is_bloated => Some(Step::Upload),
+            CopyState::Current if !self.has_copy_states => Some(Step::Recopy),
+            CopyState::Current | CopyState::Outdated => self.uploads.then_some(Step::PrepareRecopy),
+            CopyState::Replacing if self.is_stalled || !self.uploads => Some(Step::Abandon),
+            CopyState::Replacing => Some(Step::Recopy),
+        }
     }
 
     /// The first offset of the next object.
@@ -102,7 +144,7 @@ impl Situation<'_> {
             if is_held || !(is_expired || span.bytes <= excess) {
                 break;
             }
-            (start, excess) = (span.until, excess.saturating_sub(span.bytes));
+            (start, excess) = (span.until.min(self.remote.end), excess.saturating_sub(span.bytes));
         }
         start
     }

@@ -4,7 +4,9 @@ use super::names::{self, Kind};
 use super::plan::{Situation, Step};
 use bytes::Bytes;
 use ottla_commitlog::{Held, Retention};
-use ottla_metadata::records::{ManifestSummary, ObjectId, ObjectSpan, RemoteLog, Tiering};
+use ottla_metadata::records::{
+    CopyState, ManifestSummary, ObjectId, ObjectSpan, RemoteLog, Tiering,
+};
 use ottla_proto::{MetadataOffset, PartitionId, TopicId};
 use proptest::prelude::*;
 
@@ -120,8 +122,13 @@ fn a_manifest_of_100_000_objects_is_small_and_counts_only_live_ones() {
 
 /// Ten objects of ten records and 100 bytes.
 fn remote() -> RemoteLog {
-    let summary =
-        ManifestSummary { objects: 10, bytes: 1_000, oldest: span(0), ..Default::default() };
+    let summary = ManifestSummary {
+        objects: 10,
+        bytes: 1_000,
+        max_timestamp: 90,
+        oldest: span(0),
+        ..Default::default()
+    };
     RemoteLog {
         version: 10,
         end: 100,
@@ -144,6 +151,11 @@ fn idle(remote: &RemoteLog) -> Situation<'_> {
         local_bytes: 250,
         pending_bytes: 50,
         object_bytes: 100,
+        due_bytes: 100,
+        flush_until: 0,
+        is_stalled: false,
+        max_compaction_lag_ms: u64::MAX,
+        has_copy_states: true,
         interval_ms: 60,
         key_id: 0,
         now_ms: 1_000,
@@ -200,7 +212,7 @@ fn a_compacted_log_is_copied_again_when_it_has_shrunk_but_not_when_it_has_diverg
     let remote = remote();
     let copy =
         || Situation { tiering: Tiering::Copy, local_start: 0, now_ms: 2_000, ..idle(&remote) };
-    assert_eq!(copy().next_step(), Some(Step::Recopy));
+    assert_eq!(copy().next_step(), Some(Step::PrepareRecopy));
     let large = || Situation {
         local_bytes: 500,
         retention: Retention { ms: Some(1), bytes: None },
@@ -216,7 +228,37 @@ fn retention_follows_only_the_confirmed_time() {
     let retention = Retention { ms: Some(1 << 30), bytes: None };
     let expires = |confirmed_ms| {
         Situation { retention, now_ms: later, confirmed_ms, ..idle(&remote) }.next_step()
-            == Some(Step::Expire)
+            == Some(Step::Delete(100))
     };
     assert_eq!([None, Some(1_000), Some(later)].map(expires), [false, false, true]);
+}
+
+#[test]
+fn a_flush_or_a_full_object_precedes_a_rewrite() {
+    let remote = remote().starting_at(80);
+    assert_eq!(Situation { flush_until: 101, ..idle(&remote) }.next_step(), Some(Step::Upload));
+    assert_eq!(Situation { due_bytes: 50, ..idle(&remote) }.next_step(), Some(Step::Upload));
+}
+
+#[test]
+fn compaction_passes_a_copy_only_if_that_is_replaced_afterwards() {
+    let steps = |uploads, is_stalled| {
+        [CopyState::Current, CopyState::Outdated, CopyState::Replacing].map(|copy| {
+            let remote = RemoteLog { copy, ..remote() };
+            let (tiering, local_start, local_bytes, pending_bytes) = (Tiering::Copy, 0, 900, 500);
+            Situation {
+                tiering,
+                local_start,
+                local_bytes,
+                pending_bytes,
+                uploads,
+                is_stalled,
+                ..idle(&remote)
+            }
+            .next_step()
+        })
+    };
+    assert_eq!(steps(true, false), [Step::Upload, Step::PrepareRecopy, Step::Recopy].map(Some));
+    assert_eq!(steps(true, true), [Step::Abandon, Step::PrepareRecopy, Step::Abandon].map(Some));
+    assert_eq!(steps(false, false), [Some(Step::Abandon), None, Some(Step::Abandon)]);
 }

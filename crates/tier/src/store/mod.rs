@@ -2,9 +2,11 @@
 
 mod memory;
 mod real;
+mod settings;
 
 pub use memory::{Faults, MemoryStore};
-pub use real::{StoreOptions, open_store};
+pub use real::open_store;
+pub use settings::StoreOptions;
 
 use bytes::Bytes;
 use futures::future::BoxFuture;
@@ -15,7 +17,7 @@ pub(crate) type Response<'a, T> = BoxFuture<'a, Result<T, String>>;
 
 /// Names are relative to the bucket's prefix. A failed write may have been applied.
 pub trait Store: Send + Sync + 'static {
-    /// Writes an object atomically and durably.
+    /// Writes an object atomically and durably. It has no timeout.
     fn put<'a>(&'a self, name: &'a str, parts: Vec<Bytes>) -> Response<'a, ()>;
 
     /// Like [`Self::put`], but keeps an existing object. Not every store does that atomically.

@@ -1,126 +1,73 @@
 //! S3-compatible servers and local directories, through the `object_store` crate.
 
+use super::settings::{InvalidOption, StoreOptions};
 use super::{Listing, Response, Store};
-use bytes::Bytes;
+use bytes::{Bytes, BytesMut};
 use futures::{FutureExt as _, StreamExt as _, stream};
-use object_store::aws::AmazonS3Builder;
 use object_store::local::LocalFileSystem;
 use object_store::path::Path;
 use object_store::prefix::PrefixStore;
 use object_store::{
-    BackoffConfig, Certificate, ClientOptions, Error, GetOptions, ObjectStore, ObjectStoreExt as _,
-    PutMode, PutPayload, RetryConfig,
+    Error, GetOptions, GetResultPayload, ObjectStore, ObjectStoreExt as _, PutMode, PutPayload,
 };
 use ottla_host::DedicatedRuntime;
 use std::ops::Range;
-use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
+use tokio::sync::oneshot;
+use tokio::time::timeout;
 
-/// Long enough for an object of the default size at 1 MB/s.
+/// For requests that transfer little.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// Callers retry by themselves, and should report an outage within seconds.
-const RETRIES: RetryConfig = RetryConfig {
-    backoff: BackoffConfig {
-        init_backoff: Duration::from_millis(100),
-        max_backoff: Duration::from_secs(1),
-        base: 2.0,
-    },
-    max_retries: 3,
-    retry_timeout: Duration::from_secs(10),
-};
+/// A download may take any time, as long as bytes arrive.
+const SILENCE_TIMEOUT: Duration = Duration::from_secs(10);
 
-pub struct StoreOptions<'a> {
-    /// `s3://BUCKET/PREFIX` or `file:///PATH`.
-    pub url: &'a str,
-    pub endpoint: Option<&'a str>,
-    pub region: &'a str,
-    /// A file with `KEY_ID:SECRET`, or `instance`. Default: the AWS variables.
-    pub credentials: Option<&'a str>,
-    /// CAs that are trusted in addition to the system's.
-    pub ca: Option<&'a std::path::Path>,
-}
+/// The name of the store in an error that reports that timeout.
+const SILENT: &str = "timeout";
+
+/// The length that a response announces is trusted up to this size.
+const MAX_RESERVED_BYTES: u64 = 16 << 20;
 
 /// Opens a store without contacting it. Blocks.
 ///
 /// # Errors
 /// The name of the invalid option, and what is wrong with it.
-pub fn open_store(options: &StoreOptions<'_>) -> Result<Arc<dyn Store>, (&'static str, String)> {
+pub fn open_store(options: &StoreOptions<'_>) -> Result<Arc<dyn Store>, InvalidOption> {
     let invalid = |message: String| ("remote_storage_url", message);
-    let store: Arc<dyn ObjectStore> = match options.url.split_once("://") {
+    let [store, transfers]: [Arc<dyn ObjectStore>; 2] = match options.url.split_once("://") {
         Some(("file", dir)) if dir.starts_with('/') => {
             let failed = |error: &dyn std::fmt::Display| invalid(format!("{dir}: {error}"));
             std::fs::create_dir_all(dir).map_err(|error| failed(&error))?;
             let store = LocalFileSystem::new_with_prefix(dir).map_err(|error| failed(&error))?;
-            Arc::new(store.with_fsync(true))
+            let store = Arc::new(store.with_fsync(true));
+            [store.clone(), store]
         }
         Some(("s3", rest)) if !rest.is_empty() && !rest.starts_with('/') && !rest.contains('@') => {
             let (bucket, prefix) = rest.split_once('/').unwrap_or((rest, ""));
             let prefix = Path::parse(prefix).map_err(|error| invalid(error.to_string()))?;
-            let s3 = s3(options)?.with_bucket_name(bucket).build();
-            Arc::new(PrefixStore::new(s3.map_err(|error| invalid(error.to_string()))?, prefix))
+            let variables = std::env::vars_os()
+                .filter_map(|(name, it)| name.into_string().ok().zip(it.into_string().ok()));
+            let (builder, client) = options.builder(bucket, variables)?;
+            let build = |client| match builder.clone().with_client_options(client).build() {
+                Ok(s3) => Ok(Arc::new(PrefixStore::new(s3, prefix.clone()))),
+                Err(error) => Err(invalid(error.to_string())),
+            };
+            [
+                build(client.clone().with_timeout(REQUEST_TIMEOUT))?,
+                build(client.with_timeout_disabled())?,
+            ]
         }
         _ => return Err(invalid("expected s3://BUCKET/PREFIX or file:///PATH".to_owned())),
     };
     let thread = DedicatedRuntime::new("bucket").map_err(|error| invalid(error.to_string()))?;
-    Ok(Arc::new(Adapter { store, thread }))
-}
-
-fn s3(options: &StoreOptions<'_>) -> Result<AmazonS3Builder, (&'static str, String)> {
-    // Fails only if a provider is installed already.
-    let _ = Arc::unwrap_or_clone(ottla_tls::cryptography()).install_default();
-    let is_plain = match options.endpoint.map(|url| url.split_once("://")) {
-        None | Some(Some(("https", _))) => false,
-        Some(Some(("http", _))) => true,
-        Some(_) => {
-            let message = "expected a URL such as https://s3.example.net:9000".to_owned();
-            return Err(("remote_storage_endpoint", message));
-        }
-    };
-    // Without TLS no CAs are needed, and a minimal image has none.
-    let mut client = ClientOptions::new()
-        .with_allow_http(is_plain)
-        .with_no_system_certificates(is_plain)
-        .with_timeout(REQUEST_TIMEOUT);
-    let authorities = options.ca.map(ottla_tls::authorities).transpose();
-    for der in authorities.map_err(|error| ("tls_ca", error.to_string()))?.unwrap_or_default() {
-        let certificate = Certificate::from_der(&der);
-        client =
-            client.with_root_certificate(certificate.map_err(|it| ("tls_ca", it.to_string()))?);
-    }
-    let builder = with_credentials(options.credentials)
-        .map_err(|message| ("remote_storage_credentials", message))?
-        .with_client_options(client)
-        .with_region(options.region)
-        .with_retry(RETRIES)
-        // TLS protects the payload. Without it the server checks a SHA-256, so that a damaged
-        // upload is never confirmed.
-        .with_unsigned_payload(!is_plain);
-    Ok(match options.endpoint {
-        Some(endpoint) => builder.with_endpoint(endpoint.trim_end_matches('/')),
-        None => builder,
-    })
-}
-
-/// Without keys the builder would ask the instance metadata service, so that needs a request.
-fn with_credentials(credentials: Option<&str>) -> Result<AmazonS3Builder, String> {
-    let builder = AmazonS3Builder::from_env();
-    match credentials {
-        Some("instance") => Ok(builder),
-        Some(file) => {
-            let line = ottla_input::first_line(&PathBuf::from(file))?;
-            let expected = || format!("{file} does not contain ACCESS_KEY_ID:SECRET_ACCESS_KEY");
-            let (id, secret) = line.trim().split_once(':').ok_or_else(expected)?;
-            Ok(builder.with_access_key_id(id).with_secret_access_key(secret))
-        }
-        None if ottla_input::variable("AWS_ACCESS_KEY_ID")?.is_some() => Ok(builder),
-        None => Err("required, unless AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY are set".into()),
-    }
+    Ok(Arc::new(Adapter { store, transfers, thread }))
 }
 
 struct Adapter {
     store: Arc<dyn ObjectStore>,
+    /// The same store, without a timeout.
+    transfers: Arc<dyn ObjectStore>,
     /// TLS and hashing for megabytes at a time would delay the writes of clients.
     thread: DedicatedRuntime,
 }
@@ -140,10 +87,16 @@ fn is_absent(error: &Error) -> bool {
 
 fn describe(error: &Error) -> String {
     let mut text = error.to_string();
+    if text.contains("redirect without LOCATION") {
+        return "the bucket is in another region: set remote_storage_region".to_owned();
+    }
     if let Some(reason) = s3_reason(&text) {
         return match error {
             Error::PermissionDenied { .. } | Error::Unauthenticated { .. } => {
                 format!("access is denied: check the credentials and their permissions ({reason})")
+            }
+            _ if reason.contains("Object Lock") => {
+                format!("set remote_storage_checksums ({reason})")
             }
             _ => reason,
         };
@@ -156,23 +109,55 @@ fn describe(error: &Error) -> String {
     text.split_whitespace().collect::<Vec<_>>().join(" ")
 }
 
+async fn unless_silent<T>(step: impl Future<Output = T>) -> Result<T, Error> {
+    let message = || format!("the store has not responded within {SILENCE_TIMEOUT:?}");
+    let silent = |_| Error::Generic { store: SILENT, source: message().into() };
+    timeout(SILENCE_TIMEOUT, step).await.map_err(silent)
+}
+
+async fn download(
+    store: &dyn ObjectStore,
+    path: &Path,
+    options: GetOptions,
+) -> Result<Bytes, Error> {
+    let found = unless_silent(store.get_opts(path, options)).await??;
+    let GetResultPayload::Stream(mut body) = found.payload else { return found.bytes().await };
+    let length = found.range.end.saturating_sub(found.range.start);
+    let mut bytes = BytesMut::with_capacity(length.min(MAX_RESERVED_BYTES) as usize);
+    while let Some(chunk) = unless_silent(body.next()).await? {
+        bytes.extend_from_slice(&chunk?);
+    }
+    Ok(bytes.freeze())
+}
+
 impl Adapter {
+    /// Dropping the response cancels the request, which would otherwise still occupy the link.
     fn request<T: Send + 'static, F: Future<Output = Result<T, Error>> + Send + 'static>(
         &self,
         request: impl FnOnce(Arc<dyn ObjectStore>) -> F,
     ) -> Response<'_, T> {
-        let response = self.thread.run(request(Arc::clone(&self.store)));
-        async { response.await.map_err(|lost| lost.to_string())?.map_err(|it| describe(&it)) }
-            .boxed()
+        let (request, (waiting, dropped)) =
+            (request(Arc::clone(&self.store)), oneshot::channel::<()>());
+        let response = self.thread.run(async {
+            tokio::select! {
+                result = request => result.map_err(|it| describe(&it)),
+                _ = dropped => Err("cancelled".to_owned()),
+            }
+        });
+        async move {
+            let _waiting = waiting;
+            response.await.map_err(|lost| lost.to_string())?
+        }
+        .boxed()
     }
 }
 
 impl Store for Adapter {
     fn put<'a>(&'a self, name: &'a str, parts: Vec<Bytes>) -> Response<'a, ()> {
-        let path = Path::from(name);
-        self.request(move |store| async move {
-            store.put(&path, parts.into_iter().collect()).await.map(drop)
-        })
+        let (path, store) = (Path::from(name), Arc::clone(&self.transfers));
+        self.request(
+            |_| async move { store.put(&path, parts.into_iter().collect()).await.map(drop) },
+        )
     }
 
     fn create<'a>(&'a self, name: &'a str, parts: Vec<Bytes>) -> Response<'a, ()> {
@@ -192,15 +177,19 @@ impl Store for Adapter {
     fn get<'a>(&'a self, name: &'a str, range: Option<Range<u64>>) -> Response<'a, Option<Bytes>> {
         let (path, start) = (Path::from(name), range.as_ref().map(|range| range.start));
         let options = GetOptions { range: range.map(Into::into), ..GetOptions::default() };
-        self.request(move |store| async move {
-            let error = match async { store.get_opts(&path, options).await?.bytes().await }.await {
+        let store = Arc::clone(&self.transfers);
+        self.request(|_| async move {
+            let error = match download(&*store, &path, options).await {
+                Err(error @ Error::Generic { store: SILENT, .. }) => return Err(error),
                 Ok(bytes) => return Ok(Some(bytes)),
                 Err(error) if is_absent(&error) => return Ok(None),
                 Err(error) => error,
             };
             // A range after the end of a truncated object fails like an outage.
             match start {
-                Some(start) if store.head(&path).await.is_ok_and(|it| it.size <= start) => {
+                Some(start)
+                    if unless_silent(store.head(&path)).await?.is_ok_and(|it| it.size <= start) =>
+                {
                     Ok(Some(Bytes::new()))
                 }
                 _ => Err(error),
@@ -249,7 +238,7 @@ mod tests {
         credentials: Option<&str>,
     ) -> Result<Arc<dyn Store>, (&'static str, String)> {
         let endpoint = Some("http://127.0.0.1:1");
-        open_store(&StoreOptions { url, endpoint, region: "r", credentials, ca: None })
+        open_store(&StoreOptions { url, endpoint, credentials, ..Default::default() })
     }
 
     #[tokio::test]
@@ -294,8 +283,7 @@ mod tests {
         let keys = tempfile::NamedTempFile::new().unwrap();
         std::fs::write(&keys, "id:secret").unwrap();
         let (endpoint, credentials) = (Some(&*endpoint), keys.path().to_str());
-        let options =
-            StoreOptions { url: "s3://b/p", endpoint, region: "r", credentials, ca: None };
+        let options = StoreOptions { url: "s3://b/p", endpoint, credentials, ..Default::default() };
         let server = std::thread::spawn(|| responses.into_iter().map(respond).collect());
         (open_store(&options).unwrap(), server)
     }
@@ -328,16 +316,6 @@ mod tests {
         let (store, server) = scripted(vec![(200, body)]);
         assert_eq!(store.list("").await.unwrap().objects, [""]);
         assert!(server.join().unwrap()[0].contains("prefix=p%2F"));
-    }
-
-    #[test]
-    fn credentials_may_be_saved_by_powershell() {
-        let file = tempfile::NamedTempFile::new().unwrap();
-        let text = "\u{feff}id:secret\r\n".encode_utf16().flat_map(u16::to_le_bytes);
-        std::fs::write(&file, text.collect::<Vec<_>>()).unwrap();
-        let builder = with_credentials(file.path().to_str()).unwrap();
-        let secret = object_store::aws::AmazonS3ConfigKey::SecretAccessKey;
-        assert_eq!(builder.get_config_value(&secret).unwrap(), "secret");
     }
 
     #[test]

@@ -9,7 +9,7 @@ use crate::{Result, Tier};
 use ottla_commitlog::{Held, Log};
 use ottla_metadata::controller::RemoteCommand;
 use ottla_metadata::image::Topic;
-use ottla_metadata::records::{BucketClaim, RemoteLog, Tiering};
+use ottla_metadata::records::{BucketClaim, CopyState, FeatureLevel, RemoteLog, Tiering};
 use ottla_proto::{Offset, PartitionId};
 use ottla_replication::{ReplicaStatus, continues};
 use std::sync::Arc;
@@ -26,6 +26,8 @@ pub(super) struct Partition {
     pub(super) stable_end: Offset,
     pub(super) pending_bytes: u64,
     held: Option<Held>,
+    flush_until: Offset,
+    is_stalled: bool,
 }
 
 impl Partition {
@@ -34,6 +36,8 @@ impl Partition {
         let image = tier.metadata.image();
         let topic = image.topics.get(&id.topic).filter(|topic| topic.tiering() != Tiering::Off)?;
         let (status, log) = tier.replicas.led_log(id)?;
+        let progress = tier.progress.lock().get(&id).map(|it| (it.flush_until, it.is_stalled()));
+        let (flush_until, is_stalled) = progress.unwrap_or_default();
         (image.partitions.get(&id)?.leader_epoch == status.leader_epoch).then(|| Self {
             tier: Arc::clone(tier),
             id,
@@ -43,6 +47,8 @@ impl Partition {
             stable_end: log.last_stable_offset(status.high_watermark),
             log,
             pending_bytes: 0,
+            flush_until,
+            is_stalled,
             held: tier.replicas.held(id),
         })
     }
@@ -79,6 +85,12 @@ impl Partition {
             local_bytes: self.log.size_bytes(),
             pending_bytes: (self.pending_bytes as f64 * stable_share) as u64,
             object_bytes: options.object_bytes,
+            due_bytes: self.tier.bucket.object_bytes(),
+            flush_until: self.flush_until,
+            is_stalled: self.is_stalled,
+            max_compaction_lag_ms: self.topic.config.max_compaction_lag_ms,
+            has_copy_states: self.tier.metadata.image().feature_level
+                >= FeatureLevel::DISASTER_RECOVERY,
             interval_ms: u64::try_from(options.upload_interval.as_millis()).unwrap_or(u64::MAX),
             key_id: self.tier.bucket.keys().active(),
             confirmed_ms: self.tier.metadata.clock().confirmed_ms(),
@@ -97,7 +109,17 @@ impl Partition {
             Step::Delete(start) => self.delete_before(start).await?,
             Step::Expire => self.expire().await?,
             Step::Rewrite => self.rewrite().await?,
-            Step::Upload => return self.upload(memory).await,
+            Step::Upload => match self.expired_before_upload().await {
+                Some(start) => self.delete_before(start).await?,
+                None => return self.upload(memory).await,
+            },
+            Step::Abandon => self.set_copy_state(CopyState::Outdated).await?,
+            Step::PrepareRecopy => {
+                self.probe().await?;
+                self.set_copy_state(CopyState::Replacing).await?;
+                // Ends the series of failures, which would abandon the copy again.
+                return Ok(false);
+            }
             Step::Recopy => self.recopy(memory).await?,
         }
         Ok(true)
@@ -111,6 +133,27 @@ impl Partition {
         }
         let deleted = self.tier.replicas.delete_records(name, self.id.index, Some(start), deadline);
         Box::pin(deleted).await.map(drop)
+    }
+
+    /// The log start after retention, if uploads are failing and the bucket has no older records.
+    async fn expired_before_upload(&self) -> Option<Offset> {
+        let Situation { tiering, retention, confirmed_ms, .. } = self.situation();
+        let applies =
+            self.is_stalled && tiering == Tiering::Offload && self.remote.manifest.is_none();
+        let (log, held, end, now_ms) = (
+            Arc::clone(&self.log),
+            self.held.clone(),
+            self.stable_end,
+            confirmed_ms.filter(|_| applies)?,
+        );
+        let start =
+            ottla_host::blocking(move || log.retained_from(retention, now_ms, end, held.as_ref()));
+        // The upload reports a log that cannot be read.
+        start.await.ok()?.ok().filter(|start| *start > self.status.local_start)
+    }
+
+    async fn set_copy_state(&self, copy: CopyState) -> Result<()> {
+        self.commit_state(RemoteLog { copy, ..RemoteLog::clone(&self.remote) }).await
     }
 
     /// Considers at most one page. Objects are removed later, once no catalog names them.

@@ -43,6 +43,12 @@ impl Partition {
         self.publish(claim, manifest, self.uploaded(start, end)).await
     }
 
+    /// Stores an empty manifest, which garbage collection removes.
+    pub(super) async fn probe(&self) -> Result<()> {
+        self.tier.verified_claim()?;
+        self.tier.bucket.put_manifest(self.id, self.new_id(), &Manifest::default()).await.map(drop)
+    }
+
     pub(super) async fn rewrite(&self) -> Result<()> {
         let claim = self.tier.verified_claim()?;
         self.publish(claim, self.manifest().await?, RemoteLog::clone(&self.remote)).await
@@ -55,6 +61,7 @@ impl Partition {
             end,
             last_epoch,
             uploaded_at_ms: self.tier.metadata.clock().now_ms(),
+            truncations: self.remote.truncations.clone(),
             ..RemoteLog::default()
         }
     }
@@ -66,6 +73,13 @@ impl Partition {
     async fn manifest(&self) -> Result<Manifest> {
         let Some(summary) = self.remote.manifest else { return Ok(Manifest::default()) };
         let mut manifest = Manifest::clone(&*self.tier.bucket.manifest(self.id, summary).await?);
+        let end = self.remote.end;
+        while let Some(page) = manifest.pages.pop_if(|page| page.span.until > end) {
+            if page.span.from < end {
+                manifest.tail = self.tier.bucket.page(self.id, page).await?.to_vec();
+            }
+        }
+        manifest.tail = manifest.tail.iter().filter_map(|entry| entry.below(end)).collect();
         manifest.trim(self.remote.start);
         Ok(manifest)
     }
@@ -79,7 +93,7 @@ impl Partition {
         memory: &Semaphore,
     ) -> Result<Option<Offset>> {
         let (bucket, id) = (&self.tier.bucket, self.new_id());
-        let limit = bucket.options.object_bytes;
+        let limit = bucket.object_bytes();
         let _memory = memory.acquire_many(bytes.min(limit) as u32).await;
         let name = names::object(self.id, id, Kind::Records);
         let builder =

@@ -48,6 +48,7 @@ fn source_topic(world: &mut World, name: &str, partitions: u32) -> SourceTopic {
         source_id: SOURCE_ID,
         partitions,
         configs: [("retention.ms".to_owned(), "-1".to_owned())].into(),
+        own_configs: Default::default(),
         new_id: TopicId(world.new_id()),
         placement_seed: 1,
     }

@@ -75,10 +75,12 @@ fn an_upload_in_flight_does_not_undo_a_deletion() {
     let (id, epoch) = led(&world);
     assert_eq!(run(&mut world, RemoteCommand::RaiseStart { id, epoch, start: 5 }), Ok(1));
     assert_eq!(run(&mut world, RemoteCommand::RaiseStart { id, epoch, start: 4 }), Ok(0));
-    for version in [2, 3] {
-        assert_eq!(commit(&mut world, log(version, 0, 20)), Err(R::InvalidUpdateVersion));
-    }
-    assert_eq!(commit(&mut world, log(3, 5, 20)), Ok(1));
+    assert_eq!(commit(&mut world, log(2, 0, 20)), Ok(1));
+    assert_eq!(commit(&mut world, log(2, 0, 20)), Ok(0), "a retry");
+    assert_eq!(*world.image.remote.log(id), log(2, 5, 20));
+    run(&mut world, RemoteCommand::RaiseStart { id, epoch, start: 40 }).unwrap();
+    assert_eq!(commit(&mut world, log(3, 5, 30)), Ok(1));
+    assert_eq!(*world.image.remote.log(id), RemoteLog { manifest: None, ..log(3, 40, 40) });
 }
 
 #[test]

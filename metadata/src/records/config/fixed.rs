@@ -303,6 +303,12 @@ pub(super) const FIXED: &[NodeOption] = &[
          within twice this time.",
     ),
     fixed(
+        "remote_download_bytes_per_second",
+        NodeValue::Number(0, MAX_LONG),
+        NodeDefault::Number(0),
+        "The average rate at which this node may read records from the bucket. 0: no limit.",
+    ),
+    fixed(
         "remote_encryption_keys",
         NodeValue::Text,
         NodeDefault::None,
@@ -311,11 +317,35 @@ pub(super) const FIXED: &[NodeOption] = &[
          encryption.",
     ),
     fixed(
+        "remote_max_requests",
+        NodeValue::Number(1, 4096),
+        NodeDefault::Number(32),
+        "The most concurrent downloads, and the most concurrent uploads, of topics' objects.",
+    ),
+    fixed(
         "remote_object_bytes",
         NodeValue::Number(1024, 256 << 20),
         NodeDefault::Number(32 << 20),
         "The size at which a partition's new records are uploaded. Uploads use up to four times \
          this much memory.",
+    ),
+    fixed(
+        "remote_storage_addressing",
+        NodeValue::Word(&["path", "virtual"]),
+        NodeDefault::None,
+        "Whether requests name the bucket in their path or in their host name. Default: `path`.",
+    ),
+    fixed(
+        "remote_storage_bulk_delete",
+        NodeValue::Flag,
+        NodeDefault::None,
+        "Whether the store supports DeleteObjects. Default: true.",
+    ),
+    fixed(
+        "remote_storage_checksums",
+        NodeValue::Flag,
+        NodeDefault::None,
+        "Whether uploads have a SHA-256 header, which Object Lock requires. Default: false.",
     ),
     fixed(
         "remote_storage_credentials",
@@ -333,8 +363,8 @@ pub(super) const FIXED: &[NodeOption] = &[
     fixed(
         "remote_storage_region",
         NodeValue::Text,
-        NodeDefault::Text("us-east-1"),
-        "The region of the bucket.",
+        NodeDefault::None,
+        "The region of the bucket. Default: AWS_REGION, or else us-east-1.",
     ),
     fixed(
         "remote_storage_url",
@@ -342,6 +372,12 @@ pub(super) const FIXED: &[NodeOption] = &[
         NodeDefault::None,
         "The bucket for tiered storage: s3://BUCKET/PREFIX, or file:///PATH for a directory that \
          all nodes share. Must be the same on every node. Default: disabled.",
+    ),
+    fixed(
+        "remote_upload_bytes_per_second",
+        NodeValue::Number(0, MAX_LONG),
+        NodeDefault::Number(0),
+        "The average rate at which this node may write records to the bucket. 0: no limit.",
     ),
     fixed(
         "remote_upload_interval_ms",

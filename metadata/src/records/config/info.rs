@@ -40,7 +40,7 @@ pub(super) fn plain<'a>(name: &str, text: &'a str) -> Result<Cow<'a, str>, &'sta
 
 /// The unit of a number, which is the end of the option's name.
 pub(super) fn unit(name: &str) -> &'static str {
-    const UNITS: [(&str, &str); 8] = [
+    const UNITS: [(&str, &str); 9] = [
         ("bytes_per_second", "bytes/s"),
         ("bytes", "bytes"),
         ("ms", "ms"),
@@ -48,7 +48,10 @@ pub(super) fn unit(name: &str) -> &'static str {
         ("replicas", "replicas"),
         ("partitions", "partitions"),
         ("max_connections", "connections"),
+        ("max_requests", "requests"),
         ("requests_per_connection", "requests"),
     ];
-    UNITS.iter().find(|(end, _)| name.ends_with(end)).map_or("", |(_, unit)| unit)
+    let is_last_word =
+        |end| name.strip_suffix(end).is_some_and(|rest| !rest.ends_with(char::is_alphabetic));
+    UNITS.iter().find(|(end, _)| is_last_word(*end)).map_or("", |(_, unit)| unit)
 }

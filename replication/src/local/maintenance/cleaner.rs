@@ -110,10 +110,8 @@ fn due(context: &Context, partition: Arc<Partition>) -> Option<Due> {
         return None;
     }
     let now_ms = context.cluster.clock().confirmed_ms()?;
-    // A tombstone that is removed before its upload would leave its key alive in the bucket.
-    let (image, id) = (context.image(), partition.id);
-    let is_copied = image.topics.get(&id.topic).is_some_and(|topic| topic.uploads());
-    let up_to = if is_copied { up_to.min(image.remote.log(id).end) } else { up_to };
+    let id = partition.id;
+    let up_to = up_to.min(context.image().compaction_limit(id));
     let limit = held(context, id).map_or(Ok(up_to), |held| log.first_held(now_ms, &held));
     let up_to = limit.map(|limit| limit.min(up_to));
     match up_to.and_then(|up_to| Ok((log.dirty(now_ms, up_to)?, up_to))) {

@@ -320,6 +320,7 @@ impl Actor {
                 self.step(Event::Settled { stage, log });
             }
             Done::StartRaised => self.on_start_raised(),
+            Done::Rewound => {}
             Done::Wrote { stage, epoch, end, mut writes } => {
                 for written in &mut writes {
                     if let Ok((base, _)) = written.place {
@@ -333,6 +334,10 @@ impl Actor {
                 let next = |written: Placed| (written.id, written.place.map(|(_, next)| next));
                 let writes = writes.into_iter().map(next).collect();
                 self.step(Event::Wrote { stage, end, writes });
+                // The first write of a copy may have moved the log's start.
+                if self.published.log_end == 0 && self.log.bounds().start > 0 {
+                    self.on_start_raised();
+                }
             }
             Done::WriteRejected { stage, ids } => {
                 tracing::warn!(partition = %self.partition.id, "no disk space for a write");

@@ -46,6 +46,8 @@ pub(super) enum Op {
     /// With the producers at the new start.
     Reset(Stage, Offset, Bytes),
     RaiseStart(Stage, Offset),
+    /// Precedes the operation with which a role starts.
+    Rewind(Stage, ottla_commitlog::Rewind),
     Write(Stage, LeaderEpoch, Vec<Write>),
     Copy(Stage, Vec<CopiedBatches>),
 }
@@ -78,6 +80,8 @@ pub(super) enum Done {
     },
     /// Records were removed from the start of the log, as far as free space allowed.
     StartRaised,
+    /// The next operation reports the state of the log.
+    Rewound,
     /// An operation that cannot be skipped found a full disk or a corrupt segment. It is retried.
     Blocked(Op),
     Failed(String),
@@ -100,6 +104,7 @@ impl Op {
             | Self::Truncate(stage, ..)
             | Self::Reset(stage, ..)
             | Self::RaiseStart(stage, _)
+            | Self::Rewind(stage, _)
             | Self::Write(stage, ..)
             | Self::Copy(stage, _) => *stage,
         }
@@ -108,6 +113,7 @@ impl Op {
     /// Its size, if it only writes to the page cache.
     fn plain_append_bytes(&self, log: &Log) -> Option<usize> {
         let (bytes, epoch) = match self {
+            _ if self.removes() => return None,
             Self::Write(_, epoch, writes) => {
                 (writes.iter().map(|write| write.batch.len()).sum(), *epoch)
             }
@@ -122,7 +128,16 @@ impl Op {
 
     /// Whether no sync may run at the same time: what a sync reports must still be in the log.
     fn removes(&self) -> bool {
-        matches!(self, Self::Truncate(..) | Self::Reset(..) | Self::StartEpoch(_, _, Some(_)))
+        match self {
+            Self::Truncate(..)
+            | Self::Reset(..)
+            | Self::Rewind(..)
+            | Self::StartEpoch(_, _, Some(_)) => true,
+            Self::Write(_, _, writes) => {
+                writes.first().is_some_and(|it| it.batch.log_start().is_some())
+            }
+            _ => false,
+        }
     }
 }
 
@@ -225,6 +240,10 @@ fn carry_out(log: &Log, op: Op, now_ms: i64) -> Done {
             Ok(()) => return Done::StartRaised,
             failed => (stage, failed),
         },
+        Op::Rewind(stage, rewind) => match log.rewind(rewind, now_ms) {
+            Ok(()) => return Done::Rewound,
+            failed => (stage, failed),
+        },
         Op::Inspect(stage) => (stage, Ok(())),
         Op::StartEpoch(stage, epoch, ref remote) => {
             (stage, lead(log, epoch, remote.as_deref(), now_ms))
@@ -275,7 +294,11 @@ fn write(log: &Log, stage: Stage, epoch: LeaderEpoch, writes: Vec<Write>, now_ms
         batches.push(batch);
         admissions.push(admission);
     }
-    match log.append_as_leader(batches, epoch, now_ms) {
+    let start = batches.first().and_then(ValidBatch::log_start).filter(|_| log.bounds().end == 0);
+    let started = start.map_or(Ok(()), |start| log.reset_to(start));
+    match started.and_then(|()| log.append_as_leader(batches, epoch, now_ms)) {
+        // The replica cannot learn the new end from a rejection.
+        Err(error) if start == Some(log.bounds().end) => Done::Failed(error.to_string()),
         Ok(appended) => {
             assert_eq!(appended.placed.len(), places.len(), "one place a batch");
             let placed = places.into_iter().zip(appended.placed);

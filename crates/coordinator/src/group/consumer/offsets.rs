@@ -41,6 +41,8 @@ pub struct Commit {
     pub leader_epoch: Option<u32>,
     /// For the reader's own use.
     pub metadata: String,
+    /// Set while the topic is a mirror's copy. It differs after each swap of the clusters.
+    pub standby: Option<u64>,
 }
 
 impl Groups {
@@ -70,6 +72,36 @@ impl Groups {
             let record = GroupRecord { empty_since_ms: Some(now.wall_ms), ..group.record.clone() };
             records.push(Record::Group(id.clone(), Some(record)));
         }
+        Ok(records)
+    }
+
+    /// Stores and deletes offsets for a mirror, except those that clients have committed on the copy.
+    ///
+    /// # Errors
+    /// `MetadataTooLarge`.
+    pub fn mirror(
+        &self,
+        id: &GroupId,
+        mut commits: Vec<Commit>,
+        deleted: &[Commit],
+        now: Now,
+    ) -> Result<Vec<Record>, GroupError> {
+        let offsets = self.groups.get(id).map(|group| &group.offsets);
+        let may_change = |it: &Commit| {
+            offsets
+                .and_then(|all| all.get(&it.partition))
+                .is_none_or(|known| known.standby != it.standby)
+                && !self.groups.get(id).is_some_and(|group| group.is_pending(it.partition))
+        };
+        commits.retain(may_change);
+        let mut records = self.commit(id, &Committer::Producer, commits, now)?;
+        for record in &mut records {
+            if let Record::Offset(.., Some(offset)) = record {
+                (offset.is_mirrored, offset.standby) = (true, None);
+            }
+        }
+        let deleted = deleted.iter().filter(|it| offsets.is_some() && may_change(it));
+        records.extend(deleted.map(|it| Record::Offset(id.clone(), it.partition, None)));
         Ok(records)
     }
 
@@ -177,13 +209,23 @@ pub(super) fn offset_record(
     commit: Commit,
     now: Now,
 ) -> (PartitionId, OffsetRecord) {
-    let Commit { partition, offset, leader_epoch, metadata } = commit;
+    let Commit { partition, offset, leader_epoch, metadata, standby } = commit;
     // Keeps timestamps in write order: see `pending`.
     let pending = group.pending.values().filter_map(|pending| pending.offsets.get(&partition));
     let after_pending = pending.map(|record| record.committed_at_ms.saturating_add(1));
     let current = group.offsets.get(&partition).map(|record| record.committed_at_ms);
     let committed_at_ms = after_pending.chain(current).fold(now.wall_ms, u64::max);
-    (partition, OffsetRecord { offset, leader_epoch, metadata, committed_at_ms })
+    (
+        partition,
+        OffsetRecord {
+            offset,
+            leader_epoch,
+            metadata,
+            committed_at_ms,
+            standby,
+            is_mirrored: false,
+        },
+    )
 }
 
 pub(super) fn check_metadata(commits: &[Commit]) -> Result<(), GroupError> {

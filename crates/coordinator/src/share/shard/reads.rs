@@ -4,8 +4,10 @@ use super::{QueueId, ShareShard};
 use crate::runtime::WriteBatch;
 use crate::share::core::{Queue, read_job};
 use crate::share::jobs::{Read, ReadFrom};
+use crate::share::requests::UNREADABLE_PREFIX;
 use ottla_metadata::image::Image;
 use ottla_proto::ApiError;
+use ottla_proto::v1::ErrorReason as R;
 
 impl ShareShard {
     /// Starts a read, if the queue needs one and none is in flight.
@@ -64,6 +66,14 @@ impl ShareShard {
         let read = match read {
             Ok(read) => read,
             Err(error) => {
+                if let (
+                    R::RemoteStorageUnavailable | R::RemoteObjectCorrupt,
+                    Some(ReadFrom::At(offset)),
+                ) = (error.reason, requested)
+                {
+                    entry.read_problem =
+                        Some((partition, offset, format!("{UNREADABLE_PREFIX}{}", error.message)));
+                }
                 return tracing::debug!(group = %id, %partition, %error, "retrying a read of jobs");
             }
         };

@@ -29,6 +29,43 @@ impl ShareShard {
         Ok(v1::ListJobsResponse { header: None, jobs: Some(jobs), resume_offset, topic_id })
     }
 
+    pub(crate) fn mirror(
+        &mut self,
+        batch: &mut WriteBatch,
+        id: &GroupId,
+        (start, definition): (SetStart, Option<v1::RestoreShareGroupRequest>),
+    ) -> Result<(), ApiError> {
+        let image = self.image_at_level_5("mirrors")?;
+        batch.check_capacity()?;
+        if let Some(v1::RestoreShareGroupRequest { options: Some(options), bindings, .. }) =
+            definition
+        {
+            let entry = self.groups.entry(id.clone()).or_default();
+            entry.idle_since = None;
+            if entry.group.options().told() != options {
+                let options = entry.altered(&options, true, image.feature_level)?;
+                entry.set(batch, id, [options]);
+            }
+            let topics = std::collections::BTreeSet::from_iter(
+                start.partitions.iter().map(|(it, _)| it.topic),
+            );
+            for topic in topics.iter().filter_map(|topic| image.topics.get(topic)) {
+                let record = match bindings.iter().find(|it| it.topic == topic.name) {
+                    found if found == entry.bindings.get(&topic.name).map(|it| &it.bindings) => {
+                        continue;
+                    }
+                    Some(bindings) => {
+                        Bindings::parse(bindings)?;
+                        entry.bindings_record(topic.id, bindings.clone())?
+                    }
+                    None => ShareRecord::Bindings(topic.name.clone(), None),
+                };
+                entry.set(batch, id, [record]);
+            }
+        }
+        self.reset_queues(batch, id, start)
+    }
+
     pub(crate) fn restore(
         &mut self,
         batch: &mut WriteBatch,

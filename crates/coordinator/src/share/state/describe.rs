@@ -45,6 +45,10 @@ impl<T> Entry<T> {
             self.group.queues().map(|(_, queue)| field(queue.totals())).sum()
         };
         let letter_problem = self.letter_problem.clone().filter(|_| dead > 0);
+        let read_problem = self
+            .read_problem
+            .clone()
+            .filter(|(id, offset, _)| self.group.look(*id).is_some_and(|it| it.start() <= *offset));
         let unreadable = self.bindings.values().any(|bound| bound.compiled.is_none());
         let unreadable = unreadable.then(|| "a binding is from a newer release".to_owned());
         let push = self.push.as_ref().and_then(|value| value.push.clone());
@@ -68,6 +72,7 @@ impl<T> Entry<T> {
                 problems: letter_problem
                     .into_iter()
                     .chain(unreadable)
+                    .chain(read_problem.map(|(.., cause)| cause))
                     .chain(push_problem)
                     .collect(),
             }),

@@ -22,6 +22,7 @@ pub(super) struct Pending {
     tickets: Vec<ProduceTicket>,
     /// The time at which the source had nothing more.
     synced_at_ms: Option<i64>,
+    complete_at_ms: Option<i64>,
     /// The offset at which the log is to start.
     delete_before: Option<Offset>,
 }
@@ -30,7 +31,7 @@ pub(super) struct Pending {
 pub(super) async fn start(link: &Link, cursor: &mut Cursor, step: Step) -> Option<Pending> {
     let fetched = step.fetched?;
     note_source(link, cursor, &fetched, step.checkpoint.start.unwrap_or(0));
-    let Fetched { converted, source_start, source_stable_end, at_ms, .. } = fetched;
+    let Fetched { converted, source_start, source_end, source_stable_end, at_ms } = fetched;
     if converted.skipped > 0 {
         let (mirror, topic, partition) = (&link.name, &*cursor.topic, cursor.id.index);
         tracing::warn!(
@@ -61,8 +62,13 @@ pub(super) async fn start(link: &Link, cursor: &mut Cursor, step: Step) -> Optio
     let status = cursor.leading(link)?;
     let is_synced = converted.end >= source_stable_end;
     let will_commit = !tickets.is_empty() || status.high_watermark >= converted.end;
+    let is_reached = |(end, _): &(Offset, i64)| will_commit && converted.end >= *end;
+    let latest = Some((source_end, at_ms));
+    let reached = latest.filter(is_reached).or(cursor.goal.filter(is_reached));
+    cursor.goal = cursor.goal.filter(|_| reached.is_none()).or(latest.filter(|it| !is_reached(it)));
     Some(Pending {
         id: cursor.id,
+        complete_at_ms: reached.map(|(_, at_ms)| at_ms),
         topic: Arc::clone(&cursor.topic),
         tickets,
         synced_at_ms: (is_synced && will_commit).then_some(at_ms),
@@ -74,6 +80,8 @@ fn note_source(link: &Link, cursor: &Cursor, fetched: &Fetched, start: Offset) {
     let mut progress = link.state.progress.lock();
     let partition = progress.partitions.entry(cursor.id).or_default();
     partition.source_epoch = Some(cursor.source.epoch);
+    partition.is_held_back =
+        (fetched.source_stable_end..fetched.source_end).contains(&fetched.converted.end);
     let before = partition.source_end.replace(fetched.source_end).unwrap_or(fetched.source_end);
     let position = cursor.position.unwrap_or(0).max(start);
     progress.counters.arrived_offsets += fetched.source_end.saturating_sub(before);
@@ -87,12 +95,13 @@ pub(super) async fn settle(link: &Link, all: Vec<Pending>) -> BTreeMap<Partition
 }
 
 async fn finish(link: &Link, pending: Pending) -> Result<()> {
-    let Pending { id, topic, tickets, synced_at_ms, delete_before } = pending;
+    let Pending { id, topic, tickets, synced_at_ms, complete_at_ms, delete_before } = pending;
     for ticket in tickets {
         ticket.wait().await?;
     }
     if let Some(partition) = link.state.progress.lock().partitions.get_mut(&id) {
         partition.synced_at_ms = partition.synced_at_ms.max(synced_at_ms);
+        partition.complete_at_ms = partition.complete_at_ms.max(complete_at_ms);
     }
     // The request names the topic, which may have been replaced or promoted since the fetch.
     let is_followed = link.node.metadata.image().mirrors.following(id.topic).is_some();

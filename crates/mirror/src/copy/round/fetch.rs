@@ -2,7 +2,7 @@
 
 use super::Cursor;
 use crate::Result;
-use crate::core::checkpoint::{expected_epoch, fetch_offset};
+use crate::core::checkpoint::fetch_offset;
 use crate::link::Link;
 use crate::source::{Connection, EARLIEST, LATEST, Topology, by_topic, explain, list_offsets};
 use ottla_kafka::ErrorCode;
@@ -42,58 +42,7 @@ impl Observation {
     }
 }
 
-type Observed = Vec<(usize, Observation)>;
-
-/// Gives a position to each cursor without one whose log the source still has. A cursor whose log
-/// it lacks gets one too, but also an observation that stops it.
-pub(super) async fn validate(
-    link: &Link,
-    image: &Image,
-    connection: &mut Connection,
-    cursors: &mut [Cursor],
-) -> Result<Observed> {
-    let mut unchecked = Vec::new();
-    for (index, cursor) in cursors.iter_mut().enumerate() {
-        let Some(status) = cursor.leading(link) else {
-            cursor.fail(link, "the partition's leader is not ready".to_owned());
-            continue;
-        };
-        if cursor.position.is_none() || cursor.leader_epoch != status.leader_epoch {
-            (cursor.position, cursor.leader_epoch) = (Some(status.log_end), status.leader_epoch);
-            let expected = expected_epoch(&image.mirrors.checkpoint(cursor.id), status.log_end);
-            unchecked.extend(expected.map(|expected| (index, expected, status.log_end)));
-        }
-    }
-    if unchecked.is_empty() {
-        return Ok(Vec::new());
-    }
-    let partitions = unchecked.iter().map(|(index, expected, _)| {
-        let Cursor { topic, id, source, .. } = &cursors[*index];
-        let (index, current_leader_epoch) = (id.index.cast_signed(), source.epoch);
-        (&**topic, EpochPartition { index, current_leader_epoch, leader_epoch: expected.epoch })
-    });
-    let topics = by_topic(partitions, |name, partitions| EpochTopic { name, partitions });
-    let response = connection.call(&OffsetForLeaderEpochRequest { replica_id: -1, topics }).await?;
-    let ends = response.topics.iter().flat_map(|topic| {
-        topic.partitions.iter().map(|end| ((&*topic.name, end.index.cast_unsigned()), end))
-    });
-    let (ends, mut observed): (BTreeMap<_, _>, _) = (ends.collect(), Vec::new());
-    for (index, expected, position) in unchecked {
-        let cursor = &mut cursors[index];
-        match ends.get(&(&*cursor.topic, cursor.id.index)).map(|end| (end.error_code, *end)) {
-            Some((ErrorCode::None, end)) => {
-                if !expected.is_met((end.leader_epoch, end.end_offset), position) {
-                    observed.push((index, Observation::Diverged { source_end: end.end_offset }));
-                }
-            }
-            failed => {
-                let code = failed.map_or(ErrorCode::UnknownServerError, |(code, _)| code);
-                cursor.fail(link, explain(code));
-            }
-        }
-    }
-    Ok(observed)
-}
+pub(super) type Observed = Vec<(usize, Observation)>;
 
 /// Fetches for every cursor with a position.
 pub(super) async fn fetch(
@@ -128,7 +77,7 @@ pub(super) async fn fetch(
         topics: by_topic(partitions, |name, partitions| FetchTopic { name, partitions }),
         ..Default::default()
     };
-    let response = connection.call(&request).await?;
+    let response = connection.fetch(&request).await?;
     let key = |cursor: &'_ Cursor| (cursor.topic.clone(), cursor.id.index);
     let mut requested: BTreeMap<_, _> =
         ready.iter().map(|(index, it, _)| (key(it), *index)).collect();

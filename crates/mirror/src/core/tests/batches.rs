@@ -131,7 +131,7 @@ fn a_log_start_inside_a_batch_copies_the_whole_batch() {
 }
 
 #[test]
-fn start_offsets_beyond_32_bits_are_reached_in_several_appends() {
+fn start_offsets_beyond_32_bits_are_reached() {
     for start in [(1_u64 << 31) - 1, 1 << 31, (1 << 32) - 2, (1 << 32) + 5, 1 << 36] {
         // The source has records there, or has deleted them all.
         for (source, source_end) in [(plain(start..start + 3), start + 3), (Vec::new(), start)] {
@@ -151,14 +151,14 @@ fn start_offsets_beyond_32_bits_are_reached_in_several_appends() {
 }
 
 #[test]
-fn an_old_format_stops_at_its_offset_unless_it_is_skipped() {
+fn a_corrupt_old_message_stops_at_its_offset_unless_it_is_skipped() {
     // Shorter and longer than the header of a batch.
     for (magic, value_bytes) in [(0, 1), (1, 1), (0, 200), (1, 200)] {
         let source = [plain(0..2), legacy(4, magic, value_bytes), plain(5..6)].concat();
         let stopped = fetch(0, &source).run();
         assert_eq!((offsets(&stopped, 0), stopped.end), (vec![0, 1], 2));
         let cause = unsupported_cause(&stopped);
-        assert!(cause.contains("offset 2") && cause.contains("format"), "{cause}");
+        assert!(cause.contains("offset 2") && cause.contains("CRC"), "{cause}");
 
         let skipped = Conversion { skips_unsupported: true, ..fetch(0, &source) }.run();
         assert_eq!(offsets(&skipped, 0), [0, 1, 5]);

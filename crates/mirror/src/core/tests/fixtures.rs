@@ -70,6 +70,8 @@ pub(super) fn decode(batches: &[u8]) -> Vec<Record> {
 /// Returns the records of a conversion, after checking what the local log requires: intact batches
 /// without producers, which cover every offset from `position` on.
 pub(super) fn copied(converted: &Converted, position: Offset) -> Vec<Record> {
+    let start = converted.batches.first().and_then(|it| it.log_start()).filter(|_| position == 0);
+    let position = start.unwrap_or(position);
     let mut next = position;
     for batch in &converted.batches {
         let header = check_batch(batch.as_bytes()).unwrap();

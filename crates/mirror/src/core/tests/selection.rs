@@ -9,8 +9,10 @@ fn patterns(patterns: &[&str]) -> Vec<String> {
 #[test]
 fn everything_but_internal_topics_is_selected_by_default() {
     for topics in [Vec::new(), patterns(&[".*"])] {
+        let is_explicit = !topics.is_empty();
         let selection = Selection::new(&MirrorOptions { topics, ..Default::default() }).unwrap();
-        for name in ["orders", "_schemas", "__of_a_program"] {
+        assert_eq!(selection.has_topic("__of_a_program"), is_explicit);
+        for name in ["orders", "_schemas"] {
             assert!(selection.has_topic(name) && selection.has_group(name), "{name}");
         }
         for name in ["__consumer_offsets", "__transaction_state", "__ottla_audit"] {

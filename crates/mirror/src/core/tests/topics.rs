@@ -45,7 +45,7 @@ fn options_with(name: &str, value: Option<&str>, source: i8) -> Result<Options, 
 #[test]
 fn the_sources_defaults_are_copied_as_options() {
     let copied = IN_FORCE.map(|(name, value)| (name.to_owned(), value.to_owned())).into();
-    let expected = Options { copied, different: Vec::new() };
+    let expected = Options { copied, different: Vec::new(), own: Default::default() };
     assert_eq!(options_with("min.insync.replicas", Some("1"), DEFAULT), Ok(expected));
 }
 
@@ -109,7 +109,12 @@ fn only_the_mirrors_own_topics_are_followed() {
         let id = TopicId::from_wire(&[byte; 16]).unwrap();
         image.topic_ids.insert(name.to_owned(), id);
         if let Some(link) = link {
-            let topic = MirroredTopic { link: link.into(), source_id: [9; 16], promoted_epochs };
+            let topic = MirroredTopic {
+                link: link.into(),
+                source_id: [9; 16],
+                promoted_epochs,
+                adopted_at: 0,
+            };
             image.mirrors.topics.insert(id, Arc::new(topic));
         }
     }

@@ -76,6 +76,13 @@ impl Actor {
                 self.requests.answer_deletion(&self.context, id, request, result);
             }
             on_the_log => {
+                if let Effect::Inspect { stage } | Effect::StartEpoch { stage, .. } = on_the_log
+                    && let Some(rewind) =
+                        self.log.pending_rewind(self.replica.status().leader_epoch)
+                {
+                    tracing::info!(partition = %id, to = rewind.offset, "log truncated for a failback");
+                    self.ops.push(Op::Rewind(stage, rewind));
+                }
                 if let Some(op) = self.op(on_the_log, payload) {
                     self.ops.push(op);
                 }

@@ -261,6 +261,7 @@ impl World {
         let client = &self.clients[&member];
         let Some(epoch) = client.core.epoch() else { return };
         let commit = |(id, position): (&PartitionId, &u64)| Commit {
+            standby: None,
             partition: *id,
             offset: *position,
             leader_epoch: None,

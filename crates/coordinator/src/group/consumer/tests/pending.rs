@@ -21,8 +21,13 @@ impl Offsets {
 
     fn send(&mut self, of: InTransaction, offset: u64) -> Record {
         let Self(world, partition) = self;
-        let commit =
-            Commit { partition: *partition, offset, leader_epoch: None, metadata: String::new() };
+        let commit = Commit {
+            standby: None,
+            partition: *partition,
+            offset,
+            leader_epoch: None,
+            metadata: String::new(),
+        };
         let (group, by) = (GROUP.into(), Committer::Producer);
         let records = world.groups.commit_in(of, &group, &by, vec![commit], world.now).unwrap();
         world.write(records.clone());

@@ -274,7 +274,7 @@ fn offsets_of_a_transaction_wait_for_its_end() {
         let of = InTransaction { producer_id: 7, epoch, coordinator_epoch: LeaderEpoch(0) };
         for partition in [first, second] {
             let metadata = String::new();
-            let commit = Commit { partition, offset, leader_epoch: None, metadata };
+            let commit = Commit { standby: None, partition, offset, leader_epoch: None, metadata };
             let (group, by) = (GROUP.into(), Committer::Producer);
             let records = world.groups.commit_in(of, &group, &by, vec![commit], world.now);
             world.write(records.expect("allowed"));
@@ -320,6 +320,7 @@ fn metadata_of_a_commit_is_bounded() {
     let world = world();
     let topic = world.topics.0["t"].0;
     let commit = |(partition, bytes): (u32, usize)| crate::group::consumer::Commit {
+        standby: None,
         partition: PartitionId { topic, index: partition },
         offset: 1,
         leader_epoch: None,

@@ -234,8 +234,13 @@ impl World {
         partition: PartitionId,
         offset: u64,
     ) -> Result<(), GroupError> {
-        let commit =
-            Commit { partition, offset, leader_epoch: Some(3), metadata: "mine".to_owned() };
+        let commit = Commit {
+            standby: None,
+            partition,
+            offset,
+            leader_epoch: Some(3),
+            metadata: "mine".to_owned(),
+        };
         let records = self.groups.commit(&GROUP.into(), committer, vec![commit], self.now)?;
         self.write(records);
         Ok(())

@@ -1,0 +1,109 @@
+//! Makes the bucket complete: every node uploads what it leads, and then one stores a catalog.
+
+use super::positions;
+use crate::Broker;
+use crate::operation::{Call, Operation};
+use crate::peers::address_of;
+use futures::FutureExt as _;
+use futures::future::join_all;
+use ottla_metadata::records::Tiering;
+use ottla_proto::internal::v1::{FlushNodeRequest, FlushNodeResponse, FlushedPartition};
+use ottla_proto::v1::{self, ErrorReason as R};
+use ottla_proto::{ApiError, PartitionId, TopicId};
+use std::collections::BTreeMap;
+use tokio::time::{Instant, timeout_at};
+
+const MAX_PROBLEMS: usize = 1_000;
+
+/// Leaves time for the next step, and for the response.
+fn before(deadline: Instant) -> Instant {
+    deadline - (deadline - Instant::now()) / 8
+}
+
+async fn within<T>(
+    deadline: Instant,
+    step: impl Future<Output = Result<T, ApiError>>,
+) -> Result<T, ApiError> {
+    let late = |_| ApiError::new(R::RemoteStorageUnavailable, "the flush timed out");
+    timeout_at(deadline, step).await.map_err(late)?
+}
+
+impl Operation for v1::FlushBucketRequest {
+    type Response = v1::FlushBucketResponse;
+
+    async fn execute(
+        self,
+        Call { broker, deadline, .. }: Call<'_>,
+    ) -> Result<Self::Response, ApiError> {
+        let incomplete = flush(broker, before(deadline)).boxed().await?;
+        Ok(v1::FlushBucketResponse { header: broker.header(), incomplete })
+    }
+}
+
+impl Operation for FlushNodeRequest {
+    type Response = FlushNodeResponse;
+
+    async fn execute(
+        self,
+        Call { broker, deadline, .. }: Call<'_>,
+    ) -> Result<Self::Response, ApiError> {
+        flush_node(broker, deadline).boxed().await
+    }
+}
+
+/// Returns what is still missing in the bucket.
+pub(crate) async fn flush(broker: &Broker, deadline: Instant) -> Result<Vec<String>, ApiError> {
+    let tier = broker.bucket(R::InvalidRequest)?;
+    within(deadline, tier.check_writable()).await?;
+    let (image, uploads_end) = (broker.metadata.current_image(deadline).await?, before(deadline));
+    let nodes = Vec::from_iter(image.brokers.values().filter(|node| !node.fenced));
+    let calls = nodes.iter().map(|node| match node.node_id == broker.node_id {
+        true => flush_node(broker, uploads_end).boxed(),
+        false => broker.peers.flush_node(
+            &address_of(node),
+            FlushNodeRequest {},
+            uploads_end - Instant::now(),
+        ),
+    });
+    let calls = Vec::from_iter(calls.map(|call| within(uploads_end, call)));
+    let (mut incomplete, mut flushed) = (Vec::new(), BTreeMap::new());
+    for (node, response) in nodes.iter().zip(join_all(calls).await) {
+        let response = response
+            .map_err(|it| incomplete.push(format!("node {}: {}", node.node_id, it.message)));
+        for FlushedPartition { topic_id, partition, problem } in
+            response.unwrap_or_default().partitions
+        {
+            flushed.insert((Some(node.node_id), TopicId::from_wire(&topic_id), partition), problem);
+        }
+    }
+    within(deadline, tier.flush_catalog()).await?;
+    let mut expected = Vec::from_iter(positions::slots(&image).into_iter().map(|(id, ..)| id));
+    for topic in image.topics.values().filter(|topic| topic.tiering() != Tiering::Off) {
+        match topic.uploads() {
+            true => expected.extend(image.partitions_of(topic.id).map(|(id, _)| id)),
+            false => incomplete.push(format!("{}: remote.log.copy.disable is set", topic.name)),
+        }
+    }
+    for id in expected {
+        let problem = flushed.remove(&(image.partitions[&id].leader, Some(id.topic), id.index));
+        let problem = problem.unwrap_or_else(|| Some("no leader has uploaded it".to_owned()));
+        let name = &image.topics[&id.topic].name;
+        incomplete.extend(problem.map(|problem| format!("{name}-{}: {problem}", id.index)));
+    }
+    incomplete.truncate(MAX_PROBLEMS);
+    Ok(incomplete)
+}
+
+async fn flush_node(broker: &Broker, deadline: Instant) -> Result<FlushNodeResponse, ApiError> {
+    let tier = broker.bucket(R::InvalidRequest)?;
+    broker.metadata.current_image(deadline).await?;
+    tier.check_writable().await?;
+    let positions = positions::store(broker, tier, true).await?.into_iter().map(|id| (id, None));
+    let entry = |(id, problem): (PartitionId, _)| FlushedPartition {
+        topic_id: id.topic.to_wire().into(),
+        partition: id.index,
+        problem,
+    };
+    let logs = tier.flush_logs(before(deadline)).await;
+    Ok(FlushNodeResponse { partitions: positions.chain(logs).map(entry).collect() })
+}
