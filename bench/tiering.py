@@ -14,7 +14,6 @@ or minio.
 import argparse
 import os
 import signal
-import socket
 import statistics
 import subprocess
 import sys
@@ -29,6 +28,7 @@ from typing import Any
 
 from harness.dev import DevCluster
 from harness.minio import BUCKET, PREFIX, USER, Minio
+from harness.proxy import Proxy
 from harness.tools import binary
 from harness.wait import wait_until
 from kafka import OttlaAtKafkaPort
@@ -44,38 +44,6 @@ PROMPT = {"OTTLA_REMOTE_UPLOAD_INTERVAL_MS": "5s", "OTTLA_LOG_RETENTION_CHECK_MS
 
 # Seconds for the whole run.
 LIMIT = 60 * 60
-
-
-class Proxy:
-    """Forwards TCP connections, and delays the first bytes of each request."""
-
-    def __init__(self, port: int) -> None:
-        self.delay, self.target = 0.0, ("127.0.0.1", port)
-        self.listener = socket.create_server(("127.0.0.1", 0))
-        self.port: int = self.listener.getsockname()[1]
-        threading.Thread(target=self.accept, daemon=True).start()
-
-    def accept(self) -> None:
-        while True:
-            client, server = self.listener.accept()[0], socket.create_connection(self.target)
-            responded = threading.Event()
-            for ends in ((client, server, True), (server, client, False)):
-                threading.Thread(target=self.copy, args=(*ends, responded), daemon=True).start()
-
-    def copy(
-        self, source: socket.socket, to: socket.socket, is_request: bool, responded: threading.Event
-    ) -> None:
-        to.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-        buffer = memoryview(bytearray(1 << 20))
-        with suppress(OSError):
-            while count := source.recv_into(buffer):
-                if not is_request:
-                    responded.set()
-                elif responded.is_set():
-                    responded.clear()
-                    time.sleep(self.delay)
-                to.sendall(buffer[:count])
-            to.shutdown(socket.SHUT_WR)
 
 
 class Cluster:

@@ -25,7 +25,7 @@ sys.path.append(STUBS.name)
 
 def pytest_addoption(parser: pytest.Parser) -> None:
     parser.addoption("--seed", type=int, help="of the randomized tests (default: random)")
-    parser.addoption("--minutes", default=10, type=float, help="of faults in the tiering test")
+    parser.addoption("--minutes", default=5, type=float, help="of faults with each S3 server")
     parser.addoption("--nodes", default=5, type=int, help="in the tiering test")
     parser.addoption("--write", action="store_true", help="update deploy/kubernetes/base")
 

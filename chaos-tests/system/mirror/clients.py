@@ -75,8 +75,8 @@ class Client:
         } | (settings or {})
         self.admin = AdminClient(self.settings)
 
-    def create_topic(self, name, partitions=1, config=None):
-        topic = NewTopic(name, partitions, config=config or {})
+    def create_topic(self, name, partitions=1, config=None, replicas=-1):
+        topic = NewTopic(name, partitions, replicas, config=config or {})
         self.admin.create_topics([topic], request_timeout=TIMEOUT)[name].result()
 
     def producer(self, settings=None):

@@ -26,7 +26,7 @@ def commands(heading):
     lines = [shlex.split(line, comments=True) for line in script.replace("\\\n", "").splitlines()]
     lines = [words for words in lines if words]
     assert lines, f"{GUIDE} has no commands under {heading!r}"
-    assert all(words[:2] == ["ottla", "mirror"] for words in lines), lines
+    assert all(words[0] == "ottla" for words in lines), lines
     return [words[1:] for words in lines]
 
 
@@ -53,7 +53,11 @@ def test_migrate_from_kafka(cluster, stack, tmp_path, monkeypatch):
     (tmp_path / "client.properties").write_text(properties)
     monkeypatch.chdir(tmp_path)
     lines = commands("Migrate from Kafka")
-    execute(lines, {"kafka:9092": address}, Client(address, login), cluster)
+    source = Client(address, login)
+    execute(lines, {"kafka:9092": address}, source, cluster)
+    for words in commands("Go back to Kafka"):
+        cluster.cli(*words)
+    assert source.read(TOPIC) == Client(cluster.kafka).read(TOPIC)
 
 
 @pytest.fixture
@@ -68,10 +72,21 @@ def east_to_west(heading, east, west):
         "west:9092": west.nodes[1].kafka,
     }
     execute(commands(heading), addresses, Client(east.kafka), west)
+    return addresses
 
 
 def test_recover_from_a_disaster(cluster, standby):
-    east_to_west("Recover from a disaster", cluster, standby)
+    addresses = east_to_west("Recover from a disaster", cluster, standby)
+    east, west = Client(cluster.kafka), Client(standby.kafka)
+    east.write(TOPIC, ["stranded"])
+    reverse, *others = ([addresses.get(it, it) for it in words] for words in commands("Fail back"))
+    (saved,) = re.findall(r"__unreplicated[\w.]+", standby.cli(*reverse))
+    output = ""
+    for words in others:
+        words = words[:-2] if words[-2] in "<>" else words
+        output = standby.cli(*(saved if it.startswith("__") else it for it in words), stdin=output)
+    assert [it.value() for it in west.messages(TOPIC)][2:] == [b"third", b"stranded"]
+    wait_until("east's copy of west", lambda: east.read(TOPIC), west.read(TOPIC))
 
 
 def test_swap_two_clusters(cluster, standby):
