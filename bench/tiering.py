@@ -27,8 +27,9 @@ from pathlib import Path
 from typing import Any
 
 from harness.dev import DevCluster
-from harness.minio import BUCKET, PREFIX, USER, Minio
+from harness.minio import USER, Minio
 from harness.proxy import Proxy
+from harness.s3 import BUCKET, PREFIX
 from harness.tools import binary
 from harness.wait import wait_until
 from kafka import OttlaAtKafkaPort

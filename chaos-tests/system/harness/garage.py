@@ -3,9 +3,9 @@
 import secrets
 from pathlib import Path
 
-from .minio import BUCKET, PREFIX
 from .ports import is_listening, reserve_ports
 from .process import Process, run
+from .s3 import BUCKET, node_environment
 from .tools import conda
 
 
@@ -52,12 +52,5 @@ s3_api = {{ s3_region = "garage", api_bind_addr = "127.0.0.1:{self.port}" }}
 
     def node_environment(self, port: int | None = None) -> dict[str, str]:
         """The variables with which nodes use this server, directly or through a proxy's port."""
-        return {
-            "OTTLA_REMOTE_STORAGE_URL": f"s3://{BUCKET}/{PREFIX}",
-            "OTTLA_REMOTE_STORAGE_ENDPOINT": f"http://127.0.0.1:{port or self.port}",
-            "NO_PROXY": "127.0.0.1",
-            "AWS_REGION": "garage",
-            "AWS_ACCESS_KEY_ID": self.key,
-            "AWS_SECRET_ACCESS_KEY": self.secret,
-            "AWS_EC2_METADATA_DISABLED": "true",
-        }
+        endpoint = f"http://127.0.0.1:{port or self.port}"
+        return node_environment(endpoint, self.key, self.secret) | {"AWS_REGION": "garage"}

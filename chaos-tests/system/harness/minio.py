@@ -7,9 +7,10 @@ from pathlib import Path
 
 from .ports import reserve_ports
 from .process import Process, run
+from .s3 import BUCKET, PREFIX, node_environment
 from .tools import conda
 
-BUCKET, PREFIX, USER = "records", "cluster", "ottla"
+USER = "ottla"
 
 
 class Minio:
@@ -51,12 +52,5 @@ class Minio:
 
     def node_environment(self, port: int | None = None) -> dict[str, str]:
         """The variables with which nodes use this server, directly or through a proxy's port."""
-        return {
-            "OTTLA_REMOTE_STORAGE_URL": f"s3://{BUCKET}/{PREFIX}",
-            "OTTLA_REMOTE_STORAGE_ENDPOINT": f"https://127.0.0.1:{port or self.port}",
-            "SSL_CERT_FILE": str(self.certificate),
-            "NO_PROXY": "127.0.0.1",
-            "AWS_ACCESS_KEY_ID": USER,
-            "AWS_SECRET_ACCESS_KEY": self.secret,
-            "AWS_EC2_METADATA_DISABLED": "true",
-        }
+        common = node_environment(f"https://127.0.0.1:{port or self.port}", USER, self.secret)
+        return common | {"SSL_CERT_FILE": str(self.certificate)}

@@ -9,8 +9,9 @@ from confluent_kafka import Consumer, TopicPartition
 
 from system.harness.cluster import Cluster
 from system.harness.garage import Garage
-from system.harness.minio import PREFIX, USER, Minio
+from system.harness.minio import USER, Minio
 from system.harness.proxy import Proxy
+from system.harness.s3 import PREFIX
 from system.harness.wait import TIMEOUT, paced, wait_until
 from system.mirror.clients import Client
 
