@@ -84,8 +84,10 @@ impl Degradation {
             _ if self.slows_commits() && probe.contains("transaction") => {
                 Some(Duration::from_secs(90))
             }
-            // A request waits for two commits. Of two calls with a timeout of 30 s, one must succeed.
-            _ if self.slows_commits() => Some(Duration::from_secs(60)),
+            // A request waits for two commits.
+            Self::AllDisksSlow => Some(Duration::from_secs(40)),
+            // Of two calls with a timeout of 30 s, one must succeed.
+            Self::SlowLinks => Some(Duration::from_secs(60)),
             _ => Some(Duration::from_secs(15)),
         }
     }

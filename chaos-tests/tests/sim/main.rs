@@ -56,7 +56,8 @@ fn queues_lose_and_repeat_nothing_on_five_nodes() {
 
 #[test]
 fn clients_progress_despite_a_hung_disk_or_a_blocked_port() {
-    let (good, said) = sim(&["--degraded", "--seeds=0..2", "--nodes=3", "--windows=1", "--jobs=2"]);
+    let (good, said) =
+        sim(&["--degraded", "--seeds=14..16", "--nodes=3", "--windows=1", "--jobs=2"]);
     assert!(good && said.contains("2 good, 0 bad"), "{said}");
 }
 
@@ -103,7 +104,8 @@ fn one_seed_is_one_trace() {
     let dir = tempfile::tempdir().expect("a temporary directory");
     let trace = |name: &str| {
         let file = dir.path().join(name);
-        let (good, said) = sim(&["--seed", "3", "--trace", file.to_str().expect("UTF-8")]);
+        let (good, said) =
+            sim(&["--seed", "3", "--windows", "3", "--trace", file.to_str().expect("UTF-8")]);
         assert!(good, "{said}");
         // Logs name directories, which differ between runs, and are not part of the
         // fingerprint.
