@@ -1,6 +1,21 @@
 //! The state of a work queue, as the requests that restore it. Backups and buckets store it.
 
 use crate::v1::{self, JobState, RestoreShareGroupRequest as Request};
+use std::ops::Range;
+
+impl From<&Range<u64>> for v1::OffsetRange {
+    fn from(range: &Range<u64>) -> Self {
+        Self { start: range.start, end: range.end }
+    }
+}
+
+impl v1::PartitionJobs {
+    /// Whether the queue has yet to read the record at this offset.
+    #[must_use]
+    pub fn is_unread(&self, offset: u64) -> bool {
+        offset >= self.next || self.gaps.iter().any(|gap| (gap.start..gap.end).contains(&offset))
+    }
+}
 
 /// The first request has the options and bindings, and each of the others has jobs of one partition.
 #[derive(Clone, Debug, Default)]
@@ -57,19 +72,34 @@ impl QueueExport {
                 }
             }
             let Some(page) = jobs else { continue };
-            let next = page.next;
-            page.next = map(topic, *partition, next);
+            let source = v1::PartitionJobs {
+                next: page.next,
+                gaps: page.gaps.clone(),
+                ..Default::default()
+            };
+            page.next = map(topic, *partition, source.next);
+            page.gaps.retain_mut(|gap| {
+                gap.start = map(topic, *partition, gap.start);
+                gap.end = map(topic, *partition, gap.end.min(source.next));
+                gap.start < gap.end
+            });
             let mut exists = |offset: &mut u64| {
                 let after = map(topic, *partition, offset.saturating_add(1));
                 *offset = map(topic, *partition, *offset);
                 after > *offset
             };
             page.jobs.retain_mut(|job| {
-                (job.offset < next) != (job.state() == JobState::Cancelled)
+                source.is_unread(job.offset) == (job.state() == JobState::Cancelled)
                     && exists(&mut job.offset)
             });
-            page.ids.retain_mut(|id| id.offset < next && exists(&mut id.offset));
+            page.ids.retain_mut(|id| id.offset < source.next && exists(&mut id.offset));
         }
+    }
+
+    /// Whether a restore needs feature level 6.
+    #[must_use]
+    pub fn has_gaps(&self) -> bool {
+        self.0.iter().flat_map(|request| &request.jobs).any(|page| !page.gaps.is_empty())
     }
 
     /// The requests to send, in order. The sequence can be repeated after a failure.

@@ -199,8 +199,8 @@ async fn deletion_and_retention_reach_the_bucket() -> anyhow::Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_missing_object_is_a_named_error_and_a_queue_skips_no_job() -> anyhow::Result<()> {
-    let (dir, cluster, client) = start(1).await?;
+async fn a_missing_object_is_a_named_error_and_delays_only_its_jobs() -> anyhow::Result<()> {
+    let (dir, mut cluster, client) = start(1).await?;
     let nothing = cluster.ottla(&["bucket", "verify"]).unwrap_err();
     assert!(nothing.to_string().contains("nothing was verified"), "{nothing}");
     cluster.create_topic(JOBS, 1, &TIERED).await?;
@@ -216,14 +216,27 @@ async fn a_missing_object_is_a_named_error_and_a_queue_skips_no_job() -> anyhow:
     assert_eq!(verified.status.code(), Some(1));
     assert!(String::from_utf8(verified.stdout)?.contains("jobs-0, offsets 0 to"));
 
-    let mut jobs = client.work_queue(JOBS).open();
+    let end = tiering(&client, JOBS).await?.1.remote_end_offset;
+    write(&client, JOBS, end..end + 1).await?;
+    until_offloaded(&client, JOBS).await?;
+    let mut done = Vec::new();
+    let mut finish = async |last: u64| {
+        let mut jobs = client.work_queue(JOBS).open();
+        while done.last() != Some(&last) {
+            let job = next(&mut jobs).await?;
+            done.extend((0..=end).find(|number| job.value_str() == value(*number)));
+            job.accept().await?;
+        }
+        jobs.close().await;
+        anyhow::Ok(done.clone())
+    };
+    let missing = finish(end).await?[0];
     until_unreadable(&cluster).await?;
+    cluster.node(1).stop()?;
     std::fs::rename(&aside, &object)?;
-    for number in 0..12 {
-        let job = next(&mut jobs).await?;
-        assert_eq!(job.value_str(), value(number));
-        job.accept().await?;
-    }
+    cluster.node(1).start()?;
+    assert_eq!(client.admin().describe_share_group(JOBS).await?.partitions[0].start, 0);
+    assert_eq!(finish(missing - 1).await?, Vec::from_iter((missing..=end).chain(0..missing)));
     Ok(())
 }
 

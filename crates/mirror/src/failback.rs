@@ -8,9 +8,10 @@ use crate::Result;
 use crate::core::acls::hash;
 use crate::core::batches::committed_only;
 use crate::core::checkpoint;
-use crate::link::{Cluster, Link};
+use crate::link::{Cluster, Link, Node};
 use crate::reader::{Input, LocalPartition, Pairs, Reader};
 use crate::source::{SourcePartition, unavailable};
+use futures::future::join_all;
 use futures::stream::{self, StreamExt as _};
 use ottla_commitlog::format::Record;
 use ottla_host::blocking;
@@ -18,7 +19,7 @@ use ottla_kafka::ErrorCode;
 use ottla_kafka::messages::{EpochPartition, EpochTopic, OffsetForLeaderEpochRequest};
 use ottla_metadata::controller::{MirrorAction, check_topic_name, unknown_topic};
 use ottla_metadata::image::{Image, Topic};
-use ottla_metadata::records::{FeatureLevel, MirrorCheckpoint};
+use ottla_metadata::records::{FeatureLevel, MirrorCheckpoint, MirroredTopic};
 use ottla_proto::{Offset, PartitionId, v1};
 use std::collections::HashSet;
 use std::ops::Range;
@@ -65,6 +66,36 @@ pub(crate) async fn run(link: &Link, cluster: &dyn Cluster) {
     }
 }
 
+/// Ends the transactions that a rewind had reopened when its topic was promoted. No coordinator knows
+/// them any more. Runs until it is dropped.
+pub(crate) async fn write_markers(node: Arc<Node>, cluster: Arc<dyn Cluster>) {
+    let mut images = node.metadata.images();
+    let is_pending = |topic: &MirroredTopic| !topic.markers.is_empty();
+    while images.wait_for(|it| it.mirrors.topics.values().any(|it| is_pending(it))).await.is_ok() {
+        // A stale image could repeat markers, which would end later transactions.
+        if let Ok(image) = node.metadata.current_image(Instant::now() + WRITE_TIMEOUT).await {
+            for (&topic, copy) in &image.mirrors.topics {
+                for markers in copy.markers.chunk_by(|one, other| one.0 == other.0) {
+                    let id = PartitionId { topic, index: markers[0].0 };
+                    let writes = markers
+                        .iter()
+                        .map(|(_, marker)| cluster.write_marker(id, marker.clone().into()));
+                    let written = MirrorAction::MarkersWritten(id, copy.adopted_at);
+                    // A log that is still a copy would acknowledge them without writing them.
+                    if node.replicas.led_log(id).is_some_and(|(_, log)| !log.config().mirrored)
+                        && !join_all(writes).await.contains(&false)
+                        && let Err(error) =
+                            node.change(&copy.link, written, Instant::now() + WRITE_TIMEOUT).await
+                    {
+                        tracing::debug!(%error, "retrying the markers of a promoted topic");
+                    }
+                }
+            }
+        }
+        sleep(POLL_INTERVAL).await;
+    }
+}
+
 async fn reconcile(
     link: &Link,
     cluster: &dyn Cluster,
@@ -92,6 +123,9 @@ async fn reconcile(
         (cut, own_from) = (local.status.log_start, local.status.log_start);
     }
     next.skip_to = source_start;
+    if local.status.log_start < source_start.min(cut) && !link.settings.options.follow_deletes {
+        next.note_difference(format!("the source has deleted the records below offset {source_start}, which stay here until they expire"));
+    }
     if cut < end && image.feature_level < FeatureLevel::DISASTER_RECOVERY {
         checkpoint::diverged(&mut next, end, cut.cast_signed());
     } else if cut < end {

@@ -53,6 +53,10 @@ impl Mirrors {
         let (mut images, mut ticks, started) =
             (self.node.metadata.images(), interval(TICK), Instant::now());
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        let _markers = AbortOnDropHandle::new(tokio::spawn(failback::write_markers(
+            Arc::clone(&self.node),
+            Arc::clone(&cluster),
+        )));
         let mut tasks: BTreeMap<String, (Arc<MirrorLink>, AbortOnDropHandle<()>)> = BTreeMap::new();
         loop {
             let links = images.borrow_and_update().mirrors.links.clone();

@@ -12,7 +12,7 @@ use ottla_host::blocking;
 use ottla_metadata::Metadata;
 use ottla_metadata::controller::RemoteCommand;
 use ottla_metadata::records::{ObjectSpan, RemoteLog};
-use ottla_proto::{LeaderEpoch, Offset, PartitionId};
+use ottla_proto::{ApiError, LeaderEpoch, Offset, PartitionId};
 use ottla_replication::{RemoteBatches, RemoteStorage};
 use std::ops::Range;
 use std::sync::Arc;
@@ -34,6 +34,11 @@ pub struct Reader {
     pub metadata: Metadata,
 }
 
+/// Tells the reader where it could continue.
+fn affects(span: ObjectSpan) -> impl Fn(ApiError) -> ApiError {
+    move |error| error.with("unreadable_until", span.until)
+}
+
 impl Bucket {
     /// The first object that has offsets at or above `offset`, and meets a condition. The condition
     /// must hold for a page if it holds for one of its objects.
@@ -51,7 +56,7 @@ impl Bucket {
         };
         for page in entries_from(&manifest.pages, offset) {
             if condition(&page.span)
-                && let Some(found) = first(&self.page(id, *page).await?)
+                && let Some(found) = first(&self.page(id, *page).await.map_err(affects(page.span))?)
             {
                 return Ok(Some(found));
             }
@@ -116,7 +121,7 @@ impl Bucket {
             let (_, next) = object::select(&gap.batches, &offsets, max_bytes);
             return Ok((gap, next));
         }
-        let index = self.index(id, entry).await?;
+        let index = self.index(id, entry).await.map_err(affects(entry.span))?;
         let Some((block, later)) = index.blocks_from(offsets.start).split_first() else {
             return Err(
                 self.corrupt(&names::object(id, entry.id, Kind::Records), "its index is short")
@@ -136,9 +141,10 @@ impl Bucket {
             self.read_ahead(id, log, (entry, later), offsets.end.min(log.end), budget);
         }
         let bytes = match first {
-            std::task::Poll::Ready(bytes) => bytes?,
-            std::task::Poll::Pending => download.await?,
+            std::task::Poll::Ready(bytes) => bytes,
+            std::task::Poll::Pending => download.await,
         };
+        let bytes = bytes.map_err(affects(block.span))?;
         let offsets = offsets.start..offsets.end.min(entry.span.until);
         let (batches, next) = object::select(&bytes, &offsets, max_bytes);
         Ok((RemoteBatches { batches, aborted: index.aborted(&(offsets.start..next)) }, next))

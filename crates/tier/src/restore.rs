@@ -136,7 +136,9 @@ impl Restore {
             }
             if factor(lost, topic) > here.brokers.len() {
                 let nodes = here.brokers.len();
-                not_restored.push(format!("the replicas of topic {name}: there are {nodes} nodes"));
+                not_restored.push(format!(
+                    "the replicas of topic {name}: its replication factor is now {nodes}"
+                ));
             }
         }
         let record_bytes =

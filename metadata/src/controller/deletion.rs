@@ -68,6 +68,9 @@ fn remove(
             format!("topic `{name}` is protected: set deletion.protection=false to delete it");
         return Err(ApiError::invalid(message).with("option", "deletion.protection"));
     }
+    if state == DeletionState::Restorable {
+        image.mirrors.check_markers_written(topic.id)?;
+    }
     draft.push(TopicDeleted { id: topic.id });
     let Some(at_ms) = at_ms.filter(|_| image.feature_level >= FeatureLevel::SAFE_RECOVERY) else {
         return Ok(topic.id);

@@ -35,6 +35,8 @@ pub enum MirrorAction {
     Promote(Option<Vec<TopicId>>),
     /// The same with its time, from feature level 6 on.
     PromoteAt(Option<Vec<TopicId>>, i64),
+    /// Clears the markers of a partition whose topic was adopted at this offset.
+    MarkersWritten(PartitionId, u64),
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

@@ -31,6 +31,10 @@ pub(super) fn run(draft: &mut Draft, command: MirrorCommand) -> Result<Reply, Ap
         }
         MirrorAction::Promote(topics) => promote(draft, &name, topics, 0),
         MirrorAction::PromoteAt(topics, at_ms) => promote(draft, &name, topics, at_ms),
+        MirrorAction::MarkersWritten(id, adopted_at) => {
+            clear_markers(draft, id, adopted_at);
+            Ok(())
+        }
     };
     result.map(|()| Reply::MirrorChanged).inspect_err(|_| draft.restore(&before))
 }
@@ -76,10 +80,11 @@ fn create(
             continue;
         }
         image.check_writable(&topic.name)?;
+        image.mirrors.check_markers_written(id)?;
         let adopted_at =
             if image.feature_level >= FeatureLevel::DISASTER_RECOVERY { image.offset.0 } else { 0 };
         let topic =
-            MirroredTopic { link: name.to_owned(), source_id, promoted_epochs: None, adopted_at };
+            MirroredTopic { link: name.to_owned(), source_id, adopted_at, ..Default::default() };
         draft.push(MirrorChanged::Topic { id, topic: Some(topic) });
         start_new_epochs(draft, id);
         let message = "waiting for the source's promotion: run `ottla mirror reverse` again";
@@ -147,8 +152,10 @@ fn delete(draft: &mut Draft, name: &str) -> Result<(), ApiError> {
              mirror and delete them"
         )));
     }
-    let topics = image.mirrors.topics.iter().filter(|(_, topic)| topic.link == name);
-    draft.extend(topics.map(|(&id, _)| MirrorChanged::Topic { id, topic: None }));
+    for (&id, _) in image.mirrors.topics.iter().filter(|(_, topic)| topic.link == name) {
+        image.mirrors.check_markers_written(id)?;
+        draft.push(MirrorChanged::Topic { id, topic: None });
+    }
     if image.mirrors.links.contains_key(name) {
         draft.push(MirrorChanged::Link { name: name.to_owned(), link: None });
     }
@@ -174,12 +181,7 @@ fn sync_topic(draft: &mut Draft, link: &str, topic: SourceTopic) -> Result<(), A
         };
         add_own_options(draft, &mut request, own_configs);
         topics::create(draft, &request)?;
-        let topic = MirroredTopic {
-            link: link.to_owned(),
-            source_id,
-            promoted_epochs: None,
-            adopted_at: 0,
-        };
+        let topic = MirroredTopic { link: link.to_owned(), source_id, ..Default::default() };
         draft.push(MirrorChanged::Topic { id: new_id, topic: Some(topic) });
         return Ok(());
     };
@@ -287,12 +289,29 @@ fn promote(
             change_link(draft, name, |link| link.promoted_at_ms = at_ms)?;
             let epochs = image.partitions_of(id).map(|(_, partition)| partition.leader_epoch);
             let promoted_epochs = Some(epochs.collect());
-            let topic = MirroredTopic { promoted_epochs, ..MirroredTopic::clone(topic) };
+            let markers = image.partitions_of(id).flat_map(|(id, _)| {
+                std::iter::repeat(id.index).zip(image.mirrors.checkpoint(id).markers.clone())
+            });
+            let topic = MirroredTopic {
+                promoted_epochs,
+                markers: markers.collect(),
+                ..MirroredTopic::clone(topic)
+            };
             draft.push(MirrorChanged::Topic { id, topic: Some(topic) });
             start_new_epochs(draft, id);
         }
     }
     Ok(())
+}
+
+fn clear_markers(draft: &mut Draft, id: PartitionId, adopted_at: u64) {
+    if let Some(known) =
+        draft.image().mirrors.topics.get(&id.topic).filter(|it| it.adopted_at == adopted_at)
+    {
+        let mut topic = MirroredTopic::clone(known);
+        topic.markers.retain(|(index, _)| *index != id.index);
+        draft.push(MirrorChanged::Topic { id: id.topic, topic: Some(topic) });
+    }
 }
 
 /// Separates a topic's copied records from its own by a leader epoch. A partition without a leader

@@ -41,6 +41,18 @@ impl Mirrors {
         self.checkpoints.get(&id).cloned().unwrap_or_default()
     }
 
+    /// # Errors
+    /// `LEADER_NOT_AVAILABLE` until a promoted topic's reopened transactions have ended.
+    pub fn check_markers_written(&self, topic: TopicId) -> Result<(), ApiError> {
+        match self.topics.get(&topic).is_some_and(|it| !it.markers.is_empty()) {
+            true => Err(ApiError::new(
+                ErrorReason::LeaderNotAvailable,
+                "a promoted topic is still ending its transactions",
+            )),
+            false => Ok(()),
+        }
+    }
+
     /// The records that turn `before` into these mirrors.
     pub(crate) fn changes_since(&self, before: &Self) -> Vec<MirrorChanged> {
         let links = diff(&before.links, &self.links);

@@ -343,7 +343,14 @@ fn mirror_checkpoint() -> impl Strategy<Value = MirrorCheckpoint> {
 fn mirror() -> impl Strategy<Value = MirrorChanged> {
     let epochs = option::of(vec(any::<u32>().prop_map(LeaderEpoch), 0..3));
     let topic = (".*", any::<[u8; 16]>(), epochs).prop_map(|(link, source_id, promoted_epochs)| {
-        MirroredTopic { link, source_id, promoted_epochs, adopted_at: u64::from(source_id[0] % 2) }
+        let markers = vec![(1, source_id.to_vec()); usize::from(source_id[1] % 2)];
+        MirroredTopic {
+            link,
+            source_id,
+            promoted_epochs,
+            adopted_at: u64::from(source_id[0] % 2),
+            markers,
+        }
     });
     prop_oneof![
         (".*", option::of(mirror_link()))

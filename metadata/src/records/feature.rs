@@ -76,8 +76,8 @@ impl FeatureLevel {
     /// damaged segments are repaired.
     pub const SAFE_RECOVERY: Self = Self(6);
 
-    /// From this level on mirrors rewind logs and remember losses, and the bucket keeps earlier
-    /// positions.
+    /// From this level on mirrors rewind logs and remember losses, the bucket keeps earlier
+    /// positions, and queues pass unreadable records.
     pub const DISASTER_RECOVERY: Self = Self(6);
 
     /// The newest level that this release supports.

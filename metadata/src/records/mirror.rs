@@ -40,7 +40,9 @@ impl MirrorChanged {
             Self::Link { link: Some(link), .. } => {
                 !super::is_default(&link.groups) || link.promoted_at_ms != 0
             }
-            Self::Topic { topic: Some(topic), .. } => topic.adopted_at > 0,
+            Self::Topic { topic: Some(topic), .. } => {
+                topic.adopted_at > 0 || !topic.markers.is_empty()
+            }
             Self::Partition { checkpoint: Some(it), .. } => {
                 it.initial_end > 0 || it.rewind.is_some() || !it.differences.is_empty()
             }
@@ -119,7 +121,7 @@ pub struct MirrorOptions {
     pub follow_deletes: bool,
 }
 
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct MirroredTopic {
     pub link: String,
     /// All zero if the source has no topic ids.
@@ -129,6 +131,9 @@ pub struct MirroredTopic {
     /// The metadata offset at which this cluster's own topic became a copy, or 0.
     #[serde(default, skip_serializing_if = "super::is_default")]
     pub adopted_at: u64,
+    /// After a promotion during a rewind: its [markers](MirrorCheckpoint::markers), with their partitions.
+    #[serde(default, skip_serializing_if = "super::is_default")]
+    pub markers: Vec<(u32, Vec<u8>)>,
 }
 
 impl MirroredTopic {

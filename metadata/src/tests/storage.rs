@@ -206,7 +206,7 @@ async fn every_kind_of_fact_survives_a_restart() {
             link: "east".to_owned(),
             source_id: [1; 16],
             promoted_epochs,
-            adopted_at: 0,
+            ..Default::default()
         };
         MetadataRecord::from(MirrorChanged::Topic { id: topic(), topic: Some(entry) })
     };

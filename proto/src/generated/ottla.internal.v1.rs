@@ -3202,7 +3202,7 @@ pub struct ShareTopicValue {
     #[prost(uint32, tag = "2")]
     pub partitions: u32,
 }
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ShareQueueValue {
     /// The first record that was not read yet.
     #[prost(uint64, tag = "1")]
@@ -3227,6 +3227,9 @@ pub struct ShareQueueValue {
     /// Dead jobs that are done, although their blocks may not say so yet.
     #[prost(uint64, repeated, tag = "9")]
     pub written_letters: ::prost::alloc::vec::Vec<u64>,
+    /// From feature level 6. Unread records below `end`.
+    #[prost(message, repeated, tag = "10")]
+    pub gaps: ::prost::alloc::vec::Vec<super::super::v1::OffsetRange>,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ShareBindingsValue {

@@ -1674,7 +1674,7 @@ pub struct SharePartition {
     /// Offset of the next job to deliver, if one is waiting.
     #[prost(uint64, optional, tag = "10")]
     pub first_ready: ::core::option::Option<u64>,
-    /// Cancelled jobs at or above `next`. They are not counted in `unread`.
+    /// Cancelled jobs that are not read yet. They are not counted in `unread`.
     #[prost(uint64, tag = "11")]
     pub cancelled: u64,
 }
@@ -1812,6 +1812,17 @@ pub struct PartitionJobs {
     /// The ids within `repeat_window_ms`.
     #[prost(message, repeated, tag = "3")]
     pub ids: ::prost::alloc::vec::Vec<ListedJobId>,
+    /// Records below `next` that are not done, because the bucket could not serve them. From feature level 6.
+    #[prost(message, repeated, tag = "4")]
+    pub gaps: ::prost::alloc::vec::Vec<OffsetRange>,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct OffsetRange {
+    #[prost(uint64, tag = "1")]
+    pub start: u64,
+    /// Exclusive.
+    #[prost(uint64, tag = "2")]
+    pub end: u64,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ListedJob {

@@ -2,6 +2,7 @@
 //! the result equals the source, or the command has said how it differs.
 
 mod failover;
+mod queue;
 mod restore;
 mod site;
 

@@ -105,7 +105,10 @@ pub(super) async fn run(mut site: Site, rounds: usize) -> anyhow::Result<String>
             }
         }
     }
-    Ok(format!("{disasters:?}, {losses} losses reported"))
+    site.work(&workload).await?;
+    flush(&site.client().await?.admin()).await?;
+    let delayed = super::queue::run(&site, &store).boxed_local().await?;
+    Ok(format!("{disasters:?}, {losses} losses reported, {delayed} jobs delayed"))
 }
 
 async fn flush(admin: &Admin) -> anyhow::Result<i64> {

@@ -38,6 +38,24 @@ fn transactional(side: &Side, id: &str) -> Producer {
     Producer::new(&side.client, options)
 }
 
+/// After one [`large`] record, a copy with these options pauses for minutes.
+async fn throttle(copy: &Side) -> anyhow::Result<()> {
+    Ok(copy.set_options(v1::MirrorOptions { bytes_per_second: 1024, ..Default::default() }).await?)
+}
+
+fn large(key: &'static str) -> ProducerRecord {
+    ProducerRecord::keyed(key, Vec::from_iter(rand::random_iter::<u8>().take(200_000)))
+}
+
+async fn await_end(copy: &Side, end: u64) -> anyhow::Result<()> {
+    wait_until("the copy has reached its end", async || {
+        let found = copy.end(TOPIC, 0).await?;
+        ensure!(found == end, "{found}");
+        Ok(())
+    })
+    .await
+}
+
 async fn await_equal(copy: &Side, records: u64) -> anyhow::Result<()> {
     wait_until("the logs are equal", async || {
         let found = copy.cluster.ottla(&["mirror", "verify", MIRROR])?;
@@ -138,6 +156,74 @@ async fn a_transaction_keeps_its_outcome_if_its_marker_is_in_the_tail() -> anyho
     reverse(&new, &old)?;
     await_equal(&old, 5).await?;
     assert_eq!(saved(&old).await?, "3=stranded");
+    Ok(())
+}
+
+/// The rewind removes the first transaction's marker, and the throttled copy does not reach it again.
+#[tokio::test]
+async fn a_promotion_during_a_rewind_leaves_no_transaction_open_even_after_a_crash()
+-> anyhow::Result<()> {
+    let (mut old, new) = mirroring(1).await?;
+    let [one, two, three] = ["one", "two", "three"].map(|id| transactional(&old, id));
+    let (mut first, mut second, mut third) =
+        (one.begin().await?, two.begin().await?, three.begin().await?);
+    for producer in [&one, &two, &two, &two] {
+        producer.send_and_wait(TOPIC, large("k")).await?;
+    }
+    first.commit().await?;
+    await_end(&new, 3).await?;
+    three.send_and_wait(TOPIC, ProducerRecord::value("stranded")).await?;
+    second.commit().await?;
+    await_end(&new, 7).await?;
+    throttle(&new).await?;
+    new.promote(true).await?;
+    third.commit().await?;
+    reverse(&new, &old)?;
+    let warnings = old.promote(true).await?.warnings.concat();
+    old.cluster.node(1).kill()?;
+    assert!(warnings.contains("a failback has truncated t-0 at offset 3"), "{warnings}");
+    old.cluster.node(1).start()?;
+    let mut transaction = one.begin().await?;
+    one.send_and_wait(TOPIC, ProducerRecord::value("aborted")).await?;
+    transaction.abort().await?;
+    let mut jobs = old.client.work_queue(TOPIC).open();
+    for offset in 0..3 {
+        assert_eq!(crate::queue_edges::next(&mut jobs).await?.offset, offset);
+    }
+    Ok(())
+}
+
+/// Another replica may already have compacted the value that the tail replaces.
+#[tokio::test]
+async fn a_value_that_the_tail_replaces_is_copied_again() -> anyhow::Result<()> {
+    let (old, new) = pair().await?;
+    old.cluster.create_topic(TOPIC, 1, &[("cleanup.policy", "compact")]).await?;
+    for key in ["kept", "replaced", "third", "fourth"] {
+        old.send(TOPIC, large(key)).await?;
+    }
+    new.mirror(&old, v1::MirrorOptions::default()).await?;
+    await_equal(&new, 4).await?;
+    throttle(&new).await?;
+    new.promote(true).await?;
+    old.send(TOPIC, ProducerRecord::keyed("replaced", "stranded")).await?;
+    reverse(&new, &old)?;
+    assert!((1..=2).contains(&old.end(TOPIC, 0).await?), "the throttle allows one batch");
+    old.set_options(v1::MirrorOptions::default()).await?;
+    await_equal(&old, 4).await?;
+    assert_eq!(saved(&old).await?, "4=stranded");
+    Ok(())
+}
+
+#[tokio::test]
+async fn records_that_were_deleted_during_the_outage_are_reported() -> anyhow::Result<()> {
+    let (old, new) = mirroring(1).await?;
+    new.promote(true).await?;
+    new.client.admin().delete_records(TOPIC, 0, Some(1)).await?;
+    let warnings = reverse(&new, &old)?;
+    assert!(
+        warnings.contains("t-0: the source has deleted the records below offset 1"),
+        "{warnings}"
+    );
     Ok(())
 }
 
@@ -253,5 +339,23 @@ async fn a_rollback_appends_each_new_record_once_and_moves_the_groups() -> anyho
     assert!(new.cluster.ottla(&["mirror", "rollback", MIRROR]).is_err());
     new.cluster.ottla(&["mirror", "rollback", MIRROR, "--force"])?;
     assert_eq!(old.values(TOPIC, 0).await?, "0=a 1=b 2=c 3=d 4=foreign 5=e");
+    Ok(())
+}
+
+#[tokio::test]
+async fn a_rollback_continues_after_either_side_has_deleted_the_promoted_end() -> anyhow::Result<()>
+{
+    let (old, new) = mirroring(1).await?;
+    new.promote(false).await?;
+    let roll_back =
+        || anyhow::Ok(new.cluster.ottla(&["mirror", "rollback", MIRROR])?["records"].take());
+    new.write(TOPIC, 0, &["c", "d"]).await?;
+    assert_eq!(roll_back()?, 2);
+    for (side, start, value) in [(&old, 3, "e"), (&new, 4, "f")] {
+        side.client.admin().delete_records(TOPIC, 0, Some(start)).await?;
+        new.write(TOPIC, 0, &[value]).await?;
+        assert_eq!(roll_back()?, 1);
+    }
+    assert_eq!(old.values(TOPIC, 0).await?, "3=d 4=e 5=f");
     Ok(())
 }

@@ -204,12 +204,13 @@ fn span(broker: &Broker, trace_parent: &str, topic: &str, partition: u32, record
     span
 }
 
-/// In a restored topic, a producer's next transaction must not merge with one that lacks its marker.
+/// A producer's next transaction must not merge with one that lacks its marker.
 fn check_markers_written(broker: &Broker, topic: &str) -> Result<(), ApiError> {
     let image = broker.metadata.image();
-    match image.topic_ids.get(topic).is_some_and(|id| image.deleted.contains_key(id)) {
+    let Some(id) = image.topic_ids.get(topic) else { return Ok(()) };
+    match image.deleted.contains_key(id) {
         true => Err(ApiError::new(ErrorReason::LeaderNotAvailable, "the topic is being restored")),
-        false => Ok(()),
+        false => image.mirrors.check_markers_written(*id),
     }
 }
 

@@ -310,7 +310,7 @@ async fn measure(broker: &Broker, described: &mut v1::DescribeShareGroupResponse
             }
             None => unread.timestamp_ms,
         };
-        let count = unread.remaining().saturating_sub(queue.cancelled);
+        let count = (queue.unread + unread.remaining()).saturating_sub(queue.cancelled);
         Some((count, oldest_ms.filter(|_| count + queue.ready > 0)))
     });
     let backlogs = join_all(backlogs).await;

@@ -10,6 +10,7 @@ use ottla_filter::{Bindings, Match};
 use ottla_proto::v1::{self, ErrorReason as R};
 use ottla_proto::{ApiError, Offset, PartitionId};
 use parking_lot::Mutex;
+use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::{Instant, sleep, timeout};
@@ -27,6 +28,9 @@ const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Backoff after a failed read, which usually means a leader change.
 const RETRY_BACKOFF: Duration = Duration::from_millis(50);
+
+/// Backoff after a failed retry of a gap.
+const GAP_BACKOFF: Duration = Duration::from_secs(1);
 
 /// Backoff while a log has not reached the start of its queue. Such a read cannot long-poll.
 const BEYOND_END_BACKOFF: Duration = Duration::from_millis(500);
@@ -57,7 +61,8 @@ impl JobLog for JobRecords {
             let read = this.read_from(id, from, bindings).await;
             if let Err(error) = &read {
                 this.warn_rate_limited(id, error);
-                sleep(RETRY_BACKOFF).await;
+                sleep(if matches!(from, ReadFrom::Gap(..)) { GAP_BACKOFF } else { RETRY_BACKOFF })
+                    .await;
             }
             read
         }
@@ -102,8 +107,9 @@ impl JobRecords {
         bindings: Option<Arc<Bindings>>,
     ) -> Result<Read, ApiError> {
         let empty_at = |at| Read { from: at, next: at, log_start: at, ..Read::default() };
-        let offset = match from {
-            ReadFrom::At(offset) => offset,
+        let (offset, end) = match from {
+            ReadFrom::At(offset) => (offset, Offset::MAX),
+            ReadFrom::Gap(start, end) => (start, end),
             ReadFrom::Start => return Ok(empty_at(self.position(id, 0).await?.next)),
             ReadFrom::End => return Ok(empty_at(self.position(id, 0).await?.high_watermark)),
         };
@@ -126,7 +132,7 @@ impl JobRecords {
             // The timeout includes the wait for another queue's read.
             Some(bindings) => {
                 match timeout(2 * POLL_TIMEOUT, self.recent.ahead(id, offset, read)).await {
-                    Ok(Ok(chunks)) => select(bindings, id, offset, chunks).await,
+                    Ok(Ok(chunks)) => select(bindings, id, offset..end, chunks).await,
                     Ok(Err(error)) => Err(error),
                     Err(_) => Ok(empty_at(offset)),
                 }
@@ -181,11 +187,11 @@ impl JobRecords {
     }
 }
 
-/// Returns the records from an offset on that match the bindings.
+/// Returns the records at these offsets that match the bindings.
 async fn select(
     bindings: Arc<Bindings>,
     id: PartitionId,
-    from: Offset,
+    Range { start: from, end }: Range<Offset>,
     chunks: Vec<Arc<Chunk>>,
 ) -> Result<Read, ApiError> {
     let is_slow = bindings.reads_values() && chunks.iter().any(|chunk| chunk.bytes > INLINE_BYTES);
@@ -193,14 +199,15 @@ async fn select(
         let mut read = Read { from, next: from, ..Read::default() };
         for Records { records, next, log_start, high_watermark } in chunks.iter().map(|it| &it.read)
         {
-            for record in &records[records.partition_point(|record| record.offset < read.next)..] {
+            let unread = &records[records.partition_point(|record| record.offset < read.next)..];
+            for record in unread.iter().take_while(|record| record.offset < end) {
                 let result = bindings.matches(id.index, record.offset, record);
                 read.records.extend((result == Match::Yes).then(|| record.clone()));
                 read.skipped += u64::from(result != Match::Yes);
                 read.unparsable += u64::from(result == Match::Unparsable);
             }
             (read.next, read.log_start, read.is_at_end) =
-                (*next, *log_start, next >= high_watermark);
+                (end.min(*next), *log_start, next >= high_watermark);
         }
         read
     };

@@ -123,7 +123,7 @@ impl Markers {
         Instant::now() + CONTROLLER_TIMEOUT + self.metadata.slack()
     }
 
-    /// Writes a marker that a mirror's rewind has removed from a log.
+    /// Writes a marker that a mirror's rewind has removed from a log that this node leads.
     pub(crate) async fn write_again(&self, id: PartitionId, batch: Bytes) -> bool {
         let (Ok(header), Ok(end)) = (BatchHeader::parse(&batch), decode_marker(&batch)) else {
             return false;
@@ -134,7 +134,9 @@ impl Markers {
             commit: end.kind == TxnOutcome::Commit,
             coordinator_epoch: LeaderEpoch(end.coordinator_epoch.unsigned_abs()),
         };
-        self.write_everywhere(marker, [id].into()).await.is_empty()
+        // A later coordinator can only have written to a log that has kept this marker.
+        let error = self.write_to(marker, id).await.err();
+        error.is_none_or(|error| error.reason == R::TransactionCoordinatorFenced)
     }
 
     /// Writes the stored markers of a restored topic, in order. Returns whether all are written.
@@ -215,6 +217,10 @@ impl Markers {
         partitions: BTreeSet<PartitionId>,
     ) -> BTreeSet<PartitionId> {
         let written = partitions.into_iter().map(|id| async move {
+            // It would end the producer's earlier transaction, whose own marker is pending.
+            if self.metadata.image().mirrors.check_markers_written(id.topic).is_err() {
+                return Some(id);
+            }
             let written = timeout(TIMEOUT, self.write_to(marker, id)).await;
             let late = || ApiError::new(R::RequestTimedOut, "writing the marker timed out");
             let error = written.unwrap_or_else(|_| Err(late())).err()?;

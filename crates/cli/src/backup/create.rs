@@ -112,7 +112,7 @@ pub(super) async fn run(args: &Create) -> anyhow::Result<ExitCode> {
     warn(&warnings);
     match args.connection.format {
         Format::Text => {
-            let what = summary(&manifest.topics, manifest.groups.len(), queues.len());
+            let what = summary(&manifest.topics, manifest.groups.len(), queues.len(), args.access);
             output::line(&format!("backed up {what} to {}", args.dir.display()))?;
         }
         Format::Json => output::json(&json!({

@@ -161,7 +161,7 @@ async fn cluster_options(admin: &Admin) -> anyhow::Result<BTreeMap<String, Strin
 }
 
 /// For example `2 topics, 5 partitions, 1200 records, 3400 bytes, 1 group`.
-fn summary(topics: &[TopicEntry], groups: usize, queues: usize) -> String {
+fn summary(topics: &[TopicEntry], groups: usize, queues: usize, has_access: bool) -> String {
     let partitions: usize = topics.iter().map(|topic| topic.partitions.len()).sum();
     let records: u64 = topics.iter().map(TopicEntry::records).sum();
     let bytes: u64 = topics.iter().map(TopicEntry::bytes).sum();
@@ -173,7 +173,8 @@ fn summary(topics: &[TopicEntry], groups: usize, queues: usize) -> String {
         (groups as u64, "group"),
     ];
     let all = all.into_iter().chain((queues > 0).then_some((queues as u64, "queue")));
-    all.map(|(number, thing)| count(number, thing)).collect::<Vec<_>>().join(", ")
+    let access = has_access.then(|| "users and ACLs".to_owned());
+    all.map(|(number, thing)| count(number, thing)).chain(access).collect::<Vec<_>>().join(", ")
 }
 
 fn topics_json(topics: &[TopicEntry]) -> Vec<Value> {

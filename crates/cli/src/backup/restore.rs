@@ -139,7 +139,7 @@ pub(super) async fn run(args: Restore) -> anyhow::Result<ExitCode> {
     let pending: Vec<_> =
         queues.iter().filter(|queue| !begun.queues.contains(&queue.name)).collect();
     target.check_queues(pending.iter().map(|queue| &*queue.name).collect()).await?;
-    if args.keep_offsets {
+    if args.keep_offsets || pending.iter().any(|queue| queue.export.has_gaps()) {
         super::import::check(feature_level)?;
     }
     warnings.extend(restore_access(&args, &manifest, &client.admin()).await?);
@@ -412,7 +412,10 @@ fn show(
     match args.connection.format {
         Format::Text => {
             let done = if args.dry_run { "would restore" } else { "restored" };
-            output::line(&format!("{done} {}", summary(topics, groups.len(), queues.len())))?;
+            output::line(&format!(
+                "{done} {}",
+                summary(topics, groups.len(), queues.len(), args.access)
+            ))?;
         }
         Format::Json => output::json(&json!({
             "dir": args.dir,

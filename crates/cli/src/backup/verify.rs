@@ -51,7 +51,12 @@ pub(super) fn run(args: &Verify) -> anyhow::Result<ExitCode> {
             for damage in &damages {
                 output::line(&format!("damage: {damage}"))?;
             }
-            let what = summary(&manifest.topics, manifest.groups.len(), manifest.queues.len());
+            let what = summary(
+                &manifest.topics,
+                manifest.groups.len(),
+                manifest.queues.len(),
+                manifest.access.is_some(),
+            );
             let (when, whose) = (&manifest.created_at, &manifest.cluster_id);
             let found = match damages.len() {
                 0 => "clean".to_owned(),

@@ -41,7 +41,7 @@ pub(super) async fn run(args: &Peek) -> anyhow::Result<()> {
         let (topic, partition) = (&queue.topic, queue.partition);
         let bindings = found.bindings.iter().find(|one| one.topic == *topic);
         let bindings = bindings.map(Bindings::parse).transpose()?;
-        let (states, next) = states(&client, &args.queue, queue).await?;
+        let (states, next) = states(&client, &args.queue, queue, args.connection.format).await?;
         let first = states.iter().find(|(_, state)| **state == JobState::Waiting);
         let from = first.map_or(next, |(offset, _)| *offset);
         let mut records = super::records(&client, topic, partition, from).await?;
@@ -73,6 +73,7 @@ async fn states(
     client: &Client,
     group: &str,
     queue: &v1::SharePartition,
+    format: Format,
 ) -> anyhow::Result<(BTreeMap<u64, JobState>, u64)> {
     let (mut states, mut next, mut resume) = (BTreeMap::new(), 0, Some(0));
     while let Some(offset) = resume {
@@ -89,6 +90,15 @@ async fn states(
             page => page?,
         };
         let jobs = page.jobs.unwrap_or_default();
+        if let Some(gap) = jobs.gaps.first() {
+            let (topic, start) = (&queue.topic, gap.start);
+            ottla_cli::failure::warn(
+                &format!(
+                    "{topic}-{partition}: the jobs that the bucket could not serve, from offset {start} on, are omitted"
+                ),
+                format,
+            );
+        }
         states.extend(jobs.jobs.iter().map(|job| (job.offset, job.state())));
         (next, resume) = (jobs.next, page.resume_offset);
     }

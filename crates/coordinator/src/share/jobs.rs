@@ -17,6 +17,8 @@ pub enum ReadFrom {
     End,
     /// At this offset.
     At(Offset),
+    /// At the first offset. Records from the second one on are not needed.
+    Gap(Offset, Offset),
 }
 
 /// Records that were read.

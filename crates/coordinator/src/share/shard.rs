@@ -43,6 +43,15 @@ const SESSION_INTERVAL: Duration = Duration::from_secs(5);
 
 type QueueId = (GroupId, PartitionId);
 
+/// A queue reads new records and retries its gaps independently, because either can wait for long.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Scan {
+    New,
+    Gaps,
+}
+
+type ReadId = (QueueId, Scan);
+
 /// A job whose worker stopped waiting just before it was delivered.
 type Undelivered = (GroupId, AcquiredRecord);
 
@@ -71,9 +80,9 @@ pub(super) struct ShareShard {
     unwritten: BTreeSet<QueueId>,
     /// The size of the groups' record caches.
     held_bytes: usize,
-    reads: JoinSet<(QueueId, Result<Read, ApiError>)>,
+    reads: JoinSet<(ReadId, Result<Read, ApiError>)>,
     /// The reads in flight. `None`: the queue was reset or removed, so the result is discarded.
-    reading: BTreeMap<QueueId, Option<ReadFrom>>,
+    reading: BTreeMap<ReadId, Option<ReadFrom>>,
     letters: JoinSet<(QueueId, DeadLetterOutcome)>,
     /// The queues that have a write of dead letters in flight.
     writing: HashSet<QueueId>,
@@ -95,7 +104,7 @@ pub(super) struct ShareShard {
 #[derive(Default)]
 pub(super) struct Event {
     undelivered: Vec<Undelivered>,
-    reads: Vec<(QueueId, Result<Read, ApiError>)>,
+    reads: Vec<(ReadId, Result<Read, ApiError>)>,
     letters: Vec<(QueueId, DeadLetterOutcome)>,
     topics_changed: bool,
     check_sessions: bool,

@@ -57,7 +57,9 @@ pub(crate) fn explain(code: ErrorCode) -> String {
         ErrorCode::ClusterAuthorizationFailed => {
             "the source denies access: the mirror needs Describe on the cluster".into()
         }
-        ErrorCode::UnknownTopicOrPartition => "the source does not have this partition".into(),
+        ErrorCode::UnknownTopicOrPartition => {
+            "the source does not have this partition; create it there".into()
+        }
         code => format!("the source returned {code:?}"),
     }
 }

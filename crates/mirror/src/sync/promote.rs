@@ -79,18 +79,8 @@ pub(crate) async fn forced(
         let name = &image.topics[&id.topic].name;
         let is_promoted = || mirror.topics.iter().any(|it| it.name == *name);
         let Some(rewind) = checkpoint.rewind.filter(|_| is_promoted()) else { continue };
-        // No coordinator would end the transactions that the rewind has reopened.
-        let close = async {
-            for marker in &checkpoint.markers {
-                while !cluster.write_marker(id, marker.clone().into()).await {
-                    sleep(POLL_INTERVAL).await;
-                }
-            }
-        };
-        let is_closed = tokio::time::timeout_at(deadline - RESERVE, close).await.is_ok();
-        let open = if is_closed { "" } else { ", and a transaction remains open" };
         warnings.push(format!(
-            "a failback has truncated {name}-{} at offset {}{open}",
+            "a failback has truncated {name}-{} at offset {}",
             id.index, rewind.offset
         ));
     }

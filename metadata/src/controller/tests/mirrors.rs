@@ -291,3 +291,20 @@ fn an_adopted_topic_waits_for_the_sources_promotion() {
     let inherited: Vec<_> = checkpoints.map(|checkpoint| checkpoint.inherited_epoch).collect();
     assert_eq!(inherited, [Some(4), Some(7), Some(-1)]);
 }
+
+#[test]
+fn the_markers_of_a_rewind_outlive_a_promotion_until_they_are_written() {
+    let mut world = mirroring();
+    let id = partition(&world, TOPIC, 1);
+    let checkpoint = MirrorCheckpoint { version: 1, markers: vec![vec![7]], ..Default::default() };
+    let stored = MirrorAction::Checkpoints(vec![(id, epochs(&world, TOPIC)[1], checkpoint)]);
+    run(&mut world, stored).unwrap();
+    run(&mut world, MirrorAction::Promote(None)).unwrap();
+    assert_eq!(run(&mut world, MirrorAction::MarkersWritten(id, 9)), Ok(0), "another adoption");
+    assert_eq!(world.image.mirrors.topics[&id.topic].markers, [(1, vec![7])]);
+    for action in [MirrorAction::Delete, create(&[id.topic])] {
+        assert_eq!(run(&mut world, action), Err(R::LeaderNotAvailable));
+    }
+    run(&mut world, MirrorAction::MarkersWritten(id, 0)).unwrap();
+    run(&mut world, MirrorAction::Delete).unwrap();
+}

@@ -127,7 +127,7 @@ impl Group {
     pub fn wants_more(&self, queue: &Queue) -> bool {
         let is_small = queue.tracked() < self.options.queue.max_waiting;
         let tracked = || self.queues.values().map(Queue::tracked).sum::<usize>();
-        queue.wants_more() && (is_small || tracked() < MAX_TRACKED || queue.start() == queue.next())
+        queue.wants_more() && (is_small || tracked() < MAX_TRACKED || queue.counts() == [0; 4])
     }
 
     /// Whether writes to its topics are to be rejected.

@@ -2,6 +2,7 @@
 
 use super::{Death, KeyHash, LeaseId, Millis};
 use ottla_proto::Offset;
+use rangemap::RangeSet;
 use std::collections::BTreeMap;
 
 /// Offsets of one block. Jobs are mostly taken and done in their order, so few blocks change at a
@@ -48,6 +49,8 @@ pub enum KeptState {
 pub struct Head {
     /// The first record that was not read yet.
     pub end: Offset,
+    /// Unread offsets below `end`.
+    pub gaps: RangeSet<Offset>,
     pub totals: Totals,
     pub letters: Letters,
 }

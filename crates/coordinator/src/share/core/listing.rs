@@ -1,5 +1,6 @@
 //! A queue's jobs as the public API lists and restores them.
 
+use super::queue::MAX_GAPS;
 use super::{Death, Kept, KeptState, KeyHash, Millis, Queue};
 use ottla_proto::Offset;
 use ottla_proto::v1::{self, JobState};
@@ -12,7 +13,9 @@ impl Queue {
     #[must_use]
     pub fn list(&self, start: Offset) -> (v1::PartitionJobs, Option<Offset>) {
         let end = self.page_end(start, PAGE_ENTRIES);
-        let (jobs, ids) = self.export(start..end.unwrap_or(Offset::MAX));
+        let offsets = start..end.unwrap_or(Offset::MAX);
+        let gaps = self.gaps_within(offsets.clone()).map(|gap| (&gap).into()).collect();
+        let (jobs, ids) = self.export(offsets);
         let job = |kept: Kept| {
             let (state, due_ms) = match kept.state {
                 KeptState::Waiting => (JobState::Waiting, 0),
@@ -38,7 +41,7 @@ impl Queue {
             sent_ms,
         };
         let (jobs, ids) = (jobs.into_iter().map(job).collect(), ids.into_iter().map(id).collect());
-        (v1::PartitionJobs { next: self.next(), jobs, ids }, end)
+        (v1::PartitionJobs { next: self.next(), jobs, ids, gaps }, end)
     }
 
     /// Checks a page before anything is changed.
@@ -49,10 +52,18 @@ impl Queue {
         if page.jobs.len().max(page.ids.len()) > 2 * PAGE_ENTRIES {
             return Err(format!("a request has at most {} jobs and ids", 2 * PAGE_ENTRIES));
         }
+        if page.gaps.len() > 2 * MAX_GAPS
+            || page.gaps.iter().any(|gap| gap.start >= gap.end || gap.end > page.next)
+        {
+            return Err(format!(
+                "a request has at most {} gaps, which are not empty and below `next`",
+                2 * MAX_GAPS
+            ));
+        }
         let is_misplaced = |job: &&v1::ListedJob| match job.state() {
             JobState::Unspecified => true,
-            JobState::Cancelled => job.offset < page.next,
-            _ => job.offset >= page.next,
+            JobState::Cancelled => !page.is_unread(job.offset),
+            _ => page.is_unread(job.offset),
         };
         if let Some(job) = page.jobs.iter().find(is_misplaced) {
             return Err(format!(
@@ -71,7 +82,11 @@ impl Queue {
     }
 
     /// Adds the jobs of a checked page.
-    pub fn restore(&mut self, page: v1::PartitionJobs, now: Millis) {
+    ///
+    /// # Errors
+    /// Its gaps conflict with earlier pages. Nothing is changed.
+    pub fn restore(&mut self, page: v1::PartitionJobs, now: Millis) -> Result<(), String> {
+        self.import_gaps(page.gaps.iter().map(|gap| gap.start..gap.end))?;
         let job = |job: v1::ListedJob| Kept {
             offset: job.offset,
             // No worker of this cluster holds the lease, so its delivery does not count.
@@ -92,9 +107,10 @@ impl Queue {
         let id = |id: v1::ListedJobId| {
             Some((id.offset, u128::from_be_bytes(id.hash[..].try_into().ok()?), id.sent_ms))
         };
-        let end = self.next();
-        let fits = |kept: &Kept| (kept.offset < end) != (kept.state == KeptState::Cancelled);
+        let fits =
+            |kept: &Kept| self.is_unread(kept.offset) == (kept.state == KeptState::Cancelled);
         let jobs = page.jobs.into_iter().map(job).filter(fits).collect();
         self.import((jobs, page.ids.into_iter().filter_map(id).collect()), now);
+        Ok(())
     }
 }

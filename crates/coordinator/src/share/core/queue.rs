@@ -1,11 +1,13 @@
 //! The jobs of one partition for one group, and their transitions.
 
+mod gaps;
 mod intake;
 mod invariants;
 mod letters;
 mod open;
 mod storage;
 
+pub(super) use gaps::MAX_GAPS;
 pub use intake::Job;
 pub use letters::{Letter, LetterBatch};
 
@@ -16,6 +18,7 @@ use super::{Death, KeyHash, LeaseId, Millis, QueueOptions, Worker};
 use letters::Errors;
 use open::{Open, State};
 use ottla_proto::Offset;
+use rangemap::RangeSet;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// A lease of a job.
@@ -60,6 +63,11 @@ pub struct NotLeased(pub Leased);
 pub struct Queue {
     options: QueueOptions,
     end: Offset,
+    /// Unread offsets below `end`.
+    gaps: RangeSet<Offset>,
+    retry_from: Offset,
+    /// Since when reads at `end` have failed.
+    failing_since: Option<Millis>,
     /// All that are read and not done.
     open: BTreeMap<Offset, Open>,
     ready: BTreeSet<(Millis, Offset)>,
@@ -113,7 +121,8 @@ impl Queue {
     /// All jobs before this offset are done.
     #[must_use]
     pub fn start(&self) -> Offset {
-        self.open.first_key_value().map_or(self.end, |(first, _)| *first)
+        let unread = self.first_unread();
+        self.open.first_key_value().map_or(unread, |(first, _)| unread.min(*first))
     }
 
     /// The next record to read.
@@ -316,7 +325,7 @@ impl Queue {
 
     /// Nobody is to work on a job any more, and its id is free. False: it is done or leased.
     pub fn cancel(&mut self, offset: Offset) -> bool {
-        if offset >= self.end {
+        if self.is_unread(offset) {
             self.changed.insert(block_of(offset));
             let has_room = self.cancelled.len() < self.options.max_open;
             return has_room && self.cancelled.insert(offset);
@@ -341,14 +350,14 @@ impl Queue {
     pub fn skip(&mut self, to: Offset) -> u64 {
         let open: Vec<Offset> = self.open.range(..to).map(|(offset, _)| *offset).collect();
         let gone = open.into_iter().filter(|offset| self.cancel(*offset)).count() as u64;
-        gone + self.advance(to)
+        gone + self.mark_read(0..to)
     }
 
     /// The log begins at this offset now: jobs before it are lost. Returns how many offsets.
     pub fn truncated(&mut self, log_start: Offset) -> u64 {
         let open: Vec<Offset> = self.open.range(..log_start).map(|(offset, _)| *offset).collect();
         open.iter().for_each(|offset| self.done(*offset));
-        let lost = open.len() as u64 + self.advance(log_start);
+        let lost = open.len() as u64 + self.mark_read(0..log_start);
         self.totals.lost += lost;
         lost
     }
@@ -357,16 +366,6 @@ impl Queue {
     pub fn lost(&mut self, offset: Offset) {
         self.totals.lost += u64::from(self.open.contains_key(&offset));
         self.done(offset);
-    }
-
-    /// Moves the end. Returns how many offsets it passed that were not cancelled.
-    fn advance(&mut self, end: Offset) -> u64 {
-        let mut passed = end.saturating_sub(self.end);
-        self.end = self.end.max(end);
-        while let Some(offset) = self.cancelled.first().copied().filter(|one| *one < self.end) {
-            passed = passed.saturating_sub(self.take_cancelled(offset).into());
-        }
-        passed
     }
 
     fn take_cancelled(&mut self, offset: Offset) -> bool {

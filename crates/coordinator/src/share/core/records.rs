@@ -96,9 +96,10 @@ fn read_job(job: wire::OpenJob) -> Result<Kept, UnreadableRecord> {
     })
 }
 
-fn head(Head { end, totals, letters }: &Head) -> wire::ShareQueueValue {
+fn head(Head { end, gaps, totals, letters }: &Head) -> wire::ShareQueueValue {
     wire::ShareQueueValue {
         end: *end,
+        gaps: gaps.iter().map(Into::into).collect(),
         dead_letters: totals.dead_letters,
         skipped: totals.skipped,
         unparsable: totals.unparsable,
@@ -117,7 +118,9 @@ fn read_head(value: &[u8]) -> Result<Head, UnreadableRecord> {
     let producer_epoch = value.producer_epoch.try_into().map_err(|_| UnreadableRecord::Unknown)?;
     let (pending, written) = (value.letters, value.written_letters);
     let letters = Letters { pending, producer_id, producer_epoch, written };
-    Ok(Head { end, totals: Totals { dead_letters, skipped, unparsable, lost }, letters })
+    let gaps =
+        value.gaps.iter().map(|gap| gap.start..gap.end).filter(|gap| !gap.is_empty()).collect();
+    Ok(Head { end, gaps, totals: Totals { dead_letters, skipped, unparsable, lost }, letters })
 }
 
 fn encode(value: Option<&impl prost::Message>) -> Option<Vec<u8>> {

@@ -2,7 +2,7 @@
 
 use super::Millis;
 use ottla_proto::Offset;
-use std::collections::{BTreeMap, HashMap};
+use std::collections::BTreeMap;
 
 /// Ids that are remembered: some 100 MB. Older ones are forgotten first.
 const MOST: usize = 1_000_000;
@@ -10,8 +10,8 @@ const MOST: usize = 1_000_000;
 /// Ids of the last jobs.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Repeats {
-    /// When the last job with an id was sent that counts.
-    sent: HashMap<u128, Millis>,
+    /// When each job that counts was sent.
+    sent: BTreeMap<(u128, Offset), Millis>,
     by_offset: BTreeMap<Offset, Seen>,
 }
 
@@ -24,7 +24,7 @@ struct Seen {
 }
 
 impl Repeats {
-    /// Whether another job with this id was sent within `window` before. If none was, this one is
+    /// Whether another job with this id was sent within `window`. If none was, this one is
     /// remembered.
     pub(super) fn is_repeated(
         &mut self,
@@ -33,8 +33,12 @@ impl Repeats {
         window: Millis,
         now: Millis,
     ) -> bool {
-        let before = self.sent.get(&id);
-        if before.is_some_and(|before| sent.saturating_sub(*before) < window) {
+        let earlier = self.sent.range((id, 0)..=(id, offset)).next_back();
+        // A job in a gap is read after later ones.
+        let later = self.sent.range((id, offset)..=(id, Offset::MAX)).next();
+        if earlier.is_some_and(|(_, time)| sent.saturating_sub(*time) < window)
+            || later.is_some_and(|(_, time)| time.abs_diff(sent) < window)
+        {
             return true;
         }
         self.remember(offset, id, sent, now);
@@ -42,7 +46,7 @@ impl Repeats {
     }
 
     pub(super) fn remember(&mut self, offset: Offset, id: u128, sent: Millis, now: Millis) {
-        self.sent.insert(id, sent);
+        self.sent.insert((id, offset), sent);
         self.by_offset.insert(offset, Seen { id, sent, at: now });
     }
 
@@ -61,10 +65,8 @@ impl Repeats {
 
     /// Frees the id of the job at this offset.
     pub(super) fn release(&mut self, offset: Offset) {
-        if let Some(Seen { id, sent, .. }) = self.by_offset.remove(&offset)
-            && self.sent.get(&id) == Some(&sent)
-        {
-            self.sent.remove(&id);
+        if let Some(Seen { id, .. }) = self.by_offset.remove(&offset) {
+            self.sent.remove(&(id, offset));
         }
     }
 

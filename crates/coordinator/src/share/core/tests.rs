@@ -1,6 +1,7 @@
 //! Queues by example, and under random histories.
 
 mod failures;
+mod gaps;
 mod intake;
 
 use super::*;

@@ -37,6 +37,10 @@ impl ShareShard {
         if request.partitions.is_empty() {
             return Ok(());
         }
+        request
+            .partitions
+            .iter()
+            .for_each(|(partition, _)| self.discard_read(&(id.clone(), *partition)));
         let entry = self.groups.entry(id.clone()).or_default();
         for (partition, start) in request.partitions {
             // Otherwise the topic's size would be inferred from the queues, and the partitions
@@ -47,9 +51,6 @@ impl ShareShard {
             if !entry.group.has(partition) {
                 let queue = Queue::begin(start, entry.group.options().of_queues(), now);
                 entry.group.add(partition, queue);
-            }
-            if let Some(read) = self.reading.get_mut(&(id.clone(), partition)) {
-                *read = None;
             }
             let changes = entry.group.queue(partition).map(|queue| queue.reset(start));
             if let Some(changes) = changes.filter(|changes| !changes.is_empty()) {
@@ -93,7 +94,7 @@ impl ShareShard {
         };
         self.remove_queues(batch, id, is_removed);
         // The first read of a partition would subscribe to its topic again.
-        for ((group, partition), read) in &mut self.reading {
+        for (((group, partition), _), read) in &mut self.reading {
             if group == id && is_removed(partition) {
                 *read = None;
             }

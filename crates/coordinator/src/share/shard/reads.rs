@@ -1,22 +1,29 @@
 //! Reads ahead in the partitions of queues.
 
-use super::{QueueId, ShareShard};
+use super::{QueueId, ReadId, Scan, ShareShard};
 use crate::runtime::WriteBatch;
 use crate::share::core::{Queue, read_job};
 use crate::share::jobs::{Read, ReadFrom};
 use crate::share::requests::UNREADABLE_PREFIX;
 use ottla_metadata::image::Image;
-use ottla_proto::ApiError;
+use ottla_metadata::records::FeatureLevel;
 use ottla_proto::v1::ErrorReason as R;
+use ottla_proto::{ApiError, Offset};
 
 impl ShareShard {
-    /// Starts a read, if the queue needs one and none is in flight.
+    /// Starts the reads that the queue needs, unless they are in flight.
     pub(super) fn read_ahead(&mut self, image: &Image, queue_id: &QueueId) {
-        let (id, partition) = (&queue_id.0, queue_id.1);
-        let Some(entry) = self.groups.get(id).filter(|_| !self.reading.contains_key(queue_id))
-        else {
+        self.start_read(image, (queue_id.clone(), Scan::Gaps));
+        self.start_read(image, (queue_id.clone(), Scan::New));
+    }
+
+    fn start_read(&mut self, image: &Image, read_id: ReadId) {
+        let ((ref id, partition), scan) = read_id;
+        let Some(entry) = self.groups.get(id) else { return };
+        let retry = entry.group.look(partition).and_then(Queue::next_retry);
+        if scan == Scan::Gaps && retry.is_none() || self.reading.contains_key(&read_id) {
             return;
-        };
+        }
         let (group, options) = (&entry.group, entry.group.options());
         let from = match group.look(partition) {
             None if !group.is_wanted(partition) => return,
@@ -33,32 +40,62 @@ impl ShareShard {
                 if !(is_wanted && is_worth_it && group.wants_more(queue)) {
                     return;
                 }
-                ReadFrom::At(queue.next())
+                match retry {
+                    Some(gap) if scan == Scan::Gaps => ReadFrom::Gap(gap.start, gap.end),
+                    Some(_) if !queue.may_pass_gaps() => return,
+                    _ => ReadFrom::At(queue.next()),
+                }
             }
         };
         let bindings = match entry.bound(image, partition) {
             Some(bound) if bound.compiled.is_none() => return,
             bound => bound.and_then(|bound| bound.compiled.clone()),
         };
-        self.reading.insert(queue_id.clone(), Some(from));
-        let (read, queue_id) = (self.jobs.read(partition, from, bindings), queue_id.clone());
-        self.reads.spawn(async move { (queue_id, read.await) });
+        self.reading.insert(read_id.clone(), Some(from));
+        let read = self.jobs.read(partition, from, bindings);
+        self.reads.spawn(async move { (read_id, read.await) });
     }
 
-    /// Makes the result of a read in flight invalid. The read is repeated when it completes.
+    /// Makes the results of reads in flight invalid. They are repeated when they complete.
     pub(super) fn discard_read(&mut self, queue_id: &QueueId) {
-        if let Some(read) = self.reading.get_mut(queue_id) {
-            *read = None;
+        let reads = (queue_id.clone(), Scan::New)..=(queue_id.clone(), Scan::Gaps);
+        self.reading.range_mut(reads).for_each(|(_, read)| *read = None);
+    }
+
+    fn on_unreadable(
+        &mut self,
+        (id, partition): &QueueId,
+        from: Option<ReadFrom>,
+        error: &ApiError,
+    ) {
+        let (level, now) = (self.images.borrow().feature_level, self.clock.now());
+        let Some(ReadFrom::At(offset) | ReadFrom::Gap(offset, _)) = from else { return };
+        let Some(entry) = self.groups.get_mut(id) else { return };
+        entry.read_problem =
+            Some((*partition, offset, format!("{UNREADABLE_PREFIX}{}", error.message)));
+        let field = |name| error.metadata.get(name).and_then(|it| it.parse::<Offset>().ok());
+        let Some((queue, local_start)) =
+            entry.group.queue(*partition).zip(field("local_start_offset"))
+        else {
+            return;
+        };
+        let until = field("unreadable_until").map_or(local_start, |it| it.min(local_start));
+        match from {
+            Some(ReadFrom::Gap(..)) => queue.retry_failed(until),
+            _ if level < FeatureLevel::DISASTER_RECOVERY => {}
+            _ if error.reason == R::RemoteObjectCorrupt => queue.read_failed(until, now),
+            // New jobs must not wait until every object has failed.
+            _ => queue.read_failed(local_start, now),
         }
     }
 
     pub(super) fn on_read(
         &mut self,
         batch: &mut WriteBatch,
-        queue_id: &QueueId,
+        read_id: &ReadId,
         read: Result<Read, ApiError>,
     ) {
-        let requested = self.reading.remove(queue_id).flatten();
+        let (queue_id, requested) = (&read_id.0, self.reading.remove(read_id).flatten());
         let (id, partition, now) = (&queue_id.0, queue_id.1, self.clock.now());
         let Some(entry) = self.groups.get_mut(id) else { return };
         self.active.insert(id.clone());
@@ -66,19 +103,18 @@ impl ShareShard {
         let read = match read {
             Ok(read) => read,
             Err(error) => {
-                if let (
-                    R::RemoteStorageUnavailable | R::RemoteObjectCorrupt,
-                    Some(ReadFrom::At(offset)),
-                ) = (error.reason, requested)
-                {
-                    entry.read_problem =
-                        Some((partition, offset, format!("{UNREADABLE_PREFIX}{}", error.message)));
+                if matches!(error.reason, R::RemoteStorageUnavailable | R::RemoteObjectCorrupt) {
+                    self.on_unreadable(queue_id, requested, &error);
                 }
                 return tracing::debug!(group = %id, %partition, %error, "retrying a read of jobs");
             }
         };
-        match (requested, entry.group.look(partition).map(Queue::next)) {
-            (Some(ReadFrom::At(offset)), Some(unread)) if offset <= unread => {}
+        let offset = match (requested, entry.group.look(partition).map(Queue::next)) {
+            (Some(ReadFrom::At(offset) | ReadFrom::Gap(offset, _)), Some(unread))
+                if offset <= unread =>
+            {
+                offset
+            }
             (Some(ReadFrom::Start | ReadFrom::End), None) => {
                 let image = std::sync::Arc::clone(&self.images.borrow());
                 let Some(topic) = image.topics.get(&partition.topic) else { return };
@@ -91,15 +127,21 @@ impl ShareShard {
             }
             // The queue was deleted or created during the read. Using the result would skip jobs.
             _ => return,
-        }
+        };
+        entry
+            .read_problem
+            .take_if(|(of, at, _)| *of == partition && (offset..read.next).contains(at));
         let options = entry.group.options();
         let jobs = read.records.iter().filter_map(|record| read_job(record, id, options, now));
         let jobs: Vec<_> = jobs.collect();
         let Some(queue) = entry.group.queue(partition) else { return };
-        let lost = if queue.next() < read.log_start { queue.truncated(read.log_start) } else { 0 };
+        let lost = if offset < read.log_start { queue.truncated(read.log_start) } else { 0 };
         queue.count_skipped(read.skipped, read.unparsable);
-        queue.read(jobs, read.next, now);
-        if read.is_at_end {
+        match read_id.1 {
+            Scan::New => queue.read(jobs, read.next, now),
+            Scan::Gaps => queue.read_gap(jobs, offset..read.next, now),
+        }
+        if read.is_at_end && read_id.1 == Scan::New {
             queue.forget_ids(now, now);
         }
         self.held_bytes +=

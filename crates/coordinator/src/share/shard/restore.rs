@@ -8,6 +8,7 @@ use crate::share::core::{Queue, ShareRecord};
 use crate::share::requests::read_partition;
 use crate::share::requests::{Restore, SetStart};
 use ottla_filter::Bindings;
+use ottla_metadata::records::FeatureLevel;
 use ottla_proto::internal::v1 as wire;
 use ottla_proto::v1::{self, ErrorReason as R};
 use ottla_proto::{ApiError, PartitionId};
@@ -81,6 +82,14 @@ impl ShareShard {
             image.topic_by_name(name).map(|topic| topic.id).ok_or_else(unknown)
         };
         request.jobs.as_ref().map_or(Ok(()), Queue::check_page).map_err(ApiError::invalid)?;
+        if image.feature_level < FeatureLevel::DISASTER_RECOVERY
+            && request.jobs.iter().any(|page| !page.gaps.is_empty())
+        {
+            return Err(ApiError::new(
+                R::FeatureLevelTooLow,
+                "a queue with gaps requires feature level 6",
+            ));
+        }
         self.check_fence(id, None, request.fencing_token)?;
         let entry = self.groups.entry(id.clone()).or_default();
         if let Some(options) = &request.options {
@@ -100,6 +109,8 @@ impl ShareShard {
         let now = self.clock.now();
         let restored =
             self.update_queue(&(id.clone(), partition), |queue| queue.restore(page, now));
-        restored.ok_or_else(|| ApiError::invalid("`append` needs an earlier request without it"))
+        restored
+            .ok_or_else(|| ApiError::invalid("`append` needs an earlier request without it"))?
+            .map_err(ApiError::invalid)
     }
 }

@@ -43,7 +43,7 @@ impl ShareShard {
 
         let none = Entry::default();
         let entry = self.groups.get(id).unwrap_or(&none);
-        let next = |partition| entry.group.look(partition).map(|queue| queue.next());
+        let next = |partition| entry.group.look(partition).map(|queue| queue.first_unread());
         let is_new = partitions.iter().all(|(partition, _)| next(*partition).is_none());
         let positions =
             partitions.iter().map(|(id, offsets)| (next(*id).unwrap_or(0), offsets.end));

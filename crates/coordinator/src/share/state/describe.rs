@@ -29,7 +29,7 @@ impl<T> Entry<T> {
                 leased,
                 later,
                 dead,
-                unread: 0,
+                unread: queue.gaps().map(|gap| gap.end - gap.start).sum(),
                 first_ready: queue.first_waiting(),
                 cancelled: queue.cancelled_unread() as u64,
             })
@@ -49,6 +49,13 @@ impl<T> Entry<T> {
             .read_problem
             .clone()
             .filter(|(id, offset, _)| self.group.look(*id).is_some_and(|it| it.start() <= *offset));
+        let gaps = self.group.queues().filter_map(|(id, queue)| {
+            let (topic, gap) = (&image.topics.get(&id.topic)?.name, queue.gaps().next()?);
+            Some(format!(
+                "{topic}-{}: the bucket could not serve offset {}, which is retried while the queue has workers",
+                id.index, gap.start
+            ))
+        });
         let unreadable = self.bindings.values().any(|bound| bound.compiled.is_none());
         let unreadable = unreadable.then(|| "a binding is from a newer release".to_owned());
         let push = self.push.as_ref().and_then(|value| value.push.clone());
@@ -73,6 +80,7 @@ impl<T> Entry<T> {
                     .into_iter()
                     .chain(unreadable)
                     .chain(read_problem.map(|(.., cause)| cause))
+                    .chain(gaps.take(1))
                     .chain(push_problem)
                     .collect(),
             }),

@@ -113,7 +113,7 @@ fn only_the_mirrors_own_topics_are_followed() {
                 link: link.into(),
                 source_id: [9; 16],
                 promoted_epochs,
-                adopted_at: 0,
+                ..Default::default()
             };
             image.mirrors.topics.insert(id, Arc::new(topic));
         }

@@ -103,3 +103,19 @@ fn a_deleted_offset_does_not_return_with_its_transaction() {
     offsets.0.write(offsets.0.groups.delete_offsets(&GROUP.into(), &[offsets.1].into()));
     assert_eq!(offsets.end(transaction(7, 0), true), None);
 }
+
+#[test]
+fn a_mirror_does_not_overtake_a_pending_commit_on_the_standby() {
+    let mut offsets = Offsets::new();
+    offsets.send(transaction(7, 1), 10);
+    let Offsets(world, partition) = &mut offsets;
+    let copied = Commit {
+        standby: Some(0),
+        partition: *partition,
+        offset: 3,
+        leader_epoch: None,
+        metadata: String::new(),
+    };
+    world.write(world.groups.mirror(&GROUP.into(), vec![copied], &[], world.now).unwrap());
+    assert_eq!(offsets.end(transaction(7, 1), true), Some(10));
+}

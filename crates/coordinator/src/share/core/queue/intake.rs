@@ -4,6 +4,10 @@ use super::{Open, Queue, State};
 use crate::share::core::kept::block_of;
 use crate::share::core::{Death, KeyHash, Millis};
 use ottla_proto::Offset;
+use std::ops::Range;
+
+/// While a queue has gaps, it keeps up to this many ids beyond their window: a gap may have repeats.
+const IDS_FOR_GAPS: usize = 10_000;
 
 /// A record that is to be worked on.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -36,18 +40,38 @@ impl Queue {
     /// The jobs and ids in memory.
     #[must_use]
     pub fn tracked(&self) -> usize {
-        self.open.len() + self.repeats.len() + self.cancelled.len()
+        // Only a read frees these, so they must not prevent it.
+        let for_gaps = if self.gaps.is_empty() { 0 } else { IDS_FOR_GAPS };
+        self.open.len() + self.repeats.len().saturating_sub(for_gaps) + self.cancelled.len()
     }
 
     /// Takes jobs in that were read from the log, up to `end`. Offsets without one, such as those of
     /// aborted transactions, are done.
     pub fn read(&mut self, jobs: impl IntoIterator<Item = Job>, end: Offset, now: Millis) {
+        self.admit(jobs, self.end..end, now);
+    }
+
+    /// Takes in the jobs of a successful [retry](Self::next_retry).
+    pub fn read_gap(
+        &mut self,
+        jobs: impl IntoIterator<Item = Job>,
+        offsets: Range<Offset>,
+        now: Millis,
+    ) {
+        self.retry_from = offsets.end;
+        self.admit(jobs, offsets.start..offsets.end.min(self.end), now);
+        if self.options.is_ordered {
+            self.reorder();
+        }
+    }
+
+    fn admit(&mut self, jobs: impl IntoIterator<Item = Job>, offsets: Range<Offset>, now: Millis) {
         let mut log_time = 0;
         for Job { offset, key, due, expires, rank, since, id, invalid } in jobs {
             log_time = id.map_or(log_time, |(_, sent)| sent.min(now));
             // A partly stored write can leave open jobs beyond the stored end.
-            let is_known = offset < self.end || self.open.contains_key(&offset);
-            if is_known || self.take_cancelled(offset) {
+            let is_known = !self.is_unread(offset) || self.open.contains_key(&offset);
+            if !offsets.contains(&offset) || is_known || self.take_cancelled(offset) {
                 continue;
             }
             let state = match (invalid, due) {
@@ -69,13 +93,16 @@ impl Queue {
             };
             self.insert(offset, job);
         }
-        self.advance(end);
+        self.mark_read(offsets);
         self.forget_ids(log_time, now);
     }
 
     /// Forgets the ids that cannot match a job sent at `log_time`. That is the current time only at
     /// the end of the log: a repeat may wait there for longer than the window.
     pub fn forget_ids(&mut self, log_time: Millis, now: Millis) {
+        if !self.gaps.is_empty() && self.repeats.len() < IDS_FOR_GAPS {
+            return;
+        }
         let window = self.options.repeats_ms.into();
         let forgotten =
             self.repeats.forget(log_time.saturating_sub(window), now.saturating_sub(window));

@@ -2,6 +2,7 @@
 
 use super::Queue;
 use super::open::State;
+use ottla_proto::Offset;
 
 impl Queue {
     /// Takes time in proportion to the open jobs, so only tests and simulations call it.
@@ -11,7 +12,7 @@ impl Queue {
     pub(crate) fn check_invariants(&self) {
         let mut expected = Self::default();
         for (&offset, job) in &self.open {
-            assert!(offset < self.end, "job {offset} is open but unread");
+            assert!(!self.is_unread(offset), "job {offset} is open but unread");
             expected.index(offset, job, true);
             if !job.state.is_dead() {
                 let is_first = expected.order.enter(self.ordering(job.key), offset);
@@ -28,6 +29,7 @@ impl Queue {
         assert_eq!(self.leased, expected.leased);
         assert_eq!(self.behind, expected.behind);
         assert_eq!(self.order, expected.order);
-        assert_eq!(self.cancelled.range(..self.end).next(), None, "a cancellation was not used");
+        assert_eq!(self.gaps_within(self.end..Offset::MAX).next(), None);
+        assert!(self.cancelled.iter().all(|it| self.is_unread(*it)), "a cancellation was not used");
     }
 }

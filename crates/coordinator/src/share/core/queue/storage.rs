@@ -1,6 +1,6 @@
 //! Loads a queue, and reports what must be stored or retained.
 
-use super::{Open, Queue, State};
+use super::{MAX_GAPS, Open, Queue, State};
 use crate::share::core::kept::{
     Block, Change, Head, Kept, KeptState, Letters, Remembered, block_of, offsets_of,
 };
@@ -17,9 +17,9 @@ impl Queue {
     /// Restores the stored state. Leases restart.
     #[must_use]
     pub fn new(remembered: Remembered, options: QueueOptions, now: Millis) -> Self {
-        let Head { end, totals, letters } = remembered.head.clone();
+        let Head { end, gaps, totals, letters } = remembered.head.clone();
         let written = Some(remembered.head);
-        let mut queue = Self { options, end, totals, letters, written, ..Self::default() };
+        let mut queue = Self { options, end, gaps, totals, letters, written, ..Self::default() };
         remembered.blocks.into_values().for_each(|block| queue.load(block, now));
         queue.changed.clear();
         queue.letters.written.clone().into_iter().for_each(|offset| queue.done(offset));
@@ -61,6 +61,29 @@ impl Queue {
             self.repeats.remember(offset, id, sent, now);
             self.changed.insert(block_of(offset));
         }
+    }
+
+    /// Adds gaps from a backup.
+    pub(in crate::share::core) fn import_gaps(
+        &mut self,
+        gaps: impl Iterator<Item = Range<Offset>>,
+    ) -> Result<(), String> {
+        let mut all = self.gaps.clone();
+        for gap in gaps {
+            if gap.is_empty() || gap.end > self.end || self.open.range(gap.clone()).next().is_some()
+            {
+                return Err(format!(
+                    "the gap at offset {} does not fit the restored jobs",
+                    gap.start
+                ));
+            }
+            all.insert(gap);
+        }
+        if all.len() > 2 * MAX_GAPS {
+            return Err(format!("a partition has at most {} gaps", 2 * MAX_GAPS));
+        }
+        self.gaps = all;
+        Ok(())
     }
 
     /// Adds jobs from a backup, among those that are read already.
@@ -122,7 +145,12 @@ impl Queue {
         }
         let is_idle = self.letters.pending.is_empty() && self.letters.written.is_empty();
         let letters = if is_idle { Letters::default() } else { self.letters.clone() };
-        let head = Head { end, totals: self.totals, letters };
+        // Nor may a stored gap lose one.
+        let stored = self.written.iter().flat_map(|head| head.gaps.iter());
+        let stored =
+            stored.map(|gap| gap.start.max(unwritten)..gap.end).filter(|gap| !gap.is_empty());
+        let gaps = self.gaps_within(0..end).chain(stored).collect();
+        let head = Head { end, gaps, totals: self.totals, letters };
         if self.written.as_ref() != Some(&head) {
             self.written = Some(head.clone());
             changes.push(Change::Head(head));
@@ -148,7 +176,7 @@ impl Queue {
     /// writes atomically. There are none if the stored queue is already in that state.
     pub fn reset(&mut self, start: Offset) -> Vec<Change> {
         let Self { options, totals, .. } = *self;
-        let head = Head { end: start, totals, letters: Letters::default() };
+        let head = Head { end: start, totals, ..Head::default() };
         let written = Some(head.clone());
         let old = std::mem::replace(
             self,
@@ -167,10 +195,12 @@ impl Queue {
     /// The longest ranges of finished offsets above the start, in ascending order.
     #[must_use]
     pub fn finished_ranges(&self, most: usize) -> Vec<Range<Offset>> {
-        let starts = self.open.keys().map(|offset| offset + 1);
-        let ends = self.open.keys().copied().skip(1).chain([self.end]);
+        let starts = [self.start()].into_iter().chain(self.open.keys().map(|offset| offset + 1));
+        let ends = self.open.keys().copied().chain([self.end]);
         let mut longest = BinaryHeap::new();
-        for (start, end) in starts.zip(ends).filter(|(start, end)| start < end && *end <= self.end)
+        let between = starts.zip(ends).filter(|(start, end)| start < end && *end <= self.end);
+        for Range { start, end } in
+            between.flat_map(|(start, end)| Vec::from_iter(self.gaps.gaps(&(start..end))))
         {
             longest.push(Reverse((end - start, start)));
             if longest.len() > most {

@@ -166,7 +166,7 @@ fn a_listed_queue_is_restored() {
     let (mut copy, mut start) = (Queue::begin(30_000, OPTIONS, 0), Some(0));
     while let Some((page, resume)) = start.map(|start| queue.list(start)) {
         Queue::check_page(&page).expect("valid");
-        copy.restore(page, 0);
+        copy.restore(page, 0).expect("valid");
         start = resume;
     }
     assert_eq!(copy.counts(), [29_998, 0, 1, 0]);
