@@ -240,6 +240,40 @@ async fn a_missing_object_is_a_named_error_and_delays_only_its_jobs() -> anyhow:
     Ok(())
 }
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_missing_object_is_reported_until_it_returns() -> anyhow::Result<()> {
+    let (dir, cluster, client) = start(1).await?;
+    cluster.create_topic(JOBS, 1, &TIERED).await?;
+    write(&client, JOBS, 0..1).await?;
+    let mut jobs = client.work_queue(JOBS).open();
+    next(&mut jobs).await?.accept().await?;
+    jobs.close().await;
+    until_offloaded(&client, JOBS).await?;
+    let readable = files(dir.path(), ".records");
+    write(&client, JOBS, 1..2).await?;
+    until_offloaded(&client, JOBS).await?;
+    let object =
+        files(dir.path(), ".records").into_iter().find(|it| !readable.contains(it)).unwrap();
+    let aside = dir.path().join("aside");
+    std::fs::rename(&object, &aside)?;
+
+    let queue = client.admin().describe_share_group(JOBS).await?.group.unwrap();
+    assert_eq!((queue.ready + queue.unread, queue.unmeasured_partitions), (1, 0));
+    assert!(cluster.ottla(&["queue", "peek", JOBS]).is_err());
+    for is_missing in [true, false] {
+        assert_eq!(
+            client.admin().flush_bucket().await?.concat().contains("it is missing"),
+            is_missing
+        );
+        for command in [["cluster", "health"], ["bucket", "status"]] {
+            let text = String::from_utf8(ottla(&cluster, &command, b"")?.stdout)?;
+            assert_eq!(text.contains("damaged objects"), is_missing, "{text}");
+        }
+        std::fs::copy(&aside, &object)?;
+    }
+    Ok(())
+}
+
 async fn until_unreadable(cluster: &Cluster) -> anyhow::Result<()> {
     wait_until("the queue reports the object", async || {
         let described = cluster.ottla(&["queue", "describe", JOBS])?.to_string();

@@ -1,7 +1,7 @@
 //! Runs the background work of tiered storage.
 
 use crate::tier::Tier;
-use crate::{catalog, owner, sweep, upload};
+use crate::{catalog, damage, owner, sweep, upload};
 use futures::future::BoxFuture;
 use std::sync::Arc;
 
@@ -13,6 +13,7 @@ impl Tier {
                 owner::run(&self),
                 upload::run(&self),
                 catalog::run(&self),
+                damage::run(&self),
                 sweep::run(&self)
             );
         })

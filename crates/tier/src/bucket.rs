@@ -15,8 +15,9 @@ use futures::FutureExt as _;
 use ottla_host::blocking;
 use ottla_metadata::records::{ManifestSummary, ObjectId};
 use ottla_proto::v1::ErrorReason as R;
-use ottla_proto::{ApiError, PartitionId};
+use ottla_proto::{ApiError, Offset, PartitionId};
 use parking_lot::{Mutex, RwLock};
+use std::collections::BTreeMap;
 use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -72,6 +73,8 @@ pub struct Bucket {
     uploads: UploadQueue,
     pub(crate) read_rates: Mutex<ReadRates>,
     pub(crate) opened: Instant,
+    /// Offsets that could not be read, and why.
+    pub(crate) damage: Mutex<BTreeMap<(PartitionId, Offset), String>>,
 }
 
 pub(crate) fn unavailable(message: impl Into<String>) -> ApiError {
@@ -106,6 +109,7 @@ impl Bucket {
             uploads: UploadQueue::default(),
             read_rates: Mutex::default(),
             opened: Instant::now(),
+            damage: Mutex::default(),
             options,
             store,
             keys: RwLock::new(Arc::new(keys)),

@@ -12,6 +12,7 @@ mod bucket;
 mod cache;
 mod catalog;
 mod core;
+mod damage;
 mod flush;
 mod limits;
 mod owner;

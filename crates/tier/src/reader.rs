@@ -1,7 +1,7 @@
 //! Serves replication's reads and lookups from the bucket.
 
 use crate::Result;
-use crate::bucket::{Bucket, unavailable};
+use crate::bucket::{Bucket, is_unreadable, unavailable};
 use crate::core::manifest::{Entry, entries_from};
 use crate::core::names::{self, Kind};
 use crate::core::object::{self, BLOCK_BYTES, Block};
@@ -84,7 +84,10 @@ impl Bucket {
         offsets: Range<Offset>,
         max_bytes: usize,
     ) -> Result<RemoteBatches> {
-        let (mut found, mut next) = self.read_block(id, log, offsets.clone(), max_bytes).await?;
+        let (mut found, mut next) = self
+            .read_block(id, log, offsets.clone(), max_bytes)
+            .await
+            .inspect_err(|error| self.note_damage(id, offsets.start, error))?;
         // A quiet partition has tiny objects. Those that are cached need no fetch of their own.
         let (mut parts, end) = (vec![found.batches], offsets.end.min(log.end));
         let mut bytes = parts[0].len();
@@ -285,7 +288,12 @@ impl RemoteStorage for Reader {
     ) -> BoxFuture<'a, Result<i64>> {
         async move {
             let entry = self.bucket.entry_at(id, log, offset).await?;
-            let index = self.bucket.index(id, entry).await?;
+            // The size of a backlog must not depend on its first object.
+            let index = match self.bucket.index(id, entry).await {
+                Err(error) if is_unreadable(&error) => return Ok(entry.span.first_timestamp),
+                index => index?,
+            };
+
             let span = index.blocks_from(offset).first().map_or(entry.span, |block| block.span);
             Ok(span.first_timestamp)
         }

@@ -75,6 +75,12 @@ impl Tier {
         if stalled > 0 && self.verified_claim().is_ok() {
             problems.insert("stalled partitions", format!("{stalled}, see `ottla bucket status`"));
         }
+        if !self.bucket.damage.lock().is_empty() {
+            problems.insert(
+                "missing or damaged objects",
+                "run `ottla bucket verify --deep`".to_owned(),
+            );
+        }
         problems
             .iter()
             .map(|(work, problem)| format!("tiered storage: {work}: {problem}"))

@@ -29,6 +29,7 @@ impl Bucket {
         let (from, mut problems) = (offset.max(log.start), Vec::new());
         let mut note = |span: (Offset, Offset), error: ottla_proto::ApiError| match error.reason {
             ErrorReason::RemoteObjectCorrupt => {
+                self.note_damage(id, span.0.max(log.start), &error);
                 problems.push(format!("offsets {} to {}: {}", span.0, span.1 - 1, error.message));
                 Ok(())
             }
@@ -65,7 +66,10 @@ impl Bucket {
     async fn verify_object(&self, id: PartitionId, entry: Entry, deep: bool) -> Result<()> {
         let index = self.load_index(id, entry).await?;
         for block in index.blocks.iter().filter(|_| deep) {
-            let bytes = self.load_block(id, entry, *block).await?;
+            let bytes = self
+                .load_block(id, entry, *block)
+                .await
+                .inspect_err(|error| self.note_damage(id, block.span.until - 1, error))?;
             let checked =
                 batch_headers(&bytes).try_for_each(|it| check_batch(&bytes[it?.1]).map(drop));
             let name = || names::object(id, entry.id, Kind::Records);

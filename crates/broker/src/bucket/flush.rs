@@ -90,6 +90,12 @@ pub(crate) async fn flush(broker: &Broker, deadline: Instant) -> Result<Vec<Stri
         let name = &image.topics[&id.topic].name;
         incomplete.extend(problem.map(|problem| format!("{name}-{}: {problem}", id.index)));
     }
+    // Any node may have found damage.
+    for ((_, topic, index), problem) in flushed {
+        let found = topic.and_then(|id| image.topics.get(&id)).zip(problem);
+        let text = found.map(|(topic, problem)| format!("{}-{index}: {problem}", topic.name));
+        incomplete.extend(text.filter(|it| !incomplete.contains(it)));
+    }
     incomplete.truncate(MAX_PROBLEMS);
     Ok(incomplete)
 }
@@ -105,5 +111,6 @@ async fn flush_node(broker: &Broker, deadline: Instant) -> Result<FlushNodeRespo
         problem,
     };
     let logs = tier.flush_logs(before(deadline)).await;
-    Ok(FlushNodeResponse { partitions: positions.chain(logs).map(entry).collect() })
+    let damage = tier.check_damage().await.into_iter().map(|(id, problem)| (id, Some(problem)));
+    Ok(FlushNodeResponse { partitions: positions.chain(logs).chain(damage).map(entry).collect() })
 }

@@ -37,7 +37,8 @@ pub(super) async fn run(args: &Peek) -> anyhow::Result<()> {
     let client = args.connection.client().await?;
     let found = client.admin().describe_share_group(&args.queue).await?;
     let (mut out, mut left) = (io::stdout().lock(), args.max);
-    for queue in found.partitions.iter().filter(|one| one.ready + one.unread > 0) {
+    let is_partial = found.group.as_ref().is_some_and(|it| it.unmeasured_partitions > 0);
+    for queue in found.partitions.iter().filter(|one| is_partial || one.ready + one.unread > 0) {
         let (topic, partition) = (&queue.topic, queue.partition);
         let bindings = found.bindings.iter().find(|one| one.topic == *topic);
         let bindings = bindings.map(Bindings::parse).transpose()?;
