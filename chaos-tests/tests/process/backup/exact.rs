@@ -2,6 +2,7 @@
 
 use super::{CLEANS, RESTS, all, client, fill_keyed, fill_mixed};
 use ottla_chaos::process::Cluster;
+use std::io::Read as _;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn offsets_users_and_acls_are_restored_on_request() -> anyhow::Result<()> {
@@ -41,5 +42,28 @@ async fn offsets_users_and_acls_are_restored_on_request() -> anyhow::Result<()> 
     assert_eq!(target.admin().describe_group("g").await?.offsets[0].offset, 999);
     assert_eq!(target.admin().export_access().await?, source.admin().export_access().await?);
     assert!(new.ottla(&["user", "list"])?.to_string().contains("alice"));
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_large_record_keeps_its_offset() -> anyhow::Result<()> {
+    let (cluster, dir) = (Cluster::start_patient_with(1, RESTS).await?, tempfile::tempdir()?);
+    let (client, backup) = (client(&cluster).await?, dir.path().join("b").display().to_string());
+    cluster.create_topic("big", 1, &[("max.message.bytes", "65MiB")]).await?;
+    let mut value = vec![0u8; 18 << 20];
+    std::fs::File::open("/dev/urandom")?.read_exact(&mut value)?;
+    client.producer().send_and_wait("big", ottla_client::ProducerRecord::value(value)).await?;
+    cluster.ottla(&["backup", "create", &backup])?;
+    cluster.ottla(&[
+        "backup",
+        "restore",
+        &backup,
+        "--topic",
+        "big",
+        "--as",
+        "copy",
+        "--keep-offsets",
+    ])?;
+    assert!(all(&client, "copy", 0).await? == all(&client, "big", 0).await?);
     Ok(())
 }

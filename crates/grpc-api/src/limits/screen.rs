@@ -85,6 +85,7 @@ impl Screening {
 enum Method {
     Produce,
     ProduceStream,
+    Import,
     OtherUnary,
     OtherStream,
 }
@@ -94,6 +95,7 @@ impl Method {
         match path {
             "/ottla.v1.LogService/Produce" => Self::Produce,
             "/ottla.v1.LogService/ProduceStream" => Self::ProduceStream,
+            "/ottla.v1.LogService/ImportBatches" => Self::Import,
             _ if is_client_streaming(path) => Self::OtherStream,
             _ => Self::OtherUnary,
         }
@@ -126,7 +128,7 @@ impl Write {
                 field(REQUEST)?;
                 Some(id)
             }
-            Method::OtherUnary | Method::OtherStream => return None,
+            Method::Import | Method::OtherUnary | Method::OtherStream => return None,
         };
         let len = usize::try_from(field(TOPIC)?).ok()?;
         let topic = str::from_utf8(bytes.get(..len)?).ok()?.to_owned();
@@ -254,6 +256,8 @@ impl Screen {
         let write = Write::parse(self.method, &self.head[HEADER_BYTES..]);
         let limit = match &write {
             Some(write) => (self.limits)(&write.topic).map_or(0, message_bytes_for),
+            // The topic's limit may have been higher when the records were written.
+            None if self.method == Method::Import => MAX_GRPC_MESSAGE_BYTES,
             None => STANDARD_MESSAGE_BYTES,
         };
         if len > limit.min(MAX_GRPC_MESSAGE_BYTES) {
