@@ -30,8 +30,8 @@ pub use ids::*;
 pub use partitioning::partition_for_key;
 pub use racks::nearby_follower;
 pub use topics::{
-    AUDIT_TOPIC, COORDINATOR_TOPICS, GROUPS_TOPIC, SHARES_TOPIC, TRANSACTIONS_TOPIC,
-    coordinator_partition, is_internal_topic, uncovered_partition,
+    AUDIT_TOPIC, CHECK_PREFIX, COORDINATOR_TOPICS, GROUPS_TOPIC, SHARES_TOPIC, TRANSACTIONS_TOPIC,
+    check_started_at, coordinator_partition, is_internal_topic, uncovered_partition,
 };
 
 /// The public protocol, for clients.

@@ -22,6 +22,17 @@ pub const COORDINATOR_TOPICS: [&str; 3] = [GROUPS_TOPIC, TRANSACTIONS_TOPIC, SHA
 /// Begins all others. Programs have topics that begin with two underscores.
 const PREFIX: &str = "__ottla";
 
+/// Of the temporary topics and groups of `ottla cluster check`.
+pub const CHECK_PREFIX: &str = "ottla-check-";
+
+/// When a check created this topic or group, in seconds since the Unix epoch. `None` for other names.
+#[must_use]
+pub fn check_started_at(name: &str) -> Option<u64> {
+    let mut parts = name.strip_prefix(CHECK_PREFIX)?.split('-');
+    let (time, id) = (parts.next()?.parse().ok()?, parts.next()?);
+    (id.len() == 32 && id.bytes().all(|it| it.is_ascii_hexdigit())).then_some(time)
+}
+
 /// Whether only nodes create, write and delete the topic.
 #[must_use]
 pub fn is_internal_topic(name: &str) -> bool {

@@ -148,6 +148,13 @@ async fn reconcile(
         let (rewind, markers) = planned.map_err(unavailable)?;
         (next.rewind, next.markers) = (Some(rewind), markers);
     }
+    let local_start = local.status.log_start.min(cut);
+    if source_start < local_start {
+        next.note_difference(format!(
+            "offsets {source_start} to {} were deleted here, and are not copied again",
+            local_start - 1
+        ));
+    }
     next.restrict_to(image.feature_level);
     link.change(MirrorAction::Checkpoints(vec![(id, epoch, next)])).await
 }

@@ -228,6 +228,39 @@ async fn records_that_were_deleted_during_the_outage_are_reported() -> anyhow::R
 }
 
 #[tokio::test]
+async fn records_that_only_the_old_primary_has_deleted_are_reported() -> anyhow::Result<()> {
+    let (old, new) = mirroring(1).await?;
+    new.promote(true).await?;
+    old.client.admin().delete_records(TOPIC, 0, Some(1)).await?;
+    let warnings = reverse(&new, &old)?;
+    assert!(warnings.contains("t-0: offsets 0 to 0 were deleted here"), "{warnings}");
+    Ok(())
+}
+
+#[tokio::test]
+async fn either_log_may_start_within_a_batch_of_the_tail() -> anyhow::Result<()> {
+    for (deleter, copied, tail) in [(0, "2=c 3=d 4=e", "4=z"), (1, "4=e", "0=a 1=b 2=x 3=y 4=z")] {
+        let (old, new) = mirroring(1).await?;
+        new.promote(true).await?;
+        ensure!(
+            crate::plain::ottla(
+                &old.cluster,
+                &["produce", TOPIC, "--partition", "0"],
+                b"x\ny\nz\n"
+            )?
+            .status
+            .success()
+        );
+        new.write(TOPIC, 0, &["c", "d", "e"]).await?;
+        [&old, &new][deleter].client.admin().delete_records(TOPIC, 0, Some(4)).await?;
+        reverse(&new, &old)?;
+        old.await_values(TOPIC, 0, copied).await?;
+        assert_eq!(saved(&old).await?, tail);
+    }
+    Ok(())
+}
+
+#[tokio::test]
 async fn a_primary_returns_from_an_older_disk_image() -> anyhow::Result<()> {
     let (mut old, new) = mirroring(1).await?;
     let (dir, producer) = (old.cluster.node(1).data_dir(), transactional(&old, "one"));

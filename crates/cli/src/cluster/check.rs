@@ -6,7 +6,7 @@ use futures::future::{join_all, try_join_all};
 
 use ottla_cli::output::table;
 use ottla_client::{Client, NewTopic, Producer, ProducerOptions, ProducerRecord, v1};
-use ottla_proto::{GROUPS_TOPIC, coordinator_partition};
+use ottla_proto::{CHECK_PREFIX, GROUPS_TOPIC, check_started_at, coordinator_partition};
 use serde_json::{Value, json};
 use std::process::ExitCode;
 use std::time::{Duration, Instant, UNIX_EPOCH};
@@ -34,7 +34,6 @@ pub(crate) struct Check {
 /// The default number of partitions of the groups' topic, for users who may not describe it.
 const COORDINATORS: u32 = 16;
 
-const PREFIX: &str = "ottla-check-";
 const ABANDONED_SECONDS: u64 = 3_600;
 
 /// Cluster defaults that would outlast the check, with their feature levels.
@@ -74,7 +73,7 @@ pub(super) async fn run(Check { connection }: &Check) -> anyhow::Result<ExitCode
     let client = connection.client().await?;
     let info = client.admin().cluster_info().await?;
     let now = UNIX_EPOCH.elapsed()?.as_secs();
-    let name = format!("{PREFIX}{now}-{}", Uuid::new_v4().simple());
+    let name = format!("{CHECK_PREFIX}{now}-{}", Uuid::new_v4().simple());
     let (mut interrupt, mut terminate) =
         (signal(SignalKind::interrupt())?, signal(SignalKind::terminate())?);
     let mut steps = vec![Step::run("create", None, create_topic(&client, &name, &info)).await];
@@ -152,10 +151,7 @@ async fn exercise(
 
 /// Whether a check that was killed long ago has generated the name.
 fn is_abandoned(name: &str, now: u64) -> bool {
-    let mut parts = name.strip_prefix(PREFIX).unwrap_or_default().split('-');
-    let created = parts.next().and_then(|seconds| seconds.parse().ok());
-    created.is_some_and(|at| now.saturating_sub(at) > ABANDONED_SECONDS)
-        && parts.next().is_some_and(|id| Uuid::try_parse(id).is_ok())
+    check_started_at(name).is_some_and(|at| now.saturating_sub(at) > ABANDONED_SECONDS)
 }
 
 async fn clean_up(client: &Client, is_obsolete: impl Fn(&str) -> bool) -> anyhow::Result<()> {

@@ -92,6 +92,7 @@ pub(crate) async fn run(command: Command) -> anyhow::Result<ExitCode> {
             mirror.confirm("paused")?;
         }
         Command::Resume(Resume { accept_loss, mirror }) => {
+            mirror.warn_unless_stopped(&accept_loss).await?;
             mirror.set_paused(false, accept_loss).await?;
             mirror.confirm("resumed")?;
         }
@@ -112,6 +113,23 @@ impl Named {
         let (name, paused) = (self.name.clone(), Some(paused));
         let request = v1::AlterMirrorRequest { name, paused, accept_loss, ..Default::default() };
         Ok(self.connection.client().await?.admin().alter_mirror(request).await?)
+    }
+
+    async fn warn_unless_stopped(&self, topics: &[String]) -> anyhow::Result<()> {
+        if topics.is_empty() {
+            return Ok(());
+        }
+        let mirror = self.fetch(&self.connection.client().await?.admin(), false).await?;
+        for topic in mirror.topics.iter().filter(|it| topics.contains(&it.name)) {
+            if topic.state() == v1::MirrorState::Retrying {
+                let text = format!(
+                    "--accept-loss has no effect on topic {:?}, which is retrying and has not stopped",
+                    topic.name
+                );
+                ottla_cli::failure::warn(&text, self.connection.format);
+            }
+        }
+        Ok(())
     }
 
     async fn fetch(

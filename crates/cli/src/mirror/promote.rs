@@ -152,7 +152,7 @@ async fn only_in_other(
     topics.retain(|it| {
         !it.name.starts_with("__") && !copied.contains(&it.topic_id) && !copies.contains(&it.name)
     });
-    let topics = topics.iter().map(|it| format!("the other cluster keeps its own topic `{}`, which has no copy here: delete it there, unless you need it", it.name));
+    let topics = topics.iter().map(|it| format!("the other cluster keeps its own topic `{}`, which has no copy here: if you deleted the copy, delete it there too", it.name));
     let groups = async |admin: &Admin| {
         let groups =
             admin.list_groups().await?.into_iter().map(|it| format!("group `{}`", it.group));

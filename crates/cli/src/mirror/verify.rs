@@ -70,7 +70,7 @@ pub(super) async fn run(args: &Verify) -> anyhow::Result<ExitCode> {
         }
     }
     let text = || {
-        let skipped = [(pending, "not copied yet"), (deleted, "deleted here")];
+        let skipped = [(pending, "not copied"), (deleted, "deleted here")];
         let skipped = skipped
             .iter()
             .filter(|it| it.0 > 0)

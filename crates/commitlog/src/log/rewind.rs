@@ -2,7 +2,7 @@
 
 use super::Log;
 use crate::format::batch_headers;
-use crate::producers::Producers;
+
 use crate::{LogError, Rewind};
 use ottla_proto::{LeaderEpoch, Offset};
 use std::collections::BTreeMap;
@@ -15,9 +15,7 @@ impl Log {
     /// # Errors
     /// As [`Log::producers_at`].
     pub fn transactions_at(&self, offset: Offset) -> Result<BTreeMap<i64, Offset>, LogError> {
-        let (at, state) = self.producers_at(offset)?;
-        let producers = Producers::decode(&state, at)
-            .map_err(|_| LogError::corrupt(&self.dir, 0, "invalid producer state"))?;
+        let (_, producers) = self.replay_producers(offset)?;
         Ok(producers.active().into_iter().filter_map(|it| Some((it.id, it.open_since?))).collect())
     }
 

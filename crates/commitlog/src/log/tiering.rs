@@ -3,6 +3,7 @@
 
 use super::{Log, snapshots};
 use crate::LogError;
+use crate::producers::Producers;
 use ottla_proto::{LeaderEpoch, Offset};
 
 impl Log {
@@ -43,6 +44,11 @@ impl Log {
     /// # Errors
     /// `OutOfRange` above the log end; `Corrupt` until a lost state is repaired; `Io`.
     pub fn producers_at(&self, offset: Offset) -> Result<(Offset, Vec<u8>), LogError> {
+        self.replay_producers(offset).map(|(at, producers)| (at, producers.encode(at)))
+    }
+
+    /// If the offset is within a batch, the state includes that batch.
+    pub(super) fn replay_producers(&self, offset: Offset) -> Result<(Offset, Producers), LogError> {
         loop {
             let (slots, start, generation) = {
                 let state = self.state.read();
@@ -67,7 +73,7 @@ impl Log {
                 if restored.is_partial {
                     self.lose_producers();
                 }
-                return self.check_producers().map(|()| (at, restored.producers.encode(at)));
+                return self.check_producers().map(|()| (at, restored.producers));
             }
         }
     }

@@ -1,7 +1,7 @@
 //! Which topics and groups a mirror copies.
 
 use ottla_metadata::records::MirrorOptions;
-use ottla_proto::{ApiError, is_internal_topic};
+use ottla_proto::{ApiError, check_started_at, is_internal_topic};
 use regex::{RegexSet, RegexSetBuilder};
 
 const MAX_PATTERNS_BYTES: usize = 64 * 1024;
@@ -41,7 +41,9 @@ impl Selection {
 
 impl Patterns {
     fn matches(&self, name: &str) -> bool {
-        (self.include.is_empty() || self.include.is_match(name)) && !self.exclude.is_match(name)
+        check_started_at(name).is_none()
+            && (self.include.is_empty() || self.include.is_match(name))
+            && !self.exclude.is_match(name)
     }
 }
 

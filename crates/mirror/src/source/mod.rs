@@ -60,6 +60,10 @@ pub(crate) fn explain(code: ErrorCode) -> String {
         ErrorCode::UnknownTopicOrPartition => {
             "the source does not have this partition; create it there".into()
         }
+        ErrorCode::CorruptMessage => {
+            "the source cannot read the next records (CorruptMessage); repair or delete them there"
+                .into()
+        }
         code => format!("the source returned {code:?}"),
     }
 }

@@ -23,6 +23,9 @@ const OFFSETS_PER_COMMIT: usize = 64;
 /// Unchanged offsets are stored again after this long, so that they do not expire here.
 const REFRESH_INTERVAL: Duration = Duration::from_secs(120);
 
+/// A coordinator that is starting or moving is no problem to report. The first commit creates them all.
+const COORDINATOR_WAIT: Duration = Duration::from_secs(5);
+
 /// The stuck partitions that are named.
 const MAX_NAMED: usize = 20;
 
@@ -219,13 +222,14 @@ impl Published {
         if self.refreshed.0.elapsed() >= REFRESH_INTERVAL || self.refreshed.1 != promotions {
             (self.groups, self.refreshed) = (BTreeMap::new(), (Instant::now(), promotions));
         }
-        let mut commits = Vec::new();
+        let (mut commits, retry_until) = (Vec::new(), Instant::now() + COORDINATOR_WAIT);
         for (key, group) in &snapshot.groups {
             if self.groups.get(key) != Some(group) {
                 commits.push(commit(
                     cluster,
                     key,
                     MirroredOffsets { term: self.term, ..group.clone() },
+                    retry_until,
                 ));
             }
         }
@@ -244,12 +248,19 @@ async fn commit<'a>(
     cluster: &dyn Cluster,
     key: &'a GroupKey,
     mut group: MirroredOffsets,
+    retry_until: Instant,
 ) -> Option<(&'a GroupKey, String)> {
     let mut rest = [&mut group.offsets, &mut group.deleted].map(std::mem::take);
     while rest.iter().any(|it| !it.is_empty()) {
         let [offsets, deleted] =
             rest.each_mut().map(|it| it.split_off(it.len().saturating_sub(OFFSETS_PER_COMMIT)));
-        match cluster.commit(MirroredOffsets { offsets, deleted, ..group.clone() }).await {
+        match commit_part(
+            cluster,
+            MirroredOffsets { offsets, deleted, ..group.clone() },
+            retry_until,
+        )
+        .await
+        {
             Ok(()) => {}
             // An earlier part has deleted the queue.
             Err(error) if error.reason == ErrorReason::UnknownGroup => {}
@@ -260,6 +271,25 @@ async fn commit<'a>(
         }
     }
     None
+}
+
+async fn commit_part(
+    cluster: &dyn Cluster,
+    part: MirroredOffsets,
+    retry_until: Instant,
+) -> Result<()> {
+    use ErrorReason::{CoordinatorNotAvailable, LeadershipLost, NotCoordinator};
+    loop {
+        let result = cluster.commit(part.clone()).await;
+        match result.as_ref().map_err(|error| error.reason) {
+            Err(CoordinatorNotAvailable | LeadershipLost | NotCoordinator)
+                if Instant::now() < retry_until =>
+            {
+                tokio::time::sleep(COORDINATOR_WAIT / 50).await
+            }
+            _ => return result,
+        }
+    }
 }
 
 fn not_copied(key: &GroupKey, cause: &str) -> String {

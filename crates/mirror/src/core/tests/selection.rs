@@ -48,3 +48,11 @@ fn invalid_and_oversized_patterns_are_rejected() {
         assert_eq!(reason, Some(ErrorReason::InvalidRequest), "{pattern:.20}");
     }
 }
+
+#[test]
+fn the_topics_and_groups_of_a_cluster_check_are_not_copied() {
+    let selection = Selection::new(&MirrorOptions::default()).unwrap();
+    let name = format!("ottla-check-17-{:032x}", 0xabc);
+    assert!(!selection.has_topic(&name) && !selection.has_group(&format!("{name}-3")));
+    assert!(selection.has_topic("ottla-check-17-orders"));
+}
