@@ -123,6 +123,10 @@ async fn reconcile(
         (cut, own_from) = (local.status.log_start, local.status.log_start);
     }
     next.skip_to = source_start;
+    // No local record stays, and the source's first batch may contain records that it has deleted.
+    if cut <= local.status.log_start {
+        next.start = Some(source_start);
+    }
     if local.status.log_start < source_start.min(cut) && !link.settings.options.follow_deletes {
         next.note_difference(format!("the source has deleted the records below offset {source_start}, which stay here until they expire"));
     }

@@ -242,16 +242,11 @@ async fn either_log_may_start_within_a_batch_of_the_tail() -> anyhow::Result<()>
     for (deleter, copied, tail) in [(0, "2=c 3=d 4=e", "4=z"), (1, "4=e", "0=a 1=b 2=x 3=y 4=z")] {
         let (old, new) = mirroring(1).await?;
         new.promote(true).await?;
-        ensure!(
-            crate::plain::ottla(
-                &old.cluster,
-                &["produce", TOPIC, "--partition", "0"],
-                b"x\ny\nz\n"
-            )?
-            .status
-            .success()
-        );
-        new.write(TOPIC, 0, &["c", "d", "e"]).await?;
+        for (side, batch) in [(&old, b"x\ny\nz\n"), (&new, b"c\nd\ne\n")] {
+            let output =
+                crate::plain::ottla(&side.cluster, &["produce", TOPIC, "--partition", "0"], batch)?;
+            crate::plain::succeeded(output)?;
+        }
         [&old, &new][deleter].client.admin().delete_records(TOPIC, 0, Some(4)).await?;
         reverse(&new, &old)?;
         old.await_values(TOPIC, 0, copied).await?;
