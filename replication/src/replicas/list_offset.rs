@@ -40,6 +40,9 @@ impl Replicas {
         if !status.watermark_is_current {
             status = self.current_watermark(&target, &status, deadline).await?;
         }
+        if isolation == Isolation::ReadCommitted {
+            self.check_producers(target.id, log)?;
+        }
         let up_to = isolation.end(log, status.high_watermark);
         let look = move |log: &Log| match position {
             OffsetPosition::Earliest | OffsetPosition::Latest => Ok(None),

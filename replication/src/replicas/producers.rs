@@ -1,7 +1,7 @@
 //! Lists the producers of a partition.
 
-use super::Replicas;
-use ottla_commitlog::ActiveProducer;
+use super::{Replicas, offline};
+use ottla_commitlog::{ActiveProducer, Log, ProducerRefusal};
 use ottla_proto::{ApiError, PartitionId};
 use tokio::time::Instant;
 
@@ -19,9 +19,20 @@ impl Replicas {
     ) -> Result<(PartitionId, Vec<ActiveProducer>), ApiError> {
         let (target, status) = self.leading(topic, partition, deadline).await?;
         let log = target.log().ok_or_else(|| self.context.not_leader(target.id))?;
+        self.check_producers(target.id, log)?;
         let producers = log.active_producers();
         // A deposed leader would miss the newest transactions.
         self.still_leads(target.id, status.leader_epoch).await?;
         Ok((target.id, producers))
+    }
+
+    /// Fails while the log may be unaware of open transactions.
+    pub(super) fn check_producers(&self, id: PartitionId, log: &Log) -> Result<(), ApiError> {
+        match log.has_lost_producers() {
+            true => {
+                Err(offline(&self.context.name(id), &ProducerRefusal::StateUnavailable.to_string()))
+            }
+            false => Ok(()),
+        }
     }
 }

@@ -63,7 +63,8 @@ impl Log {
             if let Some(last) = state.epochs.last().filter(|last| epoch < *last) {
                 return Err(LogError::EpochWentBack { last, got: epoch });
             }
-            let mut admission = Admission::new(&state, config.renamed_at);
+            let mut admission =
+                Admission::new(&state, config.renamed_at, self.has_lost_producers());
             let mut placed = Vec::with_capacity(batches.len());
             let mut next = state.end;
             for batch in &mut batches {

@@ -1,7 +1,7 @@
 //! Repairs a replica's producer state, after a snapshot was lost with some of the batches before it.
 //!
-//! Until then the log cannot tell which transactions were aborted, so `read_committed` reads,
-//! compaction and uploads fail.
+//! Until then the log cannot detect duplicates or tell which transactions were aborted, so idempotent
+//! writes, `read_committed` reads, compaction and uploads fail.
 
 use super::evidence::{self, PRODUCERS_LOST_FILE};
 use super::txn_index::TxnIndex;

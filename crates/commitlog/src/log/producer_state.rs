@@ -48,21 +48,26 @@ impl From<Verdict> for Placement {
 /// Checks the batches of one append as they get their offsets.
 pub(super) struct Admission<'a> {
     judge: Judge<'a>,
+    has_lost_producers: bool,
     pub(super) steps: Vec<Step>,
 }
 
 impl<'a> Admission<'a> {
-    pub(super) fn new(state: &'a State, renamed_at: Option<LeaderEpoch>) -> Self {
+    pub(super) fn new(
+        state: &'a State,
+        renamed_at: Option<LeaderEpoch>,
+        has_lost_producers: bool,
+    ) -> Self {
         let mut judge = Judge::new(&state.producers);
         if let Some(renamed_at) = renamed_at {
             let first = state.epochs.iter().find(|(epoch, _)| *epoch >= renamed_at);
             judge.restarts_below = first.map_or(state.end, |(_, start)| start);
         }
-        Self { judge, steps: Vec::new() }
+        Self { judge, has_lost_producers, steps: Vec::new() }
     }
 
-    /// Keeps a mirrored log identical to its source, and mirrored batches out of other logs. Returns
-    /// the placement of a batch that must not be appended at `next`.
+    /// Returns the placement of a batch that must not be appended at `next` because of its writer. This
+    /// keeps a mirrored log identical to its source, and mirrored batches out of other logs.
     pub(super) fn check_origin(
         &self,
         batch: &ValidBatch,
@@ -71,6 +76,10 @@ impl<'a> Admission<'a> {
     ) -> Option<Placement> {
         let header = batch.header();
         let refusal = match (config.mirrored, batch.is_mirrored()) {
+            // Partial state would admit duplicates and fenced producers, and reject valid batches.
+            _ if self.has_lost_producers && header.producer_id >= 0 => {
+                ProducerRefusal::StateUnavailable
+            }
             (false, false) => return None,
             (is_mirror, true) if header.base_offset == next && is_mirror != batch.is_imported() => {
                 return None;

@@ -7,8 +7,7 @@ use ottla_proto::Offset;
 use std::collections::BTreeMap;
 use thiserror::Error;
 
-/// Why a leader did not append a producer's batch. Definite: it is not in the log, and sending
-/// it again cannot help.
+/// Why a leader did not append a producer's batch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
 pub enum ProducerRefusal {
     /// A batch before this one is missing, or this is an old one that is no longer remembered.
@@ -47,6 +46,9 @@ pub enum ProducerRefusal {
     /// [`MAX_PRODUCERS`] producers have open transactions, so none can be forgotten.
     #[error("{MAX_PRODUCERS} producers of this log have transactions open")]
     TooManyTransactions { producer_id: i64 },
+    /// The log cannot check the batch yet. A retry succeeds after the repair.
+    #[error("the producer state is being repaired")]
+    StateUnavailable,
     /// The log is a mirror.
     #[error("the topic is read-only until its mirror is promoted")]
     ReadOnly,

@@ -186,6 +186,7 @@ fn producer_error(refusal: ProducerRefusal, name: &str) -> ApiError {
             of(R::InvalidTransactionState)
         }
         ProducerRefusal::TooManyTransactions { .. } => of(R::Overloaded),
+        ProducerRefusal::StateUnavailable => of(R::PartitionOffline),
         ProducerRefusal::ReadOnly => of(R::TopicReadOnly),
         ProducerRefusal::Misplaced { .. } => of(R::OffsetOutOfRange),
     };

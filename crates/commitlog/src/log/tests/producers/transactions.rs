@@ -362,6 +362,23 @@ mod damage {
     }
 
     #[test]
+    fn lost_producer_state_checks_no_batch_until_it_is_repaired() {
+        let log = replica(&SimVfs::new(), OpenMode::Clean);
+        let places = six(&log);
+        log.lose_producers();
+        for batch in
+            [IDEMPOTENT.batch(10, 2), IDEMPOTENT.batch(14, 2), TRANSACTIONAL.marker(Abort, 0)]
+        {
+            assert_eq!(
+                send(&log, batch),
+                Placement::Refused(crate::ProducerRefusal::StateUnavailable)
+            );
+        }
+        assert!(log.repair_producers(0, &[], &|| false).expect("repairs"));
+        assert_known(&log, &places);
+    }
+
+    #[test]
     fn an_older_index_is_rebuilt_even_with_its_checksum() {
         let vfs = SimVfs::new();
         let paths = ["txnindex", "txncrc"].map(|it| segment::log_path(dir(), 0).with_extension(it));
