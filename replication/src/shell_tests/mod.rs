@@ -2,6 +2,7 @@
 
 mod broken;
 mod cluster;
+mod damage;
 mod directories;
 mod disks;
 mod hand_over;

@@ -131,9 +131,11 @@ impl<'a> Opening<'a> {
     pub(super) fn epochs(&mut self, tail: &Tail, end: Offset) -> Result<Epochs, LogError> {
         let recorded = read_epochs(self.vfs, self.dir)?;
         let empty = self.slots.iter().all(|slot| slot.size == 0);
+        let unscanned = self.unscanned_last_epoch(tail)?;
         let fits = |epochs: &Epochs| {
             let from_the_start = tail.end <= self.start || epochs.covers(self.start);
             from_the_start
+                && unscanned.is_none_or(|last| epochs.epoch_of(tail.end - 1) == Some(last))
                 && (self.set_aside.is_none() || self.confirms_last_boundaries(epochs, tail.end))
                 && match &tail.seen {
                     Some(seen) => epochs.agree_with(seen, tail.end),
@@ -175,12 +177,34 @@ impl<'a> Opening<'a> {
         let boundaries = epochs.iter().skip(epochs.len().saturating_sub(CHECKED_BOUNDARIES).max(1));
         let offsets = boundaries.flat_map(|(_, start)| [start - 1, start]);
         offsets.filter(|offset| (self.start..end).contains(offset)).all(|offset| {
-            let slot = self.slots.iter().rfind(|slot| slot.segment.base <= offset);
-            let interval = self.config.index_interval_bytes;
-            let found =
-                slot.and_then(|it| it.segment.locate(self.vfs, offset, it.size, interval).ok()?);
-            found.is_none_or(|(header, _)| epochs.epoch_of(offset) == Some(header.leader_epoch))
+            let stored = self.stored_epoch(offset).ok().flatten();
+            stored.is_none() || stored == epochs.epoch_of(offset)
         })
+    }
+
+    /// The epoch of a replica's last batch, if `tail` does not cover it. Elections rank logs by this
+    /// epoch, so the log is suspect if only the checkpoint has it.
+    fn unscanned_last_epoch(&self, tail: &Tail) -> Result<Option<LeaderEpoch>, LogError> {
+        let scanned = tail.seen.as_ref().map_or(tail.last_epoch, Epochs::last);
+        if self.set_aside.is_none() || scanned.is_some() || tail.end <= self.start {
+            return Ok(None);
+        }
+        match self.stored_epoch(tail.end - 1) {
+            Ok(None) | Err(LogError::Corrupt { .. }) => {
+                evidence::write_marker(self.vfs, self.dir, "its last batch is unreadable")
+                    .map(|()| None)
+            }
+            stored => stored,
+        }
+    }
+
+    fn stored_epoch(&self, offset: Offset) -> Result<Option<LeaderEpoch>, LogError> {
+        let Some(slot) = self.slots.iter().rfind(|slot| slot.segment.base <= offset) else {
+            return Ok(None);
+        };
+        let found =
+            slot.segment.locate(self.vfs, offset, slot.size, self.config.index_interval_bytes)?;
+        Ok(found.map(|(header, _)| header.leader_epoch))
     }
 
     /// Notes a batch's epoch, unless the whole batch is below the log start.

@@ -14,6 +14,8 @@ pub struct Damage {
     /// An unreadable offset, or the start of the segment.
     pub offset: Offset,
     pub reason: String,
+    /// A truncation to this offset waits for the repair. No other replica has the later batches.
+    pub diverges_at: Option<Offset>,
 }
 
 /// One step of a scrub.
@@ -136,7 +138,7 @@ impl Log {
         };
         self.damage.lock().entry(base).or_insert_with(|| {
             tracing::error!(offset, %error, "SEGMENT_DAMAGED: a segment needs repair");
-            Damage { offset, reason: error.to_string() }
+            Damage { offset, reason: error.to_string(), diverges_at: None }
         });
     }
 }

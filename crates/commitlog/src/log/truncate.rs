@@ -70,7 +70,13 @@ impl Log {
             // No other replica can repair a diverged batch, so it is located by its predecessor.
             Err(LogError::Corrupt { .. }) if target <= segment.base.max(start) => (0, target),
             Err(LogError::Corrupt { .. }) => {
-                let (before, position) = locate(target - 1)?;
+                let (before, position) = locate(target - 1).inspect_err(|error| {
+                    if self.note_corruption(error)
+                        && let Some(damage) = self.damage.lock().get_mut(&segment.base)
+                    {
+                        damage.diverges_at = Some(target);
+                    }
+                })?;
                 (position + before.total_len() as u64, before.next_offset())
             }
             Err(error) => return Err(error),

@@ -46,10 +46,13 @@ struct Retry {
 }
 
 pub(super) async fn run(context: &Context) {
-    let mut retries = BTreeMap::<(PartitionId, Offset), Retry>::new();
+    let mut retries = BTreeMap::<(PartitionId, Offset, Option<Offset>), Retry>::new();
     while pause(context, Instant::now(), |_| CHECK_INTERVAL).await {
         let earlier = std::mem::take(&mut retries);
-        for partition in context.all_partitions() {
+        let mut partitions = context.all_partitions();
+        // Clients wait for the repairs of leaders.
+        partitions.sort_by_cached_key(|partition| partition.leading().is_none());
+        for partition in partitions {
             let Some((status, log)) = partition.status().zip(partition.log()) else { continue };
             let job = || Job {
                 context,
@@ -57,6 +60,11 @@ pub(super) async fn run(context: &Context) {
                 log,
                 copies: Copies::new(context, partition.id),
             };
+            for damage in log.damage() {
+                let key = (partition.id, damage.offset, damage.diverges_at);
+                let retry = job().attempt(damage.offset, earlier.get(&key).copied()).await;
+                retries.extend(retry.map(|retry| (key, retry)));
+            }
             if log.has_lost_producers()
                 && log.damage().is_empty()
                 && let Err(error) = job().repair_producers().await
@@ -70,11 +78,6 @@ pub(super) async fn run(context: &Context) {
                     tracing::info!(partition = %partition.id, "a suspect replica is in sync again");
                     context.integrity.lock().repairs += 1;
                 }
-            }
-            for damage in log.damage() {
-                let key = (partition.id, damage.offset);
-                let retry = job().attempt(damage.offset, earlier.get(&key).copied()).await;
-                retries.extend(retry.map(|retry| (key, retry)));
             }
         }
     }

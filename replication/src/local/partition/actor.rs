@@ -209,7 +209,10 @@ impl Actor {
             }
             Message::Failed(reason) => self.on_failure(reason),
             Message::Follow(follow) => {
-                let local = follow.log.last_epoch.and_then(|epoch| self.end_of_epoch(epoch));
+                // An epoch that starts beyond the follower's end can only be corrupt there.
+                let reached = self.log.epoch_of(follow.log.end).unwrap_or(follow.leader_epoch);
+                let local =
+                    follow.log.last_epoch.and_then(|epoch| self.end_of_epoch(epoch.min(reached)));
                 self.step(Event::Follow { follow, local });
             }
             Message::Diverging { of, epoch, end } => {

@@ -259,6 +259,10 @@ fn carry_out(log: &Log, op: Op, now_ms: i64) -> Done {
     };
     match result {
         Ok(()) => Done::Settled { stage, log: inspect(log) },
+        // The log start rose while the truncation waited. The next session compares the logs again.
+        Err(LogError::OutOfRange { .. }) if matches!(op, Op::Truncate(..)) => {
+            Done::Settled { stage, log: inspect(log) }
+        }
         Err(error) if is_full(&error) => Done::Blocked(op),
         Err(error) if log.note_corruption(&error) => Done::Blocked(match op {
             Op::Truncate(stage, to, _) => Op::Truncate(stage, to, false),
@@ -281,6 +285,10 @@ fn lead(
         tracing::info!(%dir, start, "log reset to the end of the records in the bucket");
         log.set_aside_tail(0, now_ms)?;
         log.reset_to(start)?;
+    }
+    if log.last_epoch() > Some(epoch) {
+        // No batch confirms an epoch without records, so a corrupt one survives recovery.
+        log.truncate_to(log.bounds().end)?;
     }
     log.start_epoch(epoch)
 }

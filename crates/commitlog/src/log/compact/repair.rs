@@ -30,6 +30,8 @@ pub struct Repair {
     remaining: Range<Offset>,
     /// If the segment's end is lost, later segments may be too. The repair then stops at this size.
     split_bytes: u64,
+    /// The repair also stops where the log diverges from the leader's.
+    split_offset: Offset,
     contradicts_epochs: bool,
 }
 
@@ -57,6 +59,8 @@ impl Log {
             Ok(_) => u64::MAX,
             Err(_) => self.config().segment_bytes.min(largest).max(old.size + 1),
         };
+        let diverges_at = self.damage.lock().get(&old.segment.base).and_then(|it| it.diverges_at);
+        let split_offset = diverges_at.filter(|at| *at > remaining.start).unwrap_or(Offset::MAX);
         let path = temporary_path(&self.dir, "repair");
         let file =
             self.vfs().create(&path).map_err(|error| LogError::io("create", &path, error))?;
@@ -70,6 +74,7 @@ impl Log {
             path,
             remaining,
             split_bytes,
+            split_offset,
             contradicts_epochs: false,
         })
     }
@@ -128,7 +133,9 @@ impl Repair {
     /// The offsets that are still needed. `None` once the repair can [finish](Self::finish).
     #[must_use]
     pub fn remaining(&self) -> Option<Range<Offset>> {
-        Some(self.remaining.clone()).filter(|it| !it.is_empty() && self.new.size < self.split_bytes)
+        Some(self.remaining.clone()).filter(|it| {
+            it.start < it.end.min(self.split_offset) && self.new.size < self.split_bytes
+        })
     }
 
     /// Whether the segment's batches are valid, but may be from before a compaction.

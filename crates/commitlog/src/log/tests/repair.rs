@@ -167,3 +167,38 @@ fn recovery_keeps_the_evidence_and_the_truncated_bytes() {
         values(&replica(&written().0, OpenMode::Clean))
     );
 }
+
+#[test]
+fn a_last_epoch_that_no_batch_confirms_makes_the_log_suspect() {
+    for (mode, is_readable) in
+        [(OpenMode::Clean, true), (OpenMode::Recover, true), (OpenMode::Clean, false)]
+    {
+        let vfs = SimVfs::new();
+        let log = replica(&vfs, OpenMode::Recover);
+        fill(&log, 2, 2);
+        log.finish_segment().expect("rolls");
+        log.close().expect("closes");
+        assert!(!replica(&vfs, mode).is_suspect());
+        // The only epoch becomes 3.
+        vfs.corrupt(&dir().join(crate::log::EPOCHS_FILE), 4, 1).expect("exists");
+        if !is_readable {
+            vfs.open(&log_path(dir(), 0)).and_then(|file| file.set_len(10)).expect("exists");
+        }
+        let log = replica(&vfs, mode);
+        assert!(log.is_suspect());
+        assert_eq!(log.last_epoch().map(|it| it.0), Some(if is_readable { 2 } else { 3 }));
+    }
+}
+
+#[test]
+fn a_truncation_within_lost_batches_needs_no_copy_of_the_diverged_ones() {
+    let (vfs, bases) = written();
+    let (source, end) = (replica(&written().0, OpenMode::Clean), bases[1] + 2);
+    source.truncate_to(end).expect("truncates");
+    vfs.open(&log_path(dir(), bases[1])).and_then(|file| file.set_len(10)).expect("exists");
+    let log = replica(&vfs, OpenMode::Clean);
+    assert!(log.note_corruption(&log.truncate_to(end).expect_err("damaged")));
+    assert_eq!(repair(&log, &source, false), None, "the source lacks the diverged batches");
+    log.truncate_to(end).expect("truncates");
+    assert_intact(&vfs, &source);
+}

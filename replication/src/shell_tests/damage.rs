@@ -1,0 +1,49 @@
+//! Replicas with corrupt leader epochs, which no checksum covers.
+
+use super::cluster::Three;
+use crate::Limits;
+use ottla_proto::{LeaderEpoch, NodeId};
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_follower_replaces_a_batch_whose_epoch_starts_later_on_the_leader() {
+    let mut three = Three::start(Limits::default()).await;
+    let id = three.quorum.create_topic("t", &[("min.insync.replicas", "1")]);
+    let (old, followers) = (three.quorum.leader(id), three.quorum.followers(id));
+    let (damaged, new) = (followers[0], followers[1]);
+    three.node(old).produce("t", "one").await.expect("acknowledged");
+    let segment =
+        three.node(damaged).partition(id).log().expect("open").dir().join(format!("{:020}.log", 0));
+    let written_in = three.quorum.image().partitions[&id].leader_epoch;
+    three.take(damaged).die().await;
+    three.node(old).produce("t", "two").await.expect("acknowledged");
+    three.take(old).die().await;
+    three.node(new).produce("t", "three").await.expect("acknowledged");
+    let flipped = written_in.0 ^ three.quorum.image().partitions[&id].leader_epoch.0;
+    three.machine(damaged).vfs.corrupt(&segment, 15, flipped as u8).expect("exists");
+    three.restart(damaged).await;
+    three.until_isr(id, &followers).await;
+    assert_eq!(three.node(damaged).log_bytes(id), three.node(new).log_bytes(id));
+    three.end().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_corrupt_epoch_without_records_does_not_stop_a_leader() {
+    let mut three = Three::start(Limits::default()).await;
+    let id = three.quorum.create_topic("t", &[]);
+    let old = three.quorum.leader(id);
+    three.node(old).produce("t", "one").await.expect("acknowledged");
+    for node in [1, 2, 3].map(NodeId) {
+        three
+            .node(node)
+            .partition(id)
+            .log()
+            .expect("open")
+            .start_epoch(LeaderEpoch(64))
+            .expect("online");
+    }
+    three.take(old).die().await;
+    let new = three.node(three.quorum.leader(id));
+    new.produce("t", "two").await.expect("acknowledged");
+    assert_eq!(new.read_all("t").await, ["one", "two"]);
+    three.end().await;
+}
