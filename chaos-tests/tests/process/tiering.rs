@@ -236,6 +236,12 @@ async fn a_missing_object_is_a_named_error_and_delays_only_its_jobs() -> anyhow:
     std::fs::rename(&aside, &object)?;
     cluster.node(1).start()?;
     assert_eq!(client.admin().describe_share_group(JOBS).await?.partitions[0].start, 0);
+    wait_until("the gap closes without a worker", async || {
+        let queue = client.admin().describe_share_group(JOBS).await?.group.unwrap();
+        ensure!(queue.ready > 0, "{queue:?}");
+        Ok(())
+    })
+    .await?;
     assert_eq!(finish(missing - 1).await?, Vec::from_iter((missing..=end).chain(0..missing)));
     Ok(())
 }

@@ -30,8 +30,10 @@ impl ShareShard {
             None if options.begins_at_end => ReadFrom::End,
             None => ReadFrom::Start,
             Some(queue) => {
-                let is_wanted =
-                    group.is_wanted(partition) || entry.reads_unattended(image, partition);
+                // Status would otherwise report a repaired or deleted gap until a worker connects.
+                let is_wanted = scan == Scan::Gaps
+                    || group.is_wanted(partition)
+                    || entry.reads_unattended(image, partition);
                 // Reading past a full cache means reading the records again on delivery.
                 let is_worth_it = entry.cache.has_space(self.held_bytes)
                     || options.has_priorities
