@@ -345,7 +345,10 @@ pub(super) fn add_upgrade(seed: u64, plan: &mut Vec<Window>) {
     // Independent of the plan, as above.
     let mut rng = StdRng::seed_from_u64(!seed.rotate_left(44));
     let lasts = Duration::from_millis(rng.random_range(10..WINDOW_MS.0));
-    plan.insert(rng.random_range(0..=plan.len()), Window { fault: Fault::Upgrade, lasts });
+    // Older releases do not compare their clocks, so a wrong one delays retries beyond the run.
+    let latest =
+        plan.iter().position(|it| matches!(it.fault, Fault::Clock { .. })).unwrap_or(plan.len());
+    plan.insert(rng.random_range(0..=latest), Window { fault: Fault::Upgrade, lasts });
 }
 
 /// The node options that depend on the faults.

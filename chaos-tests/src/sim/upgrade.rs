@@ -22,12 +22,14 @@ impl Cluster {
             }
         }
         self.sim.client("upgrader", async {
-            let raised = retry("raising the feature level", async || {
+            let raise = async || {
                 let response = client_of(1..=3).await?.admin().upgrade_features(None).await?;
                 ensure!(response.level == u32::from(FeatureLevel::NEWEST.0), "{response:?}");
                 Ok(())
-            });
-            Ok(raised.await.map_err(|error| format!("{error:#}"))?)
+            };
+            // Faults can outlast any fixed deadline. The run fails if this continues after they have ended.
+            while retry("raising the feature level", raise).await.is_err() {}
+            Ok(())
         });
         Ok(())
     }
