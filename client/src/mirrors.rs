@@ -123,15 +123,17 @@ impl Admin {
         };
         let (mirror, name) = (describe().await?, name.to_owned());
         // Whatever would prevent the promotion is checked before the source becomes read-only.
-        let cluster_id = other.cluster_info().await?.header.unwrap_or_default().cluster_id;
-        if let Some(obstacle) = obstacle(&mirror, &cluster_id, &other.topic_ids().await?) {
+        let mut mirrors = other.describe_mirrors("", false).await?.into_iter();
+        let opposite = mirrors.find(|it| it.name == name);
+        let (here, there) = (self.cluster_identity().await?, other.cluster_identity().await?);
+        let is_reversed = opposite
+            .as_ref()
+            .is_some_and(|it| it.state() != MirrorState::Promoted && here.is_source_of(it));
+        if let Some(obstacle) = obstacle(&mirror, &there, is_reversed) {
             let message = format!("mirror `{name}` cannot be reversed: {obstacle}");
             return Err(ClientError::InvalidArgument(message));
         }
-        let is_newer = |it: &v1::Mirror| {
-            it.name == name && (1..it.promoted_at_ms).contains(&mirror.promoted_at_ms)
-        };
-        if other.describe_mirrors("", false).await?.iter().any(is_newer) {
+        if opposite.is_some_and(|it| (1..it.promoted_at_ms).contains(&mirror.promoted_at_ms)) {
             return Err(ClientError::InvalidArgument(format!(
                 "the other cluster was promoted after this one: reverse `{name}` there, or delete that \
                  mirror there to set its newer records aside"
@@ -141,15 +143,19 @@ impl Admin {
             other.adopt(&mirror, &back).await?;
         }
         let request = v1::PromoteMirrorRequest { name: name.clone(), ..Default::default() };
-        let promoted = self.promote_mirror(request).await.map_err(|error| match error.api() {
-            // No new transaction can start there, so it suffices to wait.
-            Some(api) if api.metadata.contains_key("open_transaction") => {
-                api.clone().with("catching_up", true).into()
-            }
-            _ => error,
-        })?;
+        let mut promoted =
+            self.promote_mirror(request).await.map_err(|error| match error.api() {
+                // No new transaction can start there, so it suffices to wait.
+                Some(api) if api.metadata.contains_key("open_transaction") => {
+                    api.clone().with("catching_up", true).into()
+                }
+                _ => error,
+            })?;
         // The promotion may have found new topics.
-        let topics = other.adopt(&describe().await?, &back).await?;
+        let (topics, check) = other.adopt(&describe().await?, &back).await?;
+        if mirror.state() == MirrorState::Promoted {
+            promoted.warnings.extend(self.uncopied_topics(other, check.local_topics).await?);
+        }
         let [frozen, checked] = [&mirror.topics, &promoted.topics]
             .map(|all| all.iter().map(|it| &it.name).collect::<HashSet<_>>());
         let reversed = |topic: v1::MirrorTopic| v1::ReversedTopic {
@@ -170,12 +176,33 @@ impl Admin {
         Ok(promoted)
     }
 
-    /// Makes this cluster's topics that `mirror` has copied read-only, and returns them.
+    /// Returns a warning for each of the `selected` topics of `other` that no mirror has copied here.
+    async fn uncopied_topics(
+        &self,
+        other: &Self,
+        selected: Vec<String>,
+    ) -> Result<Vec<String>, ClientError> {
+        let copies = self.describe_mirrors("", false).await?.into_iter().flat_map(|it| it.topics);
+        let copied: HashSet<_> = copies.map(|it| it.source_topic_id).collect();
+        let selected: HashSet<_> = selected.into_iter().collect();
+        let mut topics = other.list_topics().await?;
+        topics.retain(|it| selected.contains(&it.name) && !copied.contains(&it.topic_id));
+        let warnings = topics.iter().map(|it| {
+            format!(
+                "the other cluster keeps its own topic `{}`, which has no copy here: if you \
+                 deleted the copy, delete it there too",
+                it.name
+            )
+        });
+        Ok(warnings.collect())
+    }
+
+    /// Makes this cluster's topics that `mirror` has copied read-only, and returns them with the check.
     async fn adopt(
         &self,
         mirror: &v1::Mirror,
         back: &v1::MirrorSource,
-    ) -> Result<Vec<v1::MirrorTopic>, ClientError> {
+    ) -> Result<(Vec<v1::MirrorTopic>, v1::MirrorCheck), ClientError> {
         // A topic that was deleted here since is copied from the start.
         let here = self.topic_ids().await?;
         let mut topics = mirror.topics.clone();
@@ -187,7 +214,12 @@ impl Admin {
             validate_only: false,
             adopt_topic_ids: topics.iter().map(|topic| topic.source_topic_id.clone()).collect(),
         };
-        self.create_mirror(request).await.map(|_| topics)
+        self.create_mirror(request).await.map(|check| (topics, check))
+    }
+
+    async fn cluster_identity(&self) -> Result<ClusterIdentity, ClientError> {
+        let id = self.cluster_info().await?.header.unwrap_or_default().cluster_id;
+        Ok(ClusterIdentity { id, topic_ids: self.topic_ids().await? })
     }
 
     async fn topic_ids(&self) -> Result<HashSet<Bytes>, ClientError> {
@@ -195,12 +227,28 @@ impl Admin {
     }
 }
 
-/// Why `mirror` cannot swap roles with a cluster that has this ID and these topics.
-fn obstacle(mirror: &v1::Mirror, cluster_id: &str, topic_ids: &HashSet<Bytes>) -> Option<String> {
-    let is_there = |topic: &v1::MirrorTopic| topic_ids.contains(&topic.source_topic_id);
-    // Clusters may share an ID, but not topic IDs.
-    let has_topics = mirror.topics.is_empty() || mirror.topics.iter().any(is_there);
-    if cluster_id != mirror.source_cluster_id || !has_topics {
+/// Clusters may share an ID, but not topic IDs.
+struct ClusterIdentity {
+    id: String,
+    topic_ids: HashSet<Bytes>,
+}
+
+impl ClusterIdentity {
+    fn has_original(&self, copy: &v1::MirrorTopic) -> bool {
+        self.topic_ids.contains(&copy.source_topic_id)
+    }
+
+    fn is_source_of(&self, mirror: &v1::Mirror) -> bool {
+        self.id == mirror.source_cluster_id
+            && (mirror.topics.is_empty() || mirror.topics.iter().any(|it| self.has_original(it)))
+    }
+}
+
+/// Why `mirror` cannot swap roles with `other`. If `is_reversed`, `other` already mirrors this cluster.
+fn obstacle(mirror: &v1::Mirror, other: &ClusterIdentity, is_reversed: bool) -> Option<String> {
+    // A topic that was copied again after the reversal has a new ID.
+    let is_repeat = is_reversed && other.id == mirror.source_cluster_id;
+    if !is_repeat && !other.is_source_of(mirror) {
         return Some("the other cluster does not have its topics".to_owned());
     }
     let of_topic = mirror.topics.iter().find_map(|topic| match (topic.state(), &topic.name) {
@@ -209,7 +257,7 @@ fn obstacle(mirror: &v1::Mirror, cluster_id: &str, topic_ids: &HashSet<Bytes>) -
         (MirrorState::Paused | MirrorState::Waiting, name) => {
             Some(format!("topic `{name}` is not being copied"))
         }
-        (_, name) => (!is_there(topic))
+        (_, name) => (!other.has_original(topic))
             .then(|| format!("the source's topic `{name}` was deleted; delete it here too")),
     });
     let is_paused = mirror.state() == MirrorState::Paused;

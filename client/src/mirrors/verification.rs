@@ -5,6 +5,7 @@ use crate::client::Asked;
 use crate::{Admin, ClientError};
 use ottla_proto::v1::{self, RecordComparison};
 use std::collections::{BTreeMap, HashMap};
+use std::ops::RangeInclusive;
 
 /// The result of [`Admin::verify_mirror`].
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -18,6 +19,8 @@ pub struct MirrorVerification {
     pub deleted_offsets: u64,
     /// The source's offsets after the end of the copy.
     pub pending_offsets: u64,
+    /// The offsets that the source has deleted and the copy still has. They are not compared.
+    pub retained_range: Option<RangeInclusive<u64>>,
 }
 
 #[derive(Default)]
@@ -32,6 +35,8 @@ impl Verifier {
         self.result.equal_records += page.equal_records;
         (self.result.deleted_offsets, self.result.pending_offsets) =
             (page.deleted_offsets, page.pending_offsets);
+        let (start, last_delta) = (page.log_start_offset, page.retained_offsets.checked_sub(1));
+        self.result.retained_range = last_delta.map(|delta| start..=start.saturating_add(delta));
         for record in page.records {
             let earlier = self.unmatched.remove(&record.key_hash);
             match record.result() {

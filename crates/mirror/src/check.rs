@@ -35,6 +35,10 @@ impl Check<'_> {
     pub(crate) async fn run(mut self, topology: &Topology) -> Result<v1::MirrorCheck> {
         let selection = Selection::new(self.options)?;
         self.report.source_cluster_id.clone_from(&topology.cluster_id);
+        let local = self.image.topic_ids.iter().filter(|(name, id)| {
+            selection.has_topic(name) && self.image.mirrors.following(**id).is_none()
+        });
+        self.report.local_topics = local.map(|(name, _)| name.to_string()).collect();
         self.topics(topology, &selection).await?;
         self.brokers(topology).await;
         self.sizes(topology).await;

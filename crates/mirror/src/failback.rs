@@ -123,7 +123,7 @@ async fn reconcile(
         (cut, own_from) = (local.status.log_start, local.status.log_start);
     }
     next.skip_to = source_start;
-    // No local record stays, and the source's first batch may contain records that it has deleted.
+    // No local record stays, so the log starts where the source's does.
     if cut <= local.status.log_start {
         next.start = Some(source_start);
     }
@@ -300,8 +300,7 @@ async fn save_tail(
         .topic_ids
         .get(&name)
         .ok_or_else(|| unknown_topic(&name))?;
-    let mut from_offset = start;
-    while from_offset < local.stable_end {
+    let save_from = async |from_offset| -> Result<Offset> {
         let read = local.fetch(from_offset).await?;
         let (record_batches, next) =
             committed_only(&read.batches, &read.aborted).map_err(unavailable)?;
@@ -317,7 +316,19 @@ async fn save_tail(
             record_batches,
         };
         cluster.import(request, deadline()).await?;
-        from_offset = until_offset;
+        Ok(until_offset)
+    };
+    let mut offset = start;
+    while offset < local.stable_end {
+        offset = save_from(offset).await.map_err(|mut error| {
+            if offset > start {
+                error.message += &format!(
+                    "; only offsets {start} to {} are saved in topic `{name}`",
+                    offset - 1
+                );
+            }
+            error
+        })?;
     }
     Ok(name)
 }

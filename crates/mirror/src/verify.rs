@@ -23,6 +23,8 @@ pub(crate) async fn run(
         is_compacted: local.log.config().cleanup.compact,
         deleted_offsets: here.start.saturating_sub(there.start),
         pending_offsets: there.end.saturating_sub(here.end.max(there.start)),
+        retained_offsets: there.start.min(here.end).saturating_sub(here.start),
+        log_start_offset: here.start,
         ..Default::default()
     };
     let from = offset.max(here.start).max(there.start);

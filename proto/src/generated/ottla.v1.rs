@@ -242,6 +242,9 @@ pub struct MirrorCheck {
     pub required_bytes: ::core::option::Option<u64>,
     #[prost(uint64, optional, tag = "8")]
     pub free_bytes: ::core::option::Option<u64>,
+    /// The writable topics of this cluster whose names the options select.
+    #[prost(string, repeated, tag = "9")]
+    pub local_topics: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct CheckedTopic {
@@ -454,6 +457,12 @@ pub struct VerifyMirrorResponse {
     /// Absent: the partition is complete.
     #[prost(uint64, optional, tag = "7")]
     pub resume_offset: ::core::option::Option<u64>,
+    /// The number of offsets, from `log_start_offset` on, that the source has deleted and that are still
+    /// here. They are not compared.
+    #[prost(uint64, tag = "8")]
+    pub retained_offsets: u64,
+    #[prost(uint64, tag = "9")]
+    pub log_start_offset: u64,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ComparedRecord {

@@ -3,10 +3,11 @@
 use super::{MIRROR, Side, TOPIC, assert_fails, mirroring, pair};
 use crate::tiering;
 use anyhow::{Context as _, ensure};
-use ottla_chaos::process::{ottla, wait_until};
+use ottla_chaos::process::{binary, ottla, wait_until};
 use ottla_client::v1::{self, ErrorReason as R};
 use ottla_client::{Producer, ProducerOptions, ProducerRecord};
-use std::process::Command;
+use std::io::{BufRead as _, BufReader};
+use std::process::{Command, Stdio};
 
 /// Makes `old` the copy of `new`, and returns the warnings.
 fn reverse(new: &Side, old: &Side) -> anyhow::Result<String> {
@@ -124,6 +125,51 @@ async fn a_tail_that_is_only_in_the_bucket_is_set_aside() -> anyhow::Result<()> 
 }
 
 #[tokio::test]
+async fn a_waiting_reversal_names_the_topic_with_a_partly_saved_tail() -> anyhow::Result<()> {
+    let (dir, cluster, client) = tiering::start(1).await?;
+    let (old, new) = (Side { cluster, client }, Side::start(1).await?);
+    old.cluster.create_topic(TOPIC, 1, &tiering::TIERED).await?;
+    old.write(TOPIC, 0, &["a", "b"]).await?;
+    new.mirror(&old, v1::MirrorOptions::default()).await?;
+    await_equal(&new, 2).await?;
+    new.promote(true).await?;
+    // The records are too large for their objects to be merged.
+    for key in ["saved", "lost"] {
+        old.send(TOPIC, large(key)).await?;
+        tiering::until_offloaded(&old.client, TOPIC).await?;
+    }
+    let found = Command::new("find").arg(dir.path()).args(["-name", "*.records"]).output()?;
+    std::fs::remove_file(String::from_utf8(found.stdout)?.lines().max().context("no object")?)?;
+
+    let mut child = Command::new(binary()?)
+        .args(["mirror", "reverse", MIRROR, "--wait", "1m"])
+        .args(["--bootstrap", &new.cluster.bootstrap().join(",")])
+        .args(["--other-bootstrap", &old.cluster.bootstrap().join(",")])
+        .args(["--kafka-address", &new.as_source().bootstrap_servers.join(",")])
+        .stderr(Stdio::piped())
+        .spawn()?;
+    let mut lines =
+        BufReader::new(child.stderr.take().context("no pipe")?).lines().map_while(Result::ok);
+    let line = lines.find(|it| it.contains("offsets 2 to 2 are saved in topic `__unreplicated.t."));
+    child.kill()?;
+    child.wait()?;
+    assert!(line.context("the topic is not named")?.contains("waiting for up to 1m"));
+    Ok(())
+}
+
+#[tokio::test]
+async fn a_reversal_can_be_repeated_after_its_only_topic_is_copied_again() -> anyhow::Result<()> {
+    let (old, new) = mirroring(1).await?;
+    new.promote(true).await?;
+    reverse(&new, &old)?;
+    old.client.admin().delete_topic(TOPIC).await?;
+    await_equal(&old, 2).await?;
+    assert_eq!(reverse(&new, &old)?, "[]");
+    new.write(TOPIC, 0, &["c"]).await?;
+    await_equal(&old, 3).await
+}
+
+#[tokio::test]
 async fn an_outage_outlasts_retention_and_only_the_old_primary_has_a_topic_and_a_group()
 -> anyhow::Result<()> {
     let (old, new) = mirroring(1).await?;
@@ -137,6 +183,25 @@ async fn an_outage_outlasts_retention_and_only_the_old_primary_has_a_topic_and_a
     assert!(warnings.contains("topic `own`") && warnings.contains("group `lonely`"), "{warnings}");
     old.await_values(TOPIC, 0, "4=e").await?;
     assert_eq!(saved(&old).await?, "0=a 1=b 2=stranded");
+    Ok(())
+}
+
+#[tokio::test]
+async fn only_selected_topics_without_any_copy_are_reported() -> anyhow::Result<()> {
+    let (old, new) = mirroring(1).await?;
+    let exclude_topics = vec!["excluded".to_owned()];
+    new.set_options(v1::MirrorOptions { exclude_topics, ..Default::default() }).await?;
+    new.promote(true).await?;
+    for topic in ["own", "excluded", "copied"] {
+        old.cluster.create_topic(topic, 1, &[]).await?;
+    }
+    let source = old.as_source().bootstrap_servers.join(",");
+    new.cluster
+        .ottla(&["mirror", "create", "second", "--source", &source, "--topics", "copied"])?;
+    new.await_topic("copied").await?;
+    let warnings = reverse(&new, &old)?;
+    assert!(warnings.contains("its own topic `own`"), "{warnings}");
+    assert_eq!(warnings.matches("its own topic").count(), 1, "{warnings}");
     Ok(())
 }
 

@@ -1,6 +1,7 @@
 //! Changes at the source that a mirror cannot follow stop the partition, with an error.
 
-use super::{Side, TOPIC, assert_fails, mirroring, pair};
+use super::{MIRROR, Side, TOPIC, assert_fails, mirroring, pair};
+use crate::plain::{ottla, succeeded};
 use anyhow::{Context as _, ensure};
 use ottla_chaos::process::wait_until;
 use ottla_client::v1::{self, ErrorReason as R, MirrorState};
@@ -38,6 +39,25 @@ async fn an_overtaken_partition_stops_until_the_loss_is_accepted() -> anyhow::Re
     target.set_options(v1::MirrorOptions { follow_deletes: true, ..Default::default() }).await?;
     target.await_values(TOPIC, 0, "4=c").await?;
     assert_eq!(target.client.offset_of(TOPIC, 0, StartPosition::Start).await?, 4);
+    Ok(())
+}
+
+#[tokio::test]
+async fn a_skip_into_a_batch_copies_no_deleted_record() -> anyhow::Result<()> {
+    let (source, target) = mirroring(1).await?;
+    target.set_paused(true).await?;
+    succeeded(ottla(&source.cluster, &["produce", TOPIC, "--partition", "0"], b"x\ny\nc\n")?)?;
+    source.client.admin().delete_records(TOPIC, 0, Some(4)).await?;
+    target.set_paused(false).await?;
+    target.await_state(MirrorState::Stopped).await?;
+    target.accept_loss().await?;
+    target.await_values(TOPIC, 0, "0=a 1=b 4=c").await?;
+    assert_eq!(target.describe().await?.warnings.concat().matches("offsets 2 to 3").count(), 1);
+
+    let verify = ["mirror", "verify", MIRROR];
+    let text = String::from_utf8(succeeded(ottla(&target.cluster, &verify, b"")?)?)?;
+    assert!(text.contains("t-0: offsets 0 to 3, which the source has deleted"), "{text}");
+    assert_eq!(target.cluster.ottla(&verify)?["retained_ranges"][0]["last_offset"], 3);
     Ok(())
 }
 

@@ -164,6 +164,7 @@ mod tests {
             warnings: Vec::new(),
             required_bytes: Some(6144),
             free_bytes: Some(1024),
+            local_topics: Vec::new(),
         };
         let expected = r"source cluster c\u{1b}: 1 topic, 2 groups
 all replicas need 6.0 KiB; the nodes have 1.0 KiB free

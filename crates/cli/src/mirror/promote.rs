@@ -106,7 +106,7 @@ pub(super) async fn reverse(args: &Reverse) -> anyhow::Result<()> {
     let mirror = args.mirror.fetch(&admin, false).await?;
     let is_failback = mirror.state() == v1::MirrorState::Promoted;
     let unmatched =
-        if is_failback { only_in_other(&mirror, &admin, &other).await? } else { Vec::new() };
+        if is_failback { groups_only_in_other(&admin, &other).await? } else { Vec::new() };
     let attempt = || Box::pin(admin.reverse_mirror(name, &other, back.clone()));
     let result = until_caught_up(args.wait, connection.format, attempt).await;
     if result.is_err()
@@ -137,22 +137,8 @@ pub(super) async fn reverse(args: &Reverse) -> anyhow::Result<()> {
     Ok(connection.format.print(text, || json::promotion(&promoted))?)
 }
 
-/// Describes what was never copied here, or was deleted here during the outage.
-async fn only_in_other(
-    mirror: &v1::Mirror,
-    here: &Admin,
-    other: &Admin,
-) -> Result<Vec<String>, ClientError> {
-    let copies = other.describe_mirrors("", false).await?.into_iter().flat_map(|it| it.topics);
-    let copies = BTreeSet::from_iter(
-        copies.filter(|it| it.state() != v1::MirrorState::Promoted).map(|it| it.name),
-    );
-    let copied = BTreeSet::from_iter(mirror.topics.iter().map(|it| &it.source_topic_id));
-    let mut topics = other.list_topics().await?;
-    topics.retain(|it| {
-        !it.name.starts_with("__") && !copied.contains(&it.topic_id) && !copies.contains(&it.name)
-    });
-    let topics = topics.iter().map(|it| format!("the other cluster keeps its own topic `{}`, which has no copy here: if you deleted the copy, delete it there too", it.name));
+/// Describes the groups and queues that were never copied here, or were deleted here during the outage.
+async fn groups_only_in_other(here: &Admin, other: &Admin) -> Result<Vec<String>, ClientError> {
     let groups = async |admin: &Admin| {
         let groups =
             admin.list_groups().await?.into_iter().map(|it| format!("group `{}`", it.group));
@@ -161,18 +147,19 @@ async fn only_in_other(
         Ok::<BTreeSet<_>, ClientError>(groups.chain(queues).collect())
     };
     let groups = (&groups(other).await? - &groups(here).await?).into_iter();
-    Ok(topics
-        .chain(groups.map(|it| {
+    Ok(groups
+        .map(|it| {
             format!(
                 "only the other cluster had {it}, which is deleted there if the mirror selects it"
             )
-        }))
+        })
         .collect())
 }
 
 /// Waits until the other cluster has compared its logs with this one's, and returns the differences.
 async fn until_compared(args: &Reverse, other: &Admin) -> anyhow::Result<Vec<String>> {
     let deadline = Instant::now() + args.wait;
+    let (format, mut reported) = (args.mirror.connection.format, BTreeSet::new());
     loop {
         let mirror = args.mirror.fetch(other, false).await?;
         if mirror.lag.is_some_and(|lag| lag.records.is_some()) {
@@ -182,9 +169,15 @@ async fn until_compared(args: &Reverse, other: &Admin) -> anyhow::Result<Vec<Str
                 .map(|it| format!("in the other cluster, {it}"))
                 .collect());
         }
+        let mut causes = [errors(&mirror.topics), mirror.problems.clone()].concat();
+        if causes.is_empty() {
+            causes.push("the logs are still being compared".to_owned());
+        }
         if mirror.state() == v1::MirrorState::Stopped || Instant::now() >= deadline {
-            let cause = errors(&mirror.topics).into_iter().chain(mirror.problems).next();
-            anyhow::bail!("{}", cause.as_deref().unwrap_or("it is still comparing the logs"));
+            anyhow::bail!("{}", causes.join("; "));
+        }
+        for cause in causes.into_iter().filter(|it| reported.insert(it.clone())) {
+            report_wait(&format!("in the other cluster, {cause}"), args.wait, format);
         }
         sleep(RETRY_INTERVAL).await;
     }
@@ -224,11 +217,16 @@ async fn until_caught_up<T, F: Future<Output = Result<T, ClientError>>>(
         let error = result.as_ref().err().and_then(ClientError::api);
         let behind = error.filter(|error| error.metadata.contains_key("catching_up"));
         let Some(behind) = behind.filter(|_| Instant::now() < deadline) else { return result };
-        if std::mem::take(&mut is_first) && format == Format::Text {
-            let wait = humantime::format_duration(wait);
-            warn(&format!("{}; waiting for up to {wait}", behind.message), format);
+        if std::mem::take(&mut is_first) {
+            report_wait(&behind.message, wait, format);
         }
         sleep(RETRY_INTERVAL).await;
+    }
+}
+
+fn report_wait(cause: &str, wait: Duration, format: Format) {
+    if format == Format::Text {
+        warn(&format!("{cause}; waiting for up to {}", humantime::format_duration(wait)), format);
     }
 }
 

@@ -41,14 +41,16 @@ pub(super) async fn run(args: &Verify) -> anyhow::Result<ExitCode> {
     let partitions =
         mirror.topics.iter().flat_map(|it| (0..it.partition_count).map(|index| (&it.name, index)));
     let verify = async |(topic, index): (&String, u32)| {
-        (format!("{topic}-{index}"), admin.verify_mirror(name, topic, index).await)
+        (topic.clone(), index, admin.verify_mirror(name, topic, index).await)
     };
     let mut results = stream::iter(partitions).map(verify).buffered(CONCURRENT_PARTITIONS);
     let (mut equal, mut pending, mut deleted) = (0, 0, 0);
+    let mut retained = Vec::new();
     let mut problems = if args.topics.is_empty() { mirror.problems.clone() } else { Vec::new() };
     let stopped = mirror.topics.iter().filter(|it| it.state() == MirrorState::Stopped);
     problems.extend(errors(&Vec::from_iter(stopped.cloned())));
-    while let Some((partition, result)) = results.next().await {
+    while let Some((topic, index, result)) = results.next().await {
+        let partition = format!("{topic}-{index}");
         let found = result
             .map_err(|error| problems.push(format!("{partition} was not compared: {error}")))
             .unwrap_or_default();
@@ -57,6 +59,7 @@ pub(super) async fn run(args: &Verify) -> anyhow::Result<ExitCode> {
             pending + found.pending_offsets,
             deleted + found.deleted_offsets,
         );
+        retained.extend(found.retained_range.map(|range| (topic, index, range.into_inner())));
         for (kind, (records, first, last)) in found.differences {
             let kind = match kind {
                 RecordComparison::OnlyHere => "only here",
@@ -75,19 +78,25 @@ pub(super) async fn run(args: &Verify) -> anyhow::Result<ExitCode> {
             .iter()
             .filter(|it| it.0 > 0)
             .map(|(offsets, cause)| format!("{} {cause}", count(*offsets, "offset")));
+        let retained = retained.iter().map(|(topic, index, (first, last))| {
+            format!("{topic}-{index}: offsets {first} to {last}, which the source has deleted")
+        });
         format!(
             "{}, {}{}{}",
             count(equal, "equal record"),
             count(problems.len() as u64, "problem"),
-            section("not compared", &Vec::from_iter(skipped)),
+            section("not compared", &Vec::from_iter(skipped.chain(retained))),
             section("problems", &problems)
         )
     };
     let json = || {
+        let retained = retained.iter().map(|(topic, index, (first, last))| {
+json!({"topic": topic, "partition": index, "first_offset": first, "last_offset": last})});
         json!({
             "equal_records": equal,
             "pending_offsets": pending,
             "deleted_offsets": deleted,
+            "retained_ranges": Vec::from_iter(retained),
             "problems": problems,
         })
     };

@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use ottla_commitlog::format::{
-    BatchHeader, FormatError, Record, ValidBatch, decode_records, upgrade_message,
+    BatchHeader, FormatError, Record, ValidBatch, decode_records, encode_kept, upgrade_message,
 };
 use ottla_commitlog::{AbortedTxn, MAX_OFFSET};
 use ottla_kafka::messages::AbortedTransaction;
@@ -26,7 +26,7 @@ const MAX_EPOCHS: usize = 16;
 pub(crate) struct Conversion<'a> {
     /// The end of the local log.
     pub(crate) position: Offset,
-    /// The offset that was fetched. The source has nothing between the two.
+    /// The offset that was fetched. The source has deleted any records between the two.
     pub(crate) fetch_offset: Offset,
     pub(crate) source_end: Offset,
     pub(crate) records: &'a [u8],
@@ -239,7 +239,7 @@ impl Conversion<'_> {
                 output.converted.skipped += 1;
                 None
             }
-            batch => batch.and_then(Result::ok),
+            batch => batch.and_then(Result::ok).and_then(|it| trim(it, self.fetch_offset)),
         };
         if let Some(header) = &entry.header {
             let offsets = header.next_offset() - base;
@@ -276,6 +276,23 @@ impl Output {
 
 fn validate(entry: &Entry) -> Result<ValidBatch, String> {
     ValidBatch::mirrored(entry.bytes.as_ref()?).map_err(|error| error.to_string())
+}
+
+/// Removes the records below `start`: a fetch returns a whole batch even if the source has deleted part
+/// of it. The batch keeps its offset range, so both logs have the same batch boundaries. Returns `None`
+/// if no record remains.
+fn trim(batch: ValidBatch, start: Offset) -> Option<ValidBatch> {
+    if batch.header().base_offset >= start {
+        return Some(batch);
+    }
+    let bytes = Bytes::copy_from_slice(batch.as_bytes());
+    let kept = Vec::from_iter(decode_records(&bytes).flatten().filter(|it| it.offset >= start));
+    match encode_kept(batch.header(), &kept, None).and_then(|it| ValidBatch::mirrored(&it)) {
+        Ok(trimmed) => Some(trimmed),
+        Err(FormatError::NoRecords) => None,
+        // Recompression can exceed the size limit. Skipping the batch would lose live records.
+        Err(_) => Some(batch),
+    }
 }
 
 fn unsupported(offset: Offset, cause: impl std::fmt::Display) -> Obstacle {

@@ -3,6 +3,7 @@
 use super::batches::{Converted, Obstacle};
 use ottla_metadata::records::{MirrorCheckpoint, StopReason};
 use ottla_proto::Offset;
+use std::ops::Range;
 
 /// The shortest interval at which the time of being in sync is stored.
 const MIN_SYNCED_INTERVAL_MS: u64 = 60_000;
@@ -71,13 +72,10 @@ pub(crate) fn out_of_range(
         (checkpoint.start, checkpoint.synced_at_ms) = (Some(start), now_ms);
         checkpoint.initial_end = end;
     } else if checkpoint.accepted == Some(StopReason::Overtaken) {
-        checkpoint.skip_to = start;
+        skip_lost(checkpoint, offset..start);
     } else {
-        let message = format!(
-            "the source deleted offsets {offset} to {} before they were copied; resume with \
-             --accept-loss to continue without them",
-            start - 1
-        );
+        let loss = describe_loss(offset..start);
+        let message = format!("{loss}; resume with --accept-loss to continue without them");
         checkpoint.stopped = Some((StopReason::Overtaken, message));
     }
 }
@@ -85,13 +83,23 @@ pub(crate) fn out_of_range(
 /// Skips records that the source's retention deleted during the first copy. A mirror that had started
 /// later would lack them too.
 pub(crate) fn expired(checkpoint: &mut MirrorCheckpoint, position: Offset, start: Offset) {
-    let end = checkpoint.initial_end;
-    if (fetch_offset(checkpoint, position) + 1..=end).contains(&start) {
-        checkpoint.skip_to = start;
-        checkpoint.note_difference(format!(
-            "the source deleted some records below offset {end} during their first copy"
-        ));
+    let offset = fetch_offset(checkpoint, position);
+    if (offset + 1..=checkpoint.initial_end).contains(&start) {
+        skip_lost(checkpoint, offset..start);
     }
+}
+
+/// Continues after `lost`, and reports it unless an operator has accepted exactly this range.
+fn skip_lost(checkpoint: &mut MirrorCheckpoint, lost: Range<Offset>) {
+    checkpoint.skip_to = lost.end;
+    let loss = describe_loss(lost);
+    if !checkpoint.differences.iter().any(|it| it.ends_with(&loss)) {
+        checkpoint.note_difference(loss);
+    }
+}
+
+fn describe_loss(lost: Range<Offset>) -> String {
+    format!("the source deleted offsets {} to {} before they were copied", lost.start, lost.end - 1)
 }
 
 /// Skips records that were deleted on purpose, and would be deleted here too.

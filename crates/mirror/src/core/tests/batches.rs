@@ -123,11 +123,22 @@ fn an_empty_response_skips_nothing() {
 }
 
 #[test]
-fn a_log_start_inside_a_batch_copies_the_whole_batch() {
-    let source = plain(3..8);
-    let converted = Conversion { fetch_offset: 5, ..fetch(0, &source) }.run();
-    assert_eq!(copied(&converted, 0), decode(&source));
-    assert_eq!((converted.is_compacted, converted.obstacle), (false, None));
+fn records_below_a_log_start_inside_a_batch_are_not_copied() {
+    for compression in [Compression::None, Compression::Zstd] {
+        let source = batch(3..8, &BatchOptions { compression, ..BatchOptions::default() });
+        for position in [0, 2, 3] {
+            let converted = Conversion { fetch_offset: 5, ..fetch(position, &source) }.run();
+            assert_eq!(copied(&converted, position), decode(&source)[2..]);
+            assert_eq!((converted.is_compacted, converted.obstacle), (false, None));
+        }
+    }
+}
+
+#[test]
+fn a_batch_with_only_deleted_records_becomes_a_gap() {
+    let source = compacted(&plain(3..8), &[4]);
+    let converted = Conversion { fetch_offset: 5, ..fetch(2, &source) }.run();
+    assert_eq!((offsets(&converted, 2), converted.end, converted.skipped), (vec![], 8, 0));
 }
 
 #[test]

@@ -1,6 +1,6 @@
 use crate::core::batches::{Converted, Obstacle};
 use crate::core::checkpoint::{
-    Situation, diverged, expected_epoch, fetch_offset, fetched, out_of_range, purged,
+    Situation, diverged, expected_epoch, expired, fetch_offset, fetched, out_of_range, purged,
 };
 use ottla_commitlog::format::ValidBatch;
 use ottla_metadata::records::{MirrorCheckpoint, StopReason};
@@ -255,4 +255,17 @@ fn epochs_are_pruned_below_the_high_watermark_only() {
     assert_eq!(expected_epoch(&checkpoint, 20).map(|expected| expected.epoch), Some(2));
     fetched(&mut checkpoint, &with_epochs(&[(7, 20)]), &at(20));
     assert_eq!(checkpoint.epochs, [(2, 10), (7, 20)]);
+}
+
+#[test]
+fn each_skipped_range_is_reported() {
+    let mut checkpoint = MirrorCheckpoint { initial_end: 50, ..started() };
+    expired(&mut checkpoint, 10, 20);
+    expired(&mut checkpoint, 10, 30);
+    // The source can delete more than the operator has seen.
+    checkpoint.accepted = Some(StopReason::Overtaken);
+    out_of_range(&mut checkpoint, 60, (70, 100), NOW_MS);
+    let expected = ["10 to 19", "20 to 29", "60 to 69"]
+        .map(|range| format!("the source deleted offsets {range} before they were copied"));
+    assert_eq!(checkpoint.differences, expected);
 }

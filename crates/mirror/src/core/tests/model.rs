@@ -110,7 +110,10 @@ impl SourceLog {
 
     fn committed(&self) -> Vec<Record> {
         let visible = self.batches_from(self.start).filter(|batch| batch.is_visible);
-        visible.flat_map(|batch| decode(&batch.bytes)).collect()
+        visible
+            .flat_map(|batch| decode(&batch.bytes))
+            .filter(|it| it.offset >= self.start)
+            .collect()
     }
 }
 
