@@ -348,3 +348,21 @@ fn copy(log: &Log, stage: Stage, copies: Vec<CopiedBatches>) -> Done {
     }
     Done::Copied { stage, end: log.bounds().end, credit: credits }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use ottla_commitlog::vfs::SimVfs;
+    use ottla_commitlog::{LogConfig, OpenMode, Shared};
+
+    #[test]
+    fn a_truncation_below_a_risen_log_start_leaves_the_log_online() -> Result<(), LogError> {
+        let shared = Shared::new(Arc::new(SimVfs::new()));
+        let (log, _) =
+            Log::open(&shared, "/log".as_ref(), LogConfig::default(), OpenMode::Recover)?;
+        log.reset_to(146)?;
+        let done = carry_out(&log, Op::Truncate(Stage(1), 119, false), 0);
+        assert!(matches!(done, Done::Settled { log: LogState { start: 146, end: 146, .. }, .. }));
+        Ok(())
+    }
+}
