@@ -7,7 +7,11 @@ use ottla_proto::{LeaderEpoch, NodeId};
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_follower_replaces_a_batch_whose_epoch_starts_later_on_the_leader() {
     let mut three = Three::start(Limits::default()).await;
-    let id = three.quorum.create_topic("t", &[("min.insync.replicas", "1")]);
+    // A journal would repair the batch, and retention would remove it.
+    let id = three.quorum.create_topic(
+        "t",
+        &[("min.insync.replicas", "1"), ("durability", "memory"), ("retention.ms", "-1")],
+    );
     let (old, followers) = (three.quorum.leader(id), three.quorum.followers(id));
     let (damaged, new) = (followers[0], followers[1]);
     three.node(old).produce("t", "one").await.expect("acknowledged");
