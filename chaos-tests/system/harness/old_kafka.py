@@ -1,5 +1,7 @@
 """One broker of a Kafka release before 4.0, with ZooKeeper."""
 
+import socket
+import struct
 from contextlib import ExitStack
 from functools import partial
 from pathlib import Path
@@ -8,12 +10,21 @@ from .java import LOGGER, SMALL_JVM, jars
 from .kafka import SINGLE_BROKER
 from .ports import is_listening, reserve_ports
 from .process import Process
+from .wait import TIMEOUT
 
 # The client of Kafka 2.0 resolves no address on Java 14 and later.
 ZOOKEEPER = (
     "org.apache.zookeeper:zookeeper:3.8.4",
     "io.dropwizard.metrics:metrics-core:4.1.12.1",
 )
+
+
+def lists_brokers(port: int) -> bool:
+    """Sends a Metadata request of version 1 for no topics."""
+    with socket.create_connection(("127.0.0.1", port), TIMEOUT) as connection:
+        connection.sendall(struct.pack(">ihhihi", 14, 3, 1, 0, 0, 0))
+        _length, _correlation, brokers = struct.unpack(">iii", connection.makefile("rb").read(12))
+    return bool(brokers)
 
 
 def start(stack: ExitStack, directory: Path, version: str, overrides: str = "") -> str:
@@ -43,4 +54,6 @@ dataDir={directory}/zookeeper
     ]:
         process = stack.enter_context(Process([*java, main, file], file.with_suffix(".log")))
         process.wait_ready(partial(is_listening, port))
+    # Until its controller reaches it, a broker lists no brokers, and librdkafka never recovers.
+    process.wait_ready(partial(lists_brokers, broker))
     return f"127.0.0.1:{broker}"
