@@ -1,6 +1,7 @@
 """Ottla and Kafka in turn, with default topic and client settings and keyed 1 KiB records.
 
 Ottla syncs every write; Kafka does not. Prints one JSON line of medians per case and system.
+The light cases send unbatched records, and also run floor.c: the least that three nodes can do.
 """
 
 import argparse
@@ -41,6 +42,10 @@ CASES = {
     "services": Case("java", 100, 10, 3000, consumes=True),
     "librdkafka-100": Case("librdkafka", 100, 1, 3000),
     "wide-reader": Case("java", 1500, 1, 100, consumes=True),
+    "light-300": Case("franz-go", 100, 10, 300, consumes=True),
+    "light-3000": Case("franz-go", 100, 10, 3000, consumes=True),
+    "light-10000": Case("franz-go", 100, 10, 10000, consumes=True),
+    "idle": Case("none", 100, 0, 0),
 }
 
 
@@ -75,14 +80,15 @@ class Cluster:
 
 
 class Clients:
-    def __init__(self) -> None:
+    def __init__(self, folder: Path) -> None:
+        self.folder = folder
         command = ["java", "-Xmx1g", "-Dorg.slf4j.simpleLogger.defaultLogLevel=error"]
         command += ["-cp", f"{jars(*BROKER)}/*", str(HERE / "Load.java")]
         pipe = subprocess.PIPE
         self.jvm = subprocess.Popen(command, stdin=pipe, stdout=pipe, text=True)
 
     def run(self, cluster: Cluster, topic: str, case: Case, seconds: int) -> Result:
-        load = self.java if case.client == "java" else librdkafka
+        load = {"java": self.java, "franz-go": self.franz_go, "librdkafka": librdkafka}[case.client]
         result = load(cluster.bootstrap, topic, case, seconds)
         if result.sent != result.completed:
             raise SystemExit(f"{topic}: {result.completed} of {result.sent} records completed")
@@ -93,6 +99,24 @@ class Clients:
         words = [bootstrap, topic, case.producers, case.rate, seconds, int(case.consumes)]
         print(*words, file=self.jvm.stdin, flush=True)
         return Result(*map(float, self.jvm.stdout.readline().split()))
+
+    def franz_go(self, bootstrap: str, topic: str, case: Case, seconds: int) -> Result:
+        flags = [f"-bootstrap={bootstrap}", f"-topic={topic}", f"-producers={case.producers}"]
+        flags += [f"-rate={case.rate}", f"-seconds={seconds}"]
+        program = self.built("light", ["go", "-C", "light", "build"])
+        return Result(*map(float, subprocess.check_output([program, *flags]).split()[:5]))
+
+    def floor(self, case: Case, seconds: int) -> dict[str, float]:
+        program = self.built("floor", ["cc", "-O2", "floor.c"])
+        output = subprocess.check_output([program, str(case.rate), str(seconds)], cwd=self.folder)
+        figures: dict[str, float] = json.loads(output)
+        return figures
+
+    def built(self, name: str, command: list[str]) -> Path:
+        program = self.folder / name
+        if not program.exists():
+            subprocess.run([*command, "-o", program], cwd=HERE, check=True)
+        return program
 
 
 def librdkafka(bootstrap: str, topic: str, case: Case, seconds: int) -> Result:
@@ -120,7 +144,11 @@ def librdkafka(bootstrap: str, topic: str, case: Case, seconds: int) -> Result:
 
 def warm(clients: Clients, kafka: Cluster, total_bytes: float) -> None:
     """Runs the JVMs until they have compiled the paths of large and small batches, and fetches."""
-    cases = {f"warm-{name}": case for name, case in CASES.items() if case.partitions <= 100}
+    cases = {
+        f"warm-{name}": case
+        for name, case in CASES.items()
+        if case.partitions <= 100 and case.producers
+    }
     for topic, case in cases.items():
         kafka.create(topic, case)
     written = 0.0
@@ -132,6 +160,23 @@ def warm(clients: Clients, kafka: Cluster, total_bytes: float) -> None:
         kafka.delete(topic)
 
 
+def measure(clients: Clients, cluster: Cluster, name: str, seconds: int) -> dict[str, float]:
+    # The other system's dirty pages must not be written during this run.
+    os.sync()
+    before = cpu_seconds(cluster.pids)
+    if not CASES[name].producers:
+        time.sleep(seconds)
+        used = cpu_seconds(cluster.pids) - before
+        return {"node_cpu_percent": 100 * used / seconds / len(cluster.pids)}
+    result = clients.run(cluster, name, CASES[name], seconds)
+    return {
+        "records_per_second": result.completed / result.seconds,
+        "p50_ms": result.p50_ms,
+        "p99_ms": result.p99_ms,
+        "node_cpu_us_per_record": (cpu_seconds(cluster.pids) - before) * 1e6 / result.completed,
+    }
+
+
 def compare(
     clients: Clients, clusters: dict[str, Cluster], name: str, args: argparse.Namespace
 ) -> None:
@@ -141,28 +186,18 @@ def compare(
         cluster.create(name, case)
     for _ in range(args.rounds + 1):
         for system, cluster in clusters.items():
-            # The other system's dirty pages must not be written during this run.
+            runs[system].append(measure(clients, cluster, name, args.seconds))
+        if case.client == "franz-go":
             os.sync()
-            before = cpu_seconds(cluster.pids)
-            result = clients.run(cluster, name, case, args.seconds)
-            cpu_us = (cpu_seconds(cluster.pids) - before) * 1e6
-            runs[system].append(
-                {
-                    "records_per_second": result.completed / result.seconds,
-                    "p50_ms": result.p50_ms,
-                    "p99_ms": result.p99_ms,
-                    "node_cpu_us_per_record": cpu_us / result.completed,
-                }
-            )
-    for system, cluster in clusters.items():
-        # The first round warms up the topic.
-        series = {key: [run[key] for run in runs[system][1:]] for key in runs[system][0]}
-        medians = {key: round(statistics.median(values), 1) for key, values in series.items()}
+            runs.setdefault("floor", []).append(clients.floor(case, args.seconds))
+    for system, (warm_up, *measured) in runs.items():
+        series = {key: [run[key] for run in measured] for key in warm_up}
+        figures = {key: round(statistics.median(values), 1) for key, values in series.items()}
         ranges = {key: [round(min(values)), round(max(values))] for key, values in series.items()}
-        peak_mb = round(peak_bytes(cluster.pids) / 1e6)
-        line = {"case": name, "system": system, **medians, "peak_mb": peak_mb, "ranges": ranges}
-        print(json.dumps(line), flush=True)
-        cluster.delete(name)
+        if system in clusters:
+            figures["peak_mb"] = round(peak_bytes(clusters[system].pids) / 1e6)
+            clusters[system].delete(name)
+        print(json.dumps({"case": name, "system": system, **figures, "ranges": ranges}), flush=True)
 
 
 def delay_syncs(folder: Path, milliseconds: float) -> None:
@@ -175,6 +210,7 @@ def delay_syncs(folder: Path, milliseconds: float) -> None:
 def main() -> None:
     parser = argparse.ArgumentParser(prog="bench/defaults/run", description=__doc__)
     parser.add_argument("--ottla", default=HERE.parent.parent / "target/release/ottla")
+    parser.add_argument("--baseline", help="another binary, which takes its turn too")
     parser.add_argument("--dir", help="where the clusters store their data")
     parser.add_argument("--cases", nargs="+", choices=CASES, default=list(CASES))
     parser.add_argument("--rounds", type=int, default=5)
@@ -187,7 +223,7 @@ def main() -> None:
         folder = Path(stack.enter_context(tempfile.TemporaryDirectory(dir=args.dir)))
         if args.sync_delay_ms:
             delay_syncs(folder, args.sync_delay_ms)
-        clients = Clients()
+        clients = Clients(folder)
         stack.callback(clients.jvm.kill)
         clusters = {}
         if not args.without_kafka:
@@ -197,6 +233,11 @@ def main() -> None:
             clusters["kafka"] = Cluster(kafka.addresses, kafka.pids)
             warm(clients, clusters["kafka"], args.warm_bytes)
         clusters["ottla"] = Cluster(*stack.enter_context(OttlaAtKafkaPort(args).servers(folder)))
+        if args.baseline:
+            baseline = OttlaAtKafkaPort(argparse.Namespace(**vars(args) | {"ottla": args.baseline}))
+            (folder / "baseline").mkdir()
+            servers = stack.enter_context(baseline.servers(folder / "baseline"))
+            clusters["baseline"] = Cluster(*servers)
         for name in args.cases:
             compare(clients, clusters, name, args)
 
