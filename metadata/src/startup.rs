@@ -15,19 +15,23 @@ use crate::quorum::network::addresses::Endpoints;
 use crate::quorum::network::raft_client::Connections;
 use crate::quorum::types::{LeaderId, Peer, TypeConfig, Vote};
 use crate::status::QuorumStatus;
+use futures::FutureExt as _;
 use openraft::async_runtime::watch::WatchReceiver;
 use openraft::errors::{InitializeError, RaftError};
 use openraft::storage::RaftLogStorage;
-use openraft::type_config::alias::WatchReceiverOf;
 use openraft::{Instant as _, RaftMetrics};
 use ottla_proto::NodeId;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::watch;
+use tokio::time::Instant;
 
 /// Minimum interval between syncs of the witness, which is how stale a power loss can leave it.
 const WITNESS_SYNC_INTERVAL: Duration = Duration::from_millis(100);
+
+/// How often the status is updated while no leader is known.
+const LEADERLESS_CHECK: Duration = Duration::from_millis(10);
 
 /// Starts Raft and the tasks of a cluster member.
 pub(crate) async fn start(
@@ -84,9 +88,9 @@ pub(crate) async fn start(
     }
     context.tasks.spawn(cluster_check::run(Arc::clone(context)));
     context.tasks.spawn(sync_witness(Arc::clone(context)));
-    let observing = observe(Arc::clone(context), raft.metrics(), active, incompatible);
+    let observing = observe(Arc::clone(context), raft.clone(), active, incompatible);
     let apart = Arc::clone(context);
-    // On Raft's thread: openraft tells its metrics at every tick, and no other has to wake for it.
+    // On Raft's thread: the metrics change with every heartbeat, and no other thread has to wake.
     context.tasks.spawn(async move { apart.raft_thread.run(observing).await });
     context.tasks.spawn(run::run(Arc::clone(context), commands));
     context.tasks.spawn(health_probe::run(Arc::clone(context)));
@@ -124,14 +128,16 @@ async fn initialize(raft: &MetadataRaft, voters: &Endpoints) -> Result<(), Metad
     }
 }
 
-/// Publishes openraft's metrics as the status that the rest of the node watches.
+/// Publishes openraft's metrics as the status that the rest of the node watches, and sends a
+/// leader's heartbeats.
 async fn observe(
     context: Arc<Context>,
-    mut metrics: WatchReceiverOf<TypeConfig, RaftMetrics<TypeConfig>>,
+    raft: MetadataRaft,
     active: watch::Sender<Option<LeaderId>>,
     incompatible: watch::Receiver<Option<Incompatible>>,
 ) {
-    let mut in_contact = false;
+    let (mut metrics, interval) = (raft.metrics(), context.options.timings.raft_heartbeat);
+    let (mut in_contact, mut next_heartbeat) = (false, Instant::now());
     loop {
         // Cloned at once: holding the reference could block openraft.
         let now = metrics.borrow_watched().clone();
@@ -169,11 +175,23 @@ async fn observe(
             );
             break;
         }
-        let silence = async { tokio::time::sleep(patience.expect("guarded")).await };
+        let at = Instant::now();
+        if now.state.is_leader() && at >= next_heartbeat {
+            next_heartbeat = at + interval;
+            // Skipped while openraft's queue is full: this task must still notice that.
+            let _ = raft.trigger().heartbeat().now_or_never();
+        }
+        // The status also depends on state that the metrics lack.
+        let wake = match context.quorum.borrow().leader {
+            _ if now.state.is_leader() => next_heartbeat,
+            Some(_) => at + context.options.timings.election_max,
+            None => at + LEADERLESS_CHECK,
+        };
+        let wake = patience.filter(|_| heard).map_or(wake, |left| wake.min(at + left));
         tokio::select! {
             () = context.stop.cancelled() => break,
             changed = metrics.changed() => if changed.is_err() { break },
-            () = silence, if heard && patience.is_some() => {}
+            () = tokio::time::sleep_until(wake) => {}
         }
     }
     active.send_replace(None);

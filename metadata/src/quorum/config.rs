@@ -119,6 +119,8 @@ pub(crate) fn raft_config(
         enable_leader_restore: Some(false),
         // `membership::election` starts elections.
         enable_elect: false,
+        // `startup` sends the heartbeats. Ticks would wake every node five times as often.
+        enable_tick: false,
         ..Config::default()
     };
     Ok(Arc::new(config.validate()?))
