@@ -6,10 +6,10 @@ pub use ottla_commitlog::format::{
     decode_marker, decode_records,
 };
 pub use ottla_commitlog::inspect::{
-    AbortedEntry, BeingWritten, FileKind, Item, Owner, Problem, Severity, Shown, Target,
-    TargetError, Verification, dump_file, dump_log, logs, verify, verify_data_dir, verify_segment,
+    AbortedEntry, BeingWritten, FileKind, Item, JournaledVfs, Owner, Problem, Severity, Shown,
+    Target, TargetError, Verification, dump_file, dump_log, logs, verify, verify_data_dir,
+    verify_segment,
 };
-pub use ottla_commitlog::vfs::RealVfs;
 
 use ottla_metadata::records::MirrorSource;
 use ottla_proto::internal::v1::ShareRecordKey;

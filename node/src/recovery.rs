@@ -8,7 +8,6 @@ use crate::config::NodeConfig;
 use crate::{storage, tiering};
 use anyhow::Context as _;
 use ottla_commitlog::data_dir::{DataDir, set_aside};
-use ottla_commitlog::inspect::{Owner, Severity, verify_data_dir};
 use ottla_commitlog::{DEFAULT_JOURNAL_BYTES, Journal};
 use ottla_host::{Network as _, Tcp};
 use ottla_metadata::image::Image;
@@ -54,14 +53,14 @@ impl StoppedNode {
         Ok(())
     }
 
-    /// Restores the records that a power loss left only in a journal, as the next start would.
+    /// Restores the records that a crash left only in a journal, as the next start would.
     ///
     /// # Errors
     /// The system's error.
     pub fn replay_journals(&self) -> anyhow::Result<()> {
         for dir in &self.dirs {
-            let problems = verify_data_dir(dir.path(), Owner::Unknown)?;
-            if problems.iter().any(|problem| problem.severity == Severity::Torn) {
+            // The next start takes a directory with an unreadable journal offline.
+            if Journal::needs_replay(self.metadata.shared.vfs(), dir.path()).unwrap_or(false) {
                 Journal::open(
                     &self.metadata.shared,
                     dir.path(),

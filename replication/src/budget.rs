@@ -51,6 +51,12 @@ impl Budget {
         *bound = bytes;
     }
 
+    /// Takes `bytes` if they are free and nothing waits for them.
+    pub(crate) fn try_take(self: &Arc<Self>, bytes: usize) -> Option<Share> {
+        let permit = Arc::clone(&self.free).try_acquire_many_owned(bytes.try_into().ok()?).ok()?;
+        Some(Share { budget: Arc::clone(self), permit: Some(permit) })
+    }
+
     /// Waits for `bytes`, or for the whole budget if the limit is smaller.
     pub(crate) async fn take(self: &Arc<Self>, bytes: usize) -> Result<Share, AcquireError> {
         let permits = u32::try_from(bytes.min(self.bytes())).unwrap_or(u32::MAX);

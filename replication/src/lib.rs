@@ -54,7 +54,7 @@
 //! # The code
 //!
 //! [`core`] decides, as a function of state and event; `flow` which partition is sent next;
-//! `room` what a disk still takes. `local` carries out what they say, with a task for each
+//! `room` what a disk still takes. `local` carries out what they say, with an actor for each
 //! partition. [`Replicas`] is the handle for the rest of the node.
 //!
 //! Not its job: leaders and ISRs (the controller in `ottla_metadata`), and files
@@ -87,13 +87,13 @@ pub use api::{
 pub use cluster::Cluster;
 pub use flow::{Bucket, Micros};
 pub use local::disks::{DiskStatus, LocalLog};
-pub use local::holds::{HoldReport, Needs};
-pub use local::integrity::Integrity;
 pub use local::leader_in;
-pub use local::opening::OpeningProgress;
-pub use local::partition::LocalPartition;
 pub use local::reserve::release_reserve_if_full;
 pub use local::serve::ReplicationRpc;
+pub use local::state::health::Integrity;
+pub use local::state::holds::{HoldReport, Needs};
+pub use local::state::opening::OpeningProgress;
+pub use local::state::partition::LocalPartition;
 pub use options::{Limits, ReplicasError, ReplicasOptions};
 pub use remote::{RemoteBatches, RemoteStorage, continues};
 pub use replicas::{Follower, ProduceTicket, Replicas};

@@ -1,60 +1,48 @@
-//! The replicas on this node: a task for each, the streams to and from other nodes, the disks,
-//! and the state that all of them share ([`Context`]).
+//! The replicas on this node: their actors, the streams to and from other nodes, the disks, and the
+//! state that all of them share ([`Context`]).
+//!
+//! A replica has no mailbox: the sender of a message steps it, under the replica's lock. So one poll of
+//! a connection appends to all partitions of a request, and one poll of a journal's task acknowledges
+//! all partitions of a commit. Nothing waits for a disk under that lock.
 //!
 //! | module | its job |
 //! |---|---|
 //! | `manager` | starts and stops partitions as the metadata says |
-//! | `partition` | the task that owns a replica, and the order of operations on its log |
+//! | `actor` | steps a replica, and orders the operations on its log |
+//! | `task` | opens and closes a replica, and isolates its panics |
 //! | `follow`, `serve` | the follower's and the leader's end of the replication stream |
 //! | `isr_proposals`, `offline_replicas`, `log_reports` | reports to the controller |
 //! | `integrity` | scrubs logs, and repairs them from other copies |
 //! | `quiesce` | finishes writes before a planned change of the leader |
 //! | `opening`, `leaving` | opens logs at the start, deletes them after an assignment ends |
-//! | `small_appends`, `journals` | write and sync the logs of a data directory together |
+//! | `state` | what the others share: partition handles, sessions, outboxes, journals |
 //! | `watermarks` | high watermarks that survive a restart |
 //! | `stalls` | finds hung disks and partitions that commit nothing |
 //! | `disks`, `reserve`, `maintenance`, `holds` | free space, compaction, retention and what it leaves |
 
-mod batch_queue;
+mod actor;
 pub(crate) mod disks;
 pub(crate) mod follow;
-pub(crate) mod holds;
 pub(crate) mod integrity;
 pub(crate) mod isr_proposals;
-pub(crate) mod journals;
 pub(crate) mod leaving;
 pub(crate) mod log_reports;
 pub(crate) mod maintenance;
 pub(crate) mod manager;
 pub(crate) mod offline_replicas;
 pub(crate) mod opening;
-mod outbox;
-pub(crate) mod partition;
 pub(crate) mod quiesce;
 pub(crate) mod reserve;
 pub(crate) mod serve;
-pub(crate) mod small_appends;
 pub(crate) mod stalls;
+pub(crate) mod state;
+mod task;
 pub(crate) mod watermarks;
-pub(crate) mod wire;
 
-use crate::core::Millis;
-use crate::flow::Micros;
-use crate::local::disks::Disks;
-use crate::local::follow::Links;
-use crate::local::holds::Holds;
-use crate::local::isr_proposals::IsrProposals;
-use crate::local::journals::Journals;
-use crate::local::leaving::Leaving;
-use crate::local::offline_replicas::OfflineReports;
-use crate::local::opening::Opening;
-use crate::local::partition::Partition;
-use crate::local::serve::{Sessions, Traffics};
-use crate::local::small_appends::SmallAppends;
 use crate::options::Limits;
 use crate::{Cluster, RemoteStorage};
-use ottla_commitlog::Shared;
 use ottla_commitlog::data_dir::DataDirs;
+use ottla_commitlog::{Journal, LogError, Shared};
 use ottla_host::{BlockingLimit, InlineIo, Network};
 use ottla_metadata::image::Image;
 use ottla_proto::v1::ErrorReason;
@@ -63,12 +51,24 @@ use ottla_proto::{
 };
 use ottla_trace::Tracer;
 use parking_lot::{Mutex, RwLock};
+use state::PartitionMap;
+use state::clock::Clock;
+use state::disks::Disks;
+use state::health::{Integrity, Stalls, Watermark};
+use state::holds::Holds;
+use state::journals::{GroupCommit, Journals};
+use state::leaving::Leaving;
+use state::opening::Opening;
+use state::outbox::Outboxes;
+use state::partition::Partition;
+use state::reports::{IsrProposals, OfflineReports};
+use state::session::Sessions;
+use state::small_appends::SmallAppends;
+use state::throttle::Traffics;
 use std::collections::HashMap;
 use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, OnceLock};
-use std::time::Duration;
 use tokio::sync::{Notify, watch};
-use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
@@ -102,21 +102,21 @@ pub(crate) struct Context {
     /// The newest image that every local partition has received. A task that reads it and then
     /// sends a message to a partition finds that partition at least as new.
     pub(crate) images: watch::Sender<Arc<Image>>,
-    pub(crate) partitions: RwLock<HashMap<PartitionId, Arc<Partition>>>,
+    pub(crate) partitions: RwLock<PartitionMap<Arc<Partition>>>,
     /// High watermarks from the last run.
-    pub(crate) old_watermarks: HashMap<PartitionId, watermarks::Watermark>,
+    pub(crate) old_watermarks: HashMap<PartitionId, Watermark>,
     /// Notified when a replica has lost its leader.
     pub(crate) leaderless: Notify,
-    pub(crate) integrity: Mutex<integrity::Integrity>,
-    pub(crate) stalls: Mutex<stalls::Stalls>,
+    pub(crate) integrity: Mutex<Integrity>,
+    pub(crate) stalls: Mutex<Stalls>,
     pub(crate) opening: Opening,
     pub(crate) journals: Journals,
     pub(crate) sessions: Sessions,
     /// Bytes sent to followers, and their rate limits.
-    pub(crate) traffics: Traffics,
-    pub(crate) links: Links,
+    pub(crate) traffics: Arc<Traffics>,
+    pub(crate) outboxes: Outboxes,
     /// Whether a client has read from one of this node's followers.
-    pub(crate) has_follower_reads: AtomicBool,
+    pub(crate) has_follower_reads: Arc<AtomicBool>,
     /// Records that retention leaves.
     pub(crate) holds: RwLock<Holds>,
     pub(crate) leaving: Leaving,
@@ -133,6 +133,30 @@ impl Context {
 
     pub(crate) fn all_partitions(&self) -> Vec<Arc<Partition>> {
         self.partitions.read().values().map(Arc::clone).collect()
+    }
+
+    /// The journal of a data directory, which the first call replays.
+    pub(crate) async fn journal(&self, directory: usize) -> Result<Arc<GroupCommit>, LogError> {
+        let (shared, data_dirs) = (Arc::clone(&self.shared), Arc::clone(&self.data_dirs));
+        let (bytes, now_ms) = (self.limits().journal_bytes, self.cluster.clock().now_ms());
+        let replay =
+            move || Journal::open(&shared, &data_dirs.statuses()[directory].path, bytes, now_ms);
+        self.journals.open(directory, replay, (&self.tasks, &self.stop)).await
+    }
+
+    /// Takes a partition offline because its disk failed.
+    pub(crate) fn fail(&self, partition: &Partition, reason: &str) {
+        if let Some(directory) = partition.directory() {
+            self.data_dirs.suspect(directory, &format!("log of {} failed: {reason}", partition.id));
+        }
+        self.take_offline(partition, reason);
+    }
+
+    /// Marks a partition as offline and reports it, so that another replica leads.
+    pub(crate) fn take_offline(&self, partition: &Partition, reason: &str) {
+        tracing::error!(partition = %partition.id, reason, "partition is offline on this node");
+        partition.published.set_offline(reason);
+        self.offline.add(partition.id);
     }
 
     pub(crate) fn limits(&self) -> Limits {
@@ -189,33 +213,4 @@ pub fn leader_in(image: &Image, id: PartitionId) -> Option<Leader> {
     let broker = image.brokers.get(&partition.leader?)?;
     let epoch: LeaderEpoch = partition.leader_epoch;
     Some(Leader { node_id: broker.node_id, epoch, host: broker.host.clone(), port: broker.port })
-}
-
-/// A clock that counts from the start of this node's replication.
-#[derive(Clone, Copy)]
-pub(crate) struct Clock(Instant);
-
-impl Clock {
-    pub(crate) fn start() -> Self {
-        Self(Instant::now())
-    }
-
-    pub(crate) fn now(self) -> Millis {
-        self.at(Instant::now())
-    }
-
-    pub(crate) fn at(self, instant: Instant) -> Millis {
-        let elapsed = instant.saturating_duration_since(self.0);
-        Millis::try_from(elapsed.as_millis()).unwrap_or(Millis::MAX)
-    }
-
-    pub(crate) fn micros(self) -> Micros {
-        Micros::try_from(self.0.elapsed().as_micros()).unwrap_or(Micros::MAX)
-    }
-
-    /// The first instant at which [`now`](Self::now) is at least `millis`.
-    pub(crate) fn instant(self, millis: Millis) -> Instant {
-        // Limited to what a timer can hold; nothing waits longer.
-        self.0 + Duration::from_millis(millis.min(u64::from(u32::MAX)))
-    }
 }

@@ -18,17 +18,19 @@ use crate::Integrity;
 use crate::api::{FetchOptions, Fetched, INVALID_RECORDS, ProduceOptions, ReplicaCounts};
 use crate::budget::{Budget, Share};
 use crate::core::ReplicaStatus;
-use crate::local::disks::{self, DiskStatus, Disks, LocalLog};
-use crate::local::follow::Links;
-use crate::local::holds::Needs;
-use crate::local::isr_proposals::{self, IsrProposals};
-use crate::local::journals::Journals;
-use crate::local::leaving::Leaving;
+use crate::local::disks::{self, DiskStatus, LocalLog};
+use crate::local::isr_proposals;
 use crate::local::offline_replicas;
-use crate::local::opening::{self, Opening, OpeningProgress};
-use crate::local::partition::{Admission, LocalPartition, Message, Partition, ProduceRequest};
-use crate::local::serve::{ReplicationRpc, Sessions, Traffics};
-use crate::local::{Clock, Context, THREADS_PER_DIRECTORY, maintenance, manager, watermarks};
+use crate::local::opening;
+use crate::local::serve::ReplicationRpc;
+use crate::local::state::holds::Needs;
+use crate::local::state::journals::Journals;
+use crate::local::state::opening::{Opening, OpeningProgress};
+use crate::local::state::partition::{
+    Admission, LocalPartition, Message, Partition, ProduceRequest,
+};
+use crate::local::state::{clock::Clock, disks::Disks, throttle::Traffics};
+use crate::local::{Context, THREADS_PER_DIRECTORY, maintenance, manager, watermarks};
 use crate::local::{integrity, log_reports, stalls};
 use crate::options::{Limits, ReplicasError, ReplicasOptions};
 use bytes::Bytes;
@@ -43,7 +45,6 @@ use ottla_proto::internal::v1::replication_service_server::ReplicationServiceSer
 use ottla_proto::v1::ErrorReason as R;
 use ottla_proto::{ApiError, MAX_GRPC_MESSAGE_BYTES, MetadataOffset, Offset, PartitionId};
 use parking_lot::RwLock;
-use std::collections::HashMap;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 use tokio::sync::{oneshot, watch};
@@ -114,14 +115,14 @@ impl Replicas {
             clock,
             broker_epoch: OnceLock::new(),
             images: watch::Sender::new(Arc::new(Image::default())),
-            partitions: RwLock::new(HashMap::new()),
-            sessions: Sessions::default(),
-            traffics: Traffics::new(clock, catch_up, moving),
-            links: Links::default(),
-            has_follower_reads: false.into(),
+            partitions: RwLock::default(),
+            sessions: Default::default(),
+            traffics: Arc::new(Traffics::new(clock, catch_up, moving)),
+            outboxes: Default::default(),
+            has_follower_reads: Arc::default(),
             holds: RwLock::default(),
-            leaving: Leaving::default(),
-            proposals: IsrProposals::default(),
+            leaving: Default::default(),
+            proposals: Default::default(),
             offline: Arc::default(),
             leaderless: Default::default(),
             integrity: Default::default(),
@@ -204,12 +205,11 @@ impl Replicas {
         options: ProduceOptions,
     ) -> Result<ProduceTicket, ApiError> {
         let ProduceOptions { acks, deadline, leader_epoch: epoch, trace_parent } = options;
-        let permit = tokio::select! {
-            biased;
-            () = self.is_leaving() => {
-                return Err(self.turned_away(topic, partition, deadline).await);
-            }
-            permit = self.reserve(batch.len(), deadline) => permit?,
+        let bytes = batch.len().max(MIN_REQUEST_BYTES);
+        tokio::task::coop::consume_budget().await;
+        let permit = match self.produce_memory.try_take(bytes).filter(|_| !*self.leaving.borrow()) {
+            Some(permit) => permit,
+            None => Box::pin(self.reserve(bytes, (topic, partition), deadline)).await?,
         };
         let (target, leader_epoch, entry) = self.enter(topic, partition, deadline).await?;
         // Nodes' own writes, such as those of group coordinators, may use more of the disk,
@@ -224,7 +224,7 @@ impl Replicas {
         let admission = Admission { _memory: permit, _entry: entry };
         let request =
             ProduceRequest { batch, trace_parent, acks, deadline, epoch, reply, admission };
-        target.send(Message::Produce(request)).await;
+        target.send(Message::Produce(request));
         Ok(ProduceTicket { answer, replicas: self.clone(), partition: target.id, leader_epoch })
     }
 
@@ -242,7 +242,7 @@ impl Replicas {
         let allowed = options.allow_follower;
         let follower = allowed.then(|| self.follower(options.topic, options.partition)).flatten();
         match follower {
-            Some(follower) => self.fetch_from_follower(follower, options, room).await,
+            Some(follower) => Box::pin(self.fetch_from_follower(follower, options, room)).await,
             None => self.fetch_from_leader(options, room).await,
         }
     }
@@ -255,13 +255,15 @@ impl Replicas {
         let FetchOptions { topic, partition, offset, max_bytes, wait, isolation, .. } = options;
         let deadline = Instant::now() + wait;
         let (target, mut status) = self.leading(topic, partition, deadline).await?;
-        let mut state = target.state();
         loop {
             if offset > status.log_end {
-                self.still_leads(target.id, status.leader_epoch).await?;
+                Box::pin(self.still_leads(target.id, status.leader_epoch)).await?;
             }
-            check_range(&self.context.name(target.id), offset, &status)?;
-            let due = Instant::now() >= deadline;
+            if !(status.log_start..=status.log_end).contains(&offset) {
+                let name = self.context.name(target.id);
+                return Err(out_of_range(&name, offset, status.log_start, status.high_watermark));
+            }
+            let due = wait.is_zero() || Instant::now() >= deadline;
             let Some(log) = target.log() else {
                 return Err(self.context.not_leader(target.id));
             };
@@ -286,13 +288,10 @@ impl Replicas {
                 return Ok(fetched(Found::default(), end, &status));
             }
             let epoch = status.leader_epoch;
-            let moved = |now: &LocalPartition| {
-                now.leading().is_none_or(|now| {
-                    now.leader_epoch != epoch || isolation.end(log, now.high_watermark) > offset
-                })
-            };
-            if let Ok(changed) = timeout_at(deadline, state.wait_for(moved)).await {
-                let leading = changed.ok().and_then(|now| now.leading().copied());
+            let moved = target.published.leader_until(|now| {
+                now.leader_epoch != epoch || isolation.end(log, now.high_watermark) > offset
+            });
+            if let Ok(leading) = Box::pin(timeout_at(deadline, moved)).await {
                 status = leading.ok_or_else(|| self.context.not_leader(target.id))?;
             }
         }
@@ -308,6 +307,22 @@ impl Replicas {
     #[must_use]
     pub fn watch(&self, id: PartitionId) -> Option<watch::Receiver<LocalPartition>> {
         self.context.partition(id).map(|partition| partition.state())
+    }
+
+    /// Completes when this node does not lead a partition, or its status meets a condition. Appends and
+    /// syncs alone do not wake it.
+    pub fn until_readable<F: Fn(&ReplicaStatus) -> bool>(
+        &self,
+        id: PartitionId,
+        condition: F,
+    ) -> impl Future<Output = ()> + use<F> {
+        // The wait can be long, and must not keep the log of a removed replica open.
+        let published = self.context.partition(id).map(|it| Arc::clone(&it.published));
+        async move {
+            if let Some(published) = published {
+                published.leader_until(condition).await;
+            }
+        }
     }
 
     /// Number of local replicas by state.
@@ -402,9 +417,18 @@ impl Replicas {
         Ok(())
     }
 
-    async fn reserve(&self, bytes: usize, deadline: Instant) -> Result<Share, ApiError> {
-        let share = self.produce_memory.take(bytes.max(MIN_REQUEST_BYTES));
-        match timeout_at(deadline, share).await {
+    async fn reserve(
+        &self,
+        bytes: usize,
+        (topic, partition): (&str, u32),
+        deadline: Instant,
+    ) -> Result<Share, ApiError> {
+        let share = tokio::select! {
+            biased;
+            () = self.is_leaving() => return Err(self.turned_away(topic, partition, deadline).await),
+            share = timeout_at(deadline, self.produce_memory.take(bytes)) => share,
+        };
+        match share {
             Ok(Ok(share)) => Ok(share),
             Ok(Err(_)) | Err(_) => {
                 let (node, bound) = (self.context.node_id, self.produce_memory.bytes());
@@ -466,13 +490,6 @@ fn places(batch: &ValidBatch, is_wrong: impl Fn(&Record) -> bool) -> String {
 /// Limited by the largest append: all requests that wait for a partition may go into one.
 fn produce_bytes(limits: &Limits) -> usize {
     limits.produce_bytes.clamp(1, MAX_APPEND_BYTES)
-}
-
-fn check_range(name: &str, offset: Offset, status: &ReplicaStatus) -> Result<(), ApiError> {
-    if (status.log_start..=status.log_end).contains(&offset) {
-        return Ok(());
-    }
-    Err(out_of_range(name, offset, status.log_start, status.high_watermark))
 }
 
 fn out_of_range(name: &str, offset: Offset, start: Offset, high_watermark: Offset) -> ApiError {

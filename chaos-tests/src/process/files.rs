@@ -6,7 +6,7 @@ use anyhow::Context as _;
 use ottla_commitlog::data_dir::DataDir;
 use ottla_commitlog::format;
 use ottla_commitlog::vfs::RealVfs;
-use ottla_commitlog::{Log, LogConfig, OpenMode, Shared};
+use ottla_commitlog::{Journal, Log, LogConfig, OpenMode, Shared};
 use ottla_proto::{PartitionId, TopicId, v1};
 use std::fs::{self, OpenOptions};
 use std::os::unix::fs::FileExt as _;
@@ -26,6 +26,8 @@ pub fn read_replica(
     let topic_id = TopicId::from_wire(&topic.topic_id).context("a topic id has 16 bytes")?;
     let path = dir.partition_dir(PartitionId { topic: topic_id, index: partition });
     let shared = Shared::new(Arc::new(RealVfs));
+    // A killed node has its last records only in the journal.
+    Journal::open(&shared, dir.path(), 0, 0)?;
     let (log, _) = Log::open(&shared, &path, LogConfig::default(), OpenMode::Recover)?;
     let bounds = log.bounds();
     let mut records = Vec::new();

@@ -202,8 +202,6 @@ pub(crate) const FORBIDDEN_DEPENDENCIES: Table = &[
 
 /// Uses between sibling modules that the cycle check ignores: crate, user, used. Give the reason.
 pub(crate) const CYCLE_EXCEPTIONS: &[(&str, &str, &str)] = &[
-    // The partition's actor wakes the sessions of its followers, which read through its handle.
-    ("replication", "local::partition", "local::serve"),
     // `Broker` holds the state of each area, and the operations of every area run on `Broker`.
     ("crates/broker", "broker", "admin"),
     ("crates/broker", "broker", "group"),

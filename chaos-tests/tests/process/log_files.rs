@@ -134,6 +134,12 @@ async fn verify_says_whether_the_journal_restores_a_torn_segment() -> anyhow::Re
     cluster.node(1).kill()?;
     let dir = cluster.node(1).data_dir();
     let file = OpenOptions::new().write(true).open(segment(&dir)?)?;
+    // As if the last two batches had been only in the write cache.
+    let (items, _) = json(&["dump"], &segment(&dir)?)?;
+    file.set_len(items[2]["position"].as_u64().context("the second batch")?)?;
+    assert_eq!((items.len(), json(&["dump"], &segment(&dir)?)?), (4, (items, Some(0))));
+    assert_eq!(outcomes(&dir)?, [""; 0]);
+
     file.set_len(file.metadata()?.len() - 1)?;
     assert_eq!(outcomes(&dir)?, ["restored by the next start"]);
 

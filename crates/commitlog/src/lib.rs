@@ -36,9 +36,9 @@ pub use error::{LogError, lacks_room};
 pub use log::journal::{Commit, DEFAULT_JOURNAL_BYTES, Journal};
 #[cfg(feature = "storage")]
 pub use log::{
-    Appended, Bounds, Cleaner, Compacted, CompactionEnd, DEFAULT_KEY_MAP_BYTES, Damage, Dirtiness,
-    EpochEnd, Held, Log, MAX_APPEND_BYTES, MAX_OFFSET, OpenMode, Placement, Recovery, Repair,
-    Retained, Scrubbed, detach,
+    AppendMode, Appended, Bounds, Cleaner, Compacted, CompactionEnd, DEFAULT_KEY_MAP_BYTES, Damage,
+    Dirtiness, EpochEnd, Held, Log, MAX_APPEND_BYTES, MAX_OFFSET, OpenMode, Placement, Recovery,
+    Repair, Retained, Scrubbed, detach,
 };
 #[cfg(feature = "storage")]
 pub use producers::{

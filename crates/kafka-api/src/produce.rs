@@ -4,7 +4,7 @@ use super::errors::code;
 use super::sequences::{BatchId, Unacknowledged};
 use super::transactions::PRODUCE_ADDS_PARTITION_VERSION;
 use super::{Handler, deadline, int32, offset_number, partition_index};
-use futures::future::join_all;
+use futures::future::{OptionFuture, join_all};
 use ottla_broker::log::{Discarded, INVALID_RECORDS, PendingAppend, Produce};
 use ottla_broker::quotas::{Quota, Throttle};
 use ottla_commitlog::format::{BatchHeader, dated};
@@ -41,7 +41,7 @@ impl Handler {
         state: &mut ProduceState,
     ) -> impl Future<Output = ProduceResponse> + use<> {
         let context = self.context.admit_write_after(state.throttle).await;
-        let started = Instant::now();
+        let (started, now_ms) = (Instant::now(), self.broker.now_ms());
         let deadline = deadline(request.timeout_ms);
         let acks = match request.acks {
             -1 => Ok(v1::Acks::All),
@@ -64,7 +64,7 @@ impl Handler {
                     sequence: producer.base_sequence,
                 });
                 // Records without a timestamp get their arrival time.
-                let records = records.map(|batch| match dated(&batch, self.broker.now_ms()) {
+                let records = records.map(|batch| match dated(&batch, now_ms) {
                     Some(dated) => dated.freeze(),
                     None => batch,
                 });
@@ -96,11 +96,13 @@ impl Handler {
         let (broker, unacknowledged) =
             (Arc::clone(&self.broker), Arc::clone(&state.unacknowledged));
         async move {
-            let finished = pending.into_iter().map(|batch| async move {
+            let mut finished = pending.into_iter().map(|batch| async move {
                 let PendingBatch { topic, partition, id, queued } = batch;
                 (topic, partition, id, async { queued?.response().await }.await)
             });
-            for (topic, index, id, outcome) in join_all(finished).await {
+            // The others usually complete before the last, and then never wake this task.
+            let last = OptionFuture::from(finished.next_back()).await;
+            for (topic, index, id, outcome) in join_all(finished).await.into_iter().chain(last) {
                 broker.metrics().produced(started.elapsed(), &outcome);
                 if let Some(id) = id {
                     unacknowledged

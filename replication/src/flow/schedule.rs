@@ -68,7 +68,7 @@ struct Line<K> {
 /// The queues of one connection, and its credit.
 #[derive(Debug)]
 pub(crate) struct Schedule<K> {
-    places: HashMap<K, Place>,
+    places: HashMap<K, Place, foldhash::fast::FixedState>,
     lines: [Line<K>; Traffic::ALL.len()],
     /// Bytes that may still be sent. Negative after a batch larger than the credit.
     credit: i64,
@@ -92,7 +92,7 @@ impl<K: Copy + Eq + Hash> Schedule<K> {
         let credit = clamp(credit);
         let reserve = credit / LIVE_PART;
         Self {
-            places: HashMap::new(),
+            places: HashMap::default(),
             lines: Default::default(),
             credit,
             reserve,

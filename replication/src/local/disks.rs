@@ -8,7 +8,8 @@
 //! Not its job: the thresholds and their reasons ([`crate::room`]), and disks that fail (the
 //! data directories record those).
 
-use crate::local::partition::Partition;
+use crate::local::state::disks::{Disk, Disks};
+use crate::local::state::partition::Partition;
 use crate::local::{Context, reserve};
 use crate::options::Limits;
 use crate::room::{Levels, Room, Thresholds, room};
@@ -56,17 +57,6 @@ pub struct LocalLog {
     pub lag: u64,
 }
 
-/// State of the disk under a data directory.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Disk {
-    pub(crate) space: Option<Space>,
-    pub(crate) room: Room,
-    pub(crate) levels: Levels,
-}
-
-/// One disk for each data directory, in the same order.
-pub(crate) struct Disks(Vec<RwLock<Disk>>);
-
 impl Disks {
     /// Checks all disks. Also returns whether any of them has a limit, so that the check must
     /// be repeated.
@@ -75,11 +65,6 @@ impl Disks {
         disks.look_again(vfs, directories, limits);
         let bounded = disks.0.iter().any(|disk| disk.read().space.is_some());
         (disks, bounded)
-    }
-
-    /// State of the disk under a data directory, given by number.
-    pub(crate) fn of(&self, directory: usize) -> Disk {
-        self.0.get(directory).map_or_else(Disk::default, |disk| *disk.read())
     }
 
     fn look_again(&self, vfs: &dyn Vfs, directories: &DataDirs, limits: &Limits) {

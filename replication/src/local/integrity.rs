@@ -5,29 +5,11 @@ mod repair;
 mod scrubber;
 
 use crate::local::Context;
+use crate::local::state::health::Integrity;
 use std::sync::Arc;
 
 /// The most problems that a report describes.
 const MAX_PROBLEMS: usize = 20;
-
-/// The state of a node's stored data. Counters start with the process.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Integrity {
-    /// Bytes that the scrubber has verified in its current or last pass.
-    pub scrubbed_bytes: u64,
-    /// The size of the logs at the start of that pass.
-    pub scrub_total_bytes: u64,
-    /// Completed passes.
-    pub scrub_passes: u64,
-    /// Segments, replicas and metadata files that were repaired.
-    pub repairs: u64,
-    /// Bytes that repairs of segments have fetched from other replicas or the bucket.
-    pub repair_fetched_bytes: u64,
-    /// How far this node's clock is ahead of the others; 0 within the tolerance.
-    pub clock_skew_ms: i64,
-    /// The first unresolved problems, a sentence each.
-    pub problems: Vec<String>,
-}
 
 /// Scrubs and repairs until the node stops. Nothing here changes a log after this returns.
 pub(crate) async fn run(context: Arc<Context>) {

@@ -2,59 +2,20 @@
 //! call at a time, and each partition gets its answer.
 
 use crate::core::{AlterOutcome, Event};
-use crate::local::partition::Message;
+use crate::local::state::partition::Message;
 use crate::local::{Context, quiesce};
 use ottla_metadata::controller::{IsrProposal, PartitionOutcome, PartitionState};
 use ottla_metadata::image::Image;
 use ottla_proto::ApiError;
 use ottla_proto::v1::ErrorReason as R;
 use ottla_proto::{NodeId, PartitionId};
-use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::sync::Notify;
-
-/// Proposals in one call. A change record is small, and the controller decides tens of
-/// thousands a second, so a call takes far less time than a heartbeat interval.
-const MAX_PROPOSALS_PER_CALL: usize = 1000;
 
 /// How long a leader's last proposal waits for the quiesce: many times a sync, and too short
 /// for a client to notice.
 const PARTING: Duration = Duration::from_millis(500);
-
-/// Proposals that wait for the next call, at most one for each partition.
-#[derive(Default)]
-pub(crate) struct IsrProposals {
-    waiting: Mutex<BTreeMap<PartitionId, IsrProposal>>,
-    added: Notify,
-}
-
-impl IsrProposals {
-    pub(crate) fn add(&self, change: IsrProposal) {
-        self.waiting.lock().insert(change.partition, change);
-        self.added.notify_one();
-    }
-
-    async fn take(&self) -> Vec<IsrProposal> {
-        loop {
-            let added = self.added.notified();
-            {
-                let mut waiting = self.waiting.lock();
-                let mut taken = Vec::new();
-                while taken.len() < MAX_PROPOSALS_PER_CALL
-                    && let Some((_, change)) = waiting.pop_first()
-                {
-                    taken.push(change);
-                }
-                if !taken.is_empty() {
-                    return taken;
-                }
-            }
-            added.await;
-        }
-    }
-}
 
 /// Sends proposals until the node stops.
 pub(crate) async fn run(context: Arc<Context>) {
@@ -77,7 +38,7 @@ pub(crate) async fn run(context: Arc<Context>) {
 
 async fn propose(context: &Context, changes: Vec<IsrProposal>) {
     let answers = context.cluster.alter_partition(changes.clone()).await;
-    deliver(context, changes, answers).await;
+    deliver(context, changes, answers);
 }
 
 /// Whether a proposal completes a reassignment that removes this node, the leader.
@@ -105,7 +66,7 @@ async fn part(context: Arc<Context>, change: IsrProposal) {
     context.stop.run_until_cancelled(work).await;
 }
 
-async fn deliver(
+fn deliver(
     context: &Context,
     changes: Vec<IsrProposal>,
     answers: Result<Vec<PartitionOutcome>, ApiError>,
@@ -125,7 +86,7 @@ async fn deliver(
         if let Some(partition) = context.partition(change.partition) {
             let (leader_epoch, partition_epoch) = (change.leader_epoch, change.partition_epoch);
             let event = Event::AlterAnswered { leader_epoch, partition_epoch, outcome };
-            partition.send(Message::Event(event)).await;
+            partition.send(Message::Event(event));
         }
     }
 }

@@ -2,9 +2,8 @@
 
 use crate::core::{Durability, Member, Millis, View};
 use crate::local::Context;
-use crate::local::journals::Journals;
 use crate::local::leaving::{logs, reaper};
-use crate::local::partition::{Partition, Start};
+use crate::local::task::{self, Start};
 use crate::log_config::{for_coordinator, log_config};
 use ottla_commitlog::LogConfig;
 use ottla_commitlog::data_dir::set_aside::logs_in_service;
@@ -71,7 +70,7 @@ async fn set_strays_aside(context: &Arc<Context>, image: &Image, on_disk: Vec<Pa
         };
         // Their last records may be only in the journal.
         if found.iter().any(is_stray)
-            && let Err(error) = Journals::open(context, directory).await
+            && let Err(error) = context.journal(directory).await
         {
             tracing::warn!(%error, "failed to replay the journal: stray logs may lack records");
         }
@@ -205,7 +204,7 @@ fn settle(context: &Arc<Context>, image: &Image, id: PartitionId, start: Option<
         return;
     }
     let start = start.expect("a place was asked for each that was not here");
-    let started = Partition::start(context, id, (view, remote), config, start);
+    let started = task::spawn(context, id, (view, remote), config, start);
     started.set_adding(partition.adding());
     context.partitions.write().insert(id, started);
 }

@@ -18,7 +18,7 @@
 
 use crate::core::ReplicaStatus;
 use crate::local::Context;
-use crate::local::partition::{LocalPartition, Partition};
+use crate::local::state::partition::{LocalPartition, Partition};
 use ottla_proto::{LeaderEpoch, PartitionId};
 use std::sync::Arc;
 use std::time::Duration;

@@ -5,6 +5,7 @@
 //! hung disk.
 
 use crate::local::Context;
+use crate::local::state::health::Stalls;
 use futures::future::join_all;
 use ottla_commitlog::vfs::Vfs;
 use ottla_host::blocking;
@@ -31,25 +32,6 @@ const SCAN_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Longer than the removal of a stuck follower takes by default.
 const COMMIT_TIMEOUT: Duration = Duration::from_secs(15);
-
-#[derive(Default)]
-pub(crate) struct Stalls {
-    /// By data directory.
-    probed: BTreeMap<usize, DiskState>,
-    /// Data directories in which a leader's sync hangs. Other files may still work.
-    unsynced: BTreeSet<usize>,
-    /// Partitions whose leader is here, and has records that it cannot commit.
-    pub(crate) uncommitted: Vec<PartitionId>,
-}
-
-impl Stalls {
-    pub(crate) fn of(&self, directory: usize) -> DiskState {
-        match self.unsynced.contains(&directory) {
-            true => DiskState::Hung,
-            false => self.probed.get(&directory).copied().unwrap_or_default(),
-        }
-    }
-}
 
 fn update(context: &Context, change: impl FnOnce(&mut Stalls)) {
     let mut stalls = context.stalls.lock();

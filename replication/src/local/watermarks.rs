@@ -6,6 +6,7 @@
 
 use crate::core::ReplicaStatus;
 use crate::local::Context;
+use crate::local::state::health::Watermark;
 use ottla_commitlog::vfs::Vfs;
 use ottla_commitlog::{Log, checkpoint};
 use ottla_proto::PartitionId;
@@ -22,16 +23,6 @@ pub(crate) const FILE: &str = "replication-offset-checkpoint";
 /// Interval between writes of the file (as in Kafka). Later values are learned from the other
 /// replicas.
 const WRITE_EVERY: Duration = Duration::from_secs(5);
-
-/// One partition's line of the file.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Watermark {
-    pub(crate) offset: Offset,
-    /// The epoch in which it was confirmed. Stored from feature level 6.
-    pub(crate) epoch: Option<LeaderEpoch>,
-    /// The epoch of the record before it, which an older copy of the log may not have.
-    record_epoch: Option<LeaderEpoch>,
-}
 
 impl Watermark {
     fn of((status, log): (ReplicaStatus, &Arc<Log>)) -> Self {

@@ -1,7 +1,7 @@
 //! Deletes records from the start of a partition, on disk and in the bucket.
 
 use super::{Replicas, out_of_range};
-use crate::local::partition::{DeleteRequest, Message};
+use crate::local::state::partition::{DeleteRequest, Message};
 use ottla_proto::v1::ErrorReason as R;
 use ottla_proto::{ApiError, Offset};
 use tokio::sync::oneshot;
@@ -37,7 +37,7 @@ impl Replicas {
         self.raise_remote_start(id, &status, before, deadline).await?;
         let (reply, answer) = oneshot::channel();
         let request = DeleteRequest { before: Some(before), deadline, reply };
-        target.send(Message::DeleteRecords(request)).await;
+        target.send(Message::DeleteRecords(request));
         let lowest = answer.await.unwrap_or_else(|_| {
             let message = "the partition was stopped on this node before it responded";
             Err(ApiError::new(R::LeadershipLost, message))

@@ -2,7 +2,7 @@
 
 use super::{Replicas, offline};
 use crate::core::{ReplicaStatus, RoleKind};
-use crate::local::partition::{LocalPartition, Message, Partition};
+use crate::local::state::partition::{LocalPartition, Message, Partition};
 use ottla_metadata::image::Image;
 use ottla_proto::v1::ErrorReason as R;
 use ottla_proto::{ApiError, LeaderEpoch, MetadataOffset, NodeId, Offset, PartitionId};
@@ -21,7 +21,7 @@ impl Replicas {
         let partition = self.context.partition(id)?;
         let status = partition.leading()?;
         let (reply, answer) = oneshot::channel();
-        partition.send(Message::Followers(reply)).await;
+        partition.send(Message::Followers(reply));
         Some((status, answer.await.ok()?))
     }
 
@@ -34,6 +34,23 @@ impl Replicas {
     /// The partition, if this node leads it. Waits until `deadline` for a leader to be
     /// elected, and for this node to take over if it is elected.
     pub(super) async fn leading(
+        &self,
+        topic: &str,
+        index: u32,
+        deadline: Instant,
+    ) -> Result<(Arc<Partition>, ReplicaStatus), ApiError> {
+        if !self.context.stop.is_cancelled()
+            && let Ok((id, Some(epoch))) = self.look_up(&self.context.image(), topic, index)
+            && let Some(partition) = self.context.partition(id)
+            && let Some(status) = partition.status().filter(|status| leads(status, epoch))
+        {
+            return Ok((partition, status));
+        }
+        // Boxed, so that other requests do not carry the size of this future.
+        Box::pin(self.await_leading(topic, index, deadline)).await
+    }
+
+    async fn await_leading(
         &self,
         topic: &str,
         index: u32,

@@ -3,8 +3,8 @@
 //! with an unknown outcome.
 
 use super::Replicas;
-use crate::local::partition::{Entry, Partition};
 use crate::local::quiesce;
+use crate::local::state::partition::{Entry, Partition};
 use futures::future::join_all;
 use ottla_metadata::image::Image;
 use ottla_proto::v1::ErrorReason as R;
@@ -50,7 +50,7 @@ impl Replicas {
             if let Some(entry) = target.writes.enter() {
                 return Ok((target, status.leader_epoch, entry));
             }
-            if timeout_at(deadline, target.writes.opened()).await.is_err() {
+            if Box::pin(timeout_at(deadline, target.writes.opened())).await.is_err() {
                 let name = self.context.name(target.id);
                 let message = format!("the leadership of {name} is being handed over");
                 return Err(ApiError::new(R::LeaderNotAvailable, message));

@@ -10,7 +10,7 @@ use super::isolation::Found;
 use super::{Replicas, fetched};
 use crate::api::{FetchOptions, Fetched, Isolation};
 use crate::core::{ReplicaStatus, RoleKind};
-use crate::local::partition::{LocalPartition, Partition};
+use crate::local::state::partition::{LocalPartition, Partition};
 use ottla_commitlog::{ActiveProducer, Log};
 use ottla_host::blocking;
 use ottla_proto::{ApiError, NodeId, Offset, PartitionId};
@@ -93,7 +93,7 @@ impl Replicas {
         let id = PartitionId { topic, index };
         let partition = self.context.partition(id)?;
         let status = follows(&partition.state().borrow(), leader)?;
-        let connected = self.context.links.connected(leader).filter(|now| *now.borrow())?;
+        let connected = self.context.outboxes.connected(leader).filter(|now| *now.borrow())?;
         Some(Follower { node_id: self.context.node_id, partition, leader, status, connected })
     }
 }

@@ -5,7 +5,7 @@ use super::{Replicas, fetched, out_of_range};
 use crate::api::{FetchOptions, Fetched, Isolation, OffsetPosition};
 use crate::core::ReplicaStatus;
 use crate::local::maintenance;
-use crate::local::partition::Partition;
+use crate::local::state::partition::Partition;
 use crate::remote::{RemoteBatches, RemoteStorage};
 use futures::FutureExt as _;
 use ottla_commitlog::{Held, Log};

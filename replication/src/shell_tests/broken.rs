@@ -2,7 +2,7 @@
 
 use super::cluster::{PATIENCE, Three};
 use crate::core::{Event, LogState, Stage};
-use crate::local::partition::Message;
+use crate::local::state::partition::Message;
 use crate::{Limits, LocalPartition, ReplicasError};
 use ottla_commitlog::data_dir::DirectoryState;
 use ottla_metadata::controller::Command;
@@ -15,7 +15,7 @@ async fn break_replica(three: &Three, node: NodeId, id: PartitionId) {
     let log = LogState { start: 1, end: 0, synced: 0, last_epoch: None };
     let event = Event::Settled { stage: Stage(1), log };
     let node = three.node(node);
-    node.partition(id).send(Message::Event(event)).await;
+    node.partition(id).send(Message::Event(event));
     let offline = |state: &LocalPartition| matches!(state, LocalPartition::Offline { .. });
     let LocalPartition::Offline { reason } = node.until_state(id, "offline", offline).await else {
         panic!("just seen");

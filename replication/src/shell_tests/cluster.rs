@@ -1,7 +1,7 @@
 //! A cluster in one process, over loopback, with simulated disks and the real controller. Only
 //! the quorum's log is missing.
 
-use crate::local::partition::Partition;
+use crate::local::state::partition::Partition;
 use crate::{
     Acks, Cluster, FetchOptions, Fetched, Isolation, Limits, LocalPartition, OffsetPosition,
     ProduceOptions, Produced, ReplicaStatus, Replicas, ReplicasOptions,

@@ -97,6 +97,28 @@ async fn a_journal_that_hangs_delays_only_its_own_directory() {
     three.end().await;
 }
 
+/// The clock is paused, so that no write-back interferes.
+#[tokio::test(start_paused = true)]
+async fn only_writes_that_wait_for_their_sync_are_cached() {
+    let (quorum, mut machine) = (Quorum::new(), Machine::with_directories(1, 1));
+    let node = machine.start(&quorum).await;
+    let id = quorum.create_topic("t", &[]);
+    for (acks, is_cached) in [
+        (Acks::All, false),
+        (Acks::All, false),
+        (Acks::All, true),
+        (Acks::Leader, false),
+        (Acks::All, true),
+    ] {
+        node.produce_with("t", "value", acks, PATIENCE).await.expect("acknowledged");
+        assert_eq!(node.partition(id).log().expect("open").has_cached_writes(), is_cached);
+    }
+    // The write-back finds a failed disk without a further write.
+    machine.vfs.fail_one_in(1, 0);
+    node.until_state(id, "offline", |state| state.status().is_none()).await;
+    node.die().await;
+}
+
 /// A failed journal affects only its own directory, which becomes suspect. New logs go to the other
 /// one, and work.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

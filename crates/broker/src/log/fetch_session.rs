@@ -136,23 +136,22 @@ impl FetchSession {
         let FetchParams { topic, partition, .. } = &entry.partition.params;
         let follower = broker.replicas.follower(topic, *partition);
         let id = broker.catalog().partition_id(topic, *partition);
-        let replica = id.and_then(|id| broker.replicas.watch(id));
+
         let differs = move |now: &ReplicaStatus| {
             (now.leader_epoch, now.log_start, now.high_watermark)
                 != (seen.epoch, seen.log_start, seen.high_watermark)
         };
-        let changed = async move {
-            if let Some(follower) = follower {
-                follower.wait_for(differs).await;
-            } else if let Some(mut replica) = replica {
-                // An error means that the replica is gone, which the next read reports.
-                let _ = replica.wait_for(|now| now.leading().is_none_or(differs)).await;
+        // The next read reports a replica that is gone.
+        let changed = match (follower, id) {
+            (Some(follower), _) => follower.wait_for(differs).map(move |()| slot).boxed(),
+            (None, Some(id)) => {
+                broker.replicas.until_readable(id, differs).map(move |()| slot).boxed()
             }
-            slot
+            (None, None) => std::future::ready(slot).boxed(),
         };
         let (handle, registration) = AbortHandle::new_pair();
         entry.watch = Some(Watch(handle));
-        self.watches.push(Abortable::new(changed.boxed(), registration));
+        self.watches.push(Abortable::new(changed, registration));
     }
 
     /// Reads a partition again in the next fetch. One that returned records goes last, so that a

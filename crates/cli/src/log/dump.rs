@@ -4,8 +4,8 @@ use super::render;
 use bytes::Bytes;
 use ottla_cli::output::Format;
 use ottla_node::inspect::{
-    BatchHeader, FileKind, Item, RealVfs, Shown, Target, decode_marker, decode_records, dump_file,
-    dump_log, logs, secrets_in,
+    BatchHeader, FileKind, Item, JournaledVfs, Shown, Target, decode_marker, decode_records,
+    dump_file, dump_log, logs, secrets_in,
 };
 use std::io::Write;
 use std::ops::{ControlFlow, Range};
@@ -77,12 +77,13 @@ pub(crate) struct Args {
 pub(super) fn run(args: &Args) -> anyhow::Result<bool> {
     let mut dump = Dump { out: super::out(), args, left: None, bad: false };
     for target in Target::at(&args.path)? {
+        let vfs = &super::with_journal(target.path());
         match &target {
-            Target::File(path, kind) => dump.file(path, *kind)?,
-            Target::Log(dir) => dump.log(dir)?,
+            Target::File(path, kind) => dump.file(vfs, path, *kind)?,
+            Target::Log(dir) => dump.log(vfs, dir)?,
             Target::DataDir(dir) => {
                 for log in logs(dir)? {
-                    dump.log(&log)?;
+                    dump.log(vfs, &log)?;
                 }
             }
         }
@@ -104,16 +105,16 @@ impl<W: Write> Dump<'_, W> {
         self.args.from..self.args.to
     }
 
-    fn file(&mut self, path: &Path, kind: FileKind) -> anyhow::Result<()> {
+    fn file(&mut self, vfs: &JournaledVfs, path: &Path, kind: FileKind) -> anyhow::Result<()> {
         self.left = self.args.max;
         let range = self.range();
-        dump_file(&RealVfs, path, kind, &range, &mut |item| self.show(&item)).map(drop)
+        dump_file(vfs, path, kind, &range, &mut |item| self.show(&item)).map(drop)
     }
 
-    fn log(&mut self, dir: &Path) -> anyhow::Result<()> {
+    fn log(&mut self, vfs: &JournaledVfs, dir: &Path) -> anyhow::Result<()> {
         self.left = self.args.max;
         let range = self.range();
-        dump_log(&RealVfs, dir, &range, &mut |item| self.show(&item)).map(drop)
+        dump_log(vfs, dir, &range, &mut |item| self.show(&item)).map(drop)
     }
 
     fn show(&mut self, item: &Item<'_>) -> Shown<anyhow::Error> {

@@ -9,6 +9,7 @@ mod verify;
 use clap::Subcommand;
 use ottla_cli::failure;
 use ottla_cli::output::Format;
+use ottla_node::inspect::JournaledVfs;
 use std::io::{self, BufWriter, StdoutLock};
 use std::process::ExitCode;
 
@@ -54,4 +55,12 @@ pub(crate) fn run(command: Command) -> ExitCode {
 
 fn out() -> BufWriter<StdoutLock<'static>> {
     BufWriter::with_capacity(OUTPUT_BUFFER_BYTES, io::stdout().lock())
+}
+
+/// An unreadable journal must not hide the segments.
+fn with_journal(path: &std::path::Path) -> JournaledVfs {
+    JournaledVfs::around(path).unwrap_or_else(|error| {
+        eprintln!("warning: the newest records may be missing: {error}");
+        JournaledVfs::default()
+    })
 }

@@ -4,7 +4,7 @@ use anyhow::Context;
 use ottla_cli::output::{Format, count};
 use ottla_cli::progress::{Progress, Unit, output_is_elsewhere};
 use ottla_node::inspect::{
-    self, FileKind, Owner, Problem, RealVfs, Severity, Target, Verification, verify_data_dir,
+    self, FileKind, JournaledVfs, Owner, Problem, Severity, Target, Verification, verify_data_dir,
     verify_segment,
 };
 use serde_json::{Value, json};
@@ -103,30 +103,31 @@ struct Report<W> {
 
 impl<W: Write> Report<W> {
     fn target(&mut self, target: &Target) -> anyhow::Result<()> {
+        let vfs = &super::with_journal(target.path());
         match target {
-            Target::File(path, kind) => self.file(path, *kind),
-            Target::Log(dir) => self.log(dir, Owner::of_log(dir)),
-            Target::DataDir(dir) => self.data_dir(dir),
+            Target::File(path, kind) => self.file(vfs, path, *kind),
+            Target::Log(dir) => self.log(vfs, dir, Owner::of_log(dir)),
+            Target::DataDir(dir) => self.data_dir(vfs, dir),
         }
     }
 
-    fn file(&mut self, path: &Path, kind: FileKind) -> anyhow::Result<()> {
+    fn file(&mut self, vfs: &JournaledVfs, path: &Path, kind: FileKind) -> anyhow::Result<()> {
         let (FileKind::Segment(base), Some(dir)) = (kind, path.parent()) else {
             anyhow::bail!(
                 "{} is not a segment: give the log's directory to check its other files",
                 path.display()
             );
         };
-        let found = verify_segment(&RealVfs, dir, base, Owner::of_log(dir))?;
+        let found = verify_segment(vfs, dir, base, Owner::of_log(dir))?;
         self.show(path, Owner::of_log(dir), &found)
     }
 
-    fn log(&mut self, dir: &Path, owner: Owner) -> anyhow::Result<()> {
-        let found = inspect::verify(&RealVfs, dir, owner)?;
+    fn log(&mut self, vfs: &JournaledVfs, dir: &Path, owner: Owner) -> anyhow::Result<()> {
+        let found = inspect::verify(vfs, dir, owner)?;
         self.show(dir, owner, &found)
     }
 
-    fn data_dir(&mut self, dir: &Path) -> anyhow::Result<()> {
+    fn data_dir(&mut self, vfs: &JournaledVfs, dir: &Path) -> anyhow::Result<()> {
         self.names_clean = false;
         let owner = Owner::of_data_dir(dir);
         let problems = verify_data_dir(dir, owner).with_context(|| dir.display().to_string())?;
@@ -141,7 +142,7 @@ impl<W: Write> Report<W> {
             }))?,
         }
         for log in inspect::logs(dir)? {
-            match inspect::verify(&RealVfs, &log, owner) {
+            match inspect::verify(vfs, &log, owner) {
                 Ok(mut found) => {
                     // A start restores a torn end from the journal instead of cutting it.
                     found.problems.retain(|torn| !problems.iter().any(|one| restores(one, torn)));

@@ -56,11 +56,13 @@ pub fn verify_data_dir(dir: &Path, owner: Owner) -> io::Result<Vec<Problem>> {
 }
 
 fn check_journal(dir: &Path, problems: &mut Problems) {
-    match crate::log::journal::unapplied(&RealVfs, dir) {
+    match super::journaled::JournaledVfs::around(dir)
+        .and_then(|vfs| crate::log::journal::unapplied(&vfs, dir))
+    {
         Ok(unapplied) => {
             if let Some(path) = unapplied.corrupt {
-                let outcome = "the next start skips all earlier frames: after a power loss this \
-                               replica loses their records";
+                let outcome =
+                    "the next start skips all earlier frames: this replica may lose their records";
                 problems.add(&path, 0, Severity::Damage, "a frame is corrupt", outcome);
             }
             for (path, position) in unapplied.segments {

@@ -71,6 +71,13 @@ impl Target {
         if found.is_empty() { Err(TargetError::Unknown { path }) } else { Ok(found) }
     }
 
+    /// Its file or directory.
+    #[must_use]
+    pub fn path(&self) -> &Path {
+        let (Self::File(path, _) | Self::Log(path) | Self::DataDir(path)) = self;
+        path
+    }
+
     fn of_dir(path: &Path) -> Result<Option<Self>, TargetError> {
         if is_data_dir(path) {
             return Ok(Some(Self::DataDir(path.to_owned())));
@@ -89,7 +96,7 @@ fn kind_of(path: &Path) -> FileKind {
     path.file_name().and_then(|name| name.to_str()).map_or(FileKind::Unknown, FileKind::of)
 }
 
-fn is_data_dir(path: &Path) -> bool {
+pub(super) fn is_data_dir(path: &Path) -> bool {
     path.join(META).is_file() || path.join(PARTITIONS).is_dir()
 }
 

@@ -84,7 +84,7 @@ impl Log {
             let mut index = segment.aborted.lock();
             let before = found.len();
             let searched = index
-                .load(vfs, &*segment.file)
+                .load(vfs, &segment.file)
                 .and_then(|()| index.find(vfs, from, upper, &mut found));
             let complete = match searched {
                 Ok(complete) => complete,
@@ -145,7 +145,7 @@ impl Log {
         if !self.state.read().producers.has_seen_transactions() {
             return Ok(());
         }
-        let sealed = finished.aborted.lock().seal(self.vfs(), &*finished.file);
+        let sealed = finished.aborted.lock().seal(self.vfs(), &finished.file);
         sealed.map_err(|error| self.txn_error(finished, error))
     }
 }
@@ -172,7 +172,7 @@ pub(super) fn rebuild(
     *index = rebuilt;
     // It is derived data: if the write fails, it stays in memory.
     if !index.detached
-        && let Err(error) = index.seal(vfs, &*segment.file)
+        && let Err(error) = index.seal(vfs, &segment.file)
     {
         tracing::warn!(
             path = %segment.path.display(),

@@ -1,15 +1,18 @@
 //! Appends, as leader and as follower.
 
 use super::compact;
+use super::index::Index;
 use super::producer_state::{Admission, Placement};
 use super::snapshots::step_of;
 use super::{Appended, Log, MAX_OFFSET, Slot, Unsynced, Writer};
-use crate::LogError;
 use crate::format::{BatchHeader, FormatError, TimestampType, ValidBatch, check_batch};
 use crate::producers::Step;
 use crate::shared::Run;
+use crate::vfs::VfsFile as _;
+use crate::{LogConfig, LogError};
 use bytes::{Bytes, BytesMut};
 use ottla_proto::{LeaderEpoch, MAX_BATCH_BYTES, Offset};
+use parking_lot::MutexGuard;
 
 /// Most bytes in one append. An append goes into one segment, whose positions have 31 bits,
 /// and a failed one must be small enough to cut away at once.
@@ -25,6 +28,15 @@ const DETACH_BELOW_BYTES: usize = 64 * 1024;
 /// Memory that received bytes keep allocated, as a multiple of their length: they are part of
 /// a message whose buffer may be larger.
 const RECEIVED_COST_FACTOR: usize = 2;
+
+/// Where an append puts its bytes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum AppendMode {
+    /// In the segment's file, where they survive the end of the process.
+    WriteThrough,
+    /// In the write cache, without I/O or waiting. Only for a journaled log.
+    Cached,
+}
 
 impl Unsynced {
     fn add(&mut self, bytes: usize, now_ms: Option<i64>) {
@@ -49,6 +61,22 @@ impl Log {
         epoch: LeaderEpoch,
         now_ms: i64,
     ) -> Result<Appended, LogError> {
+        let appended =
+            self.try_append_as_leader(&mut batches, epoch, now_ms, AppendMode::WriteThrough)?;
+        Ok(appended.expect("only the cache declines"))
+    }
+
+    /// The same in a given mode. Returns `None` and leaves `batches` if the cache cannot take them.
+    ///
+    /// # Errors
+    /// As [`Log::append_as_leader`].
+    pub fn try_append_as_leader(
+        &self,
+        batches: &mut Vec<ValidBatch>,
+        epoch: LeaderEpoch,
+        now_ms: i64,
+        mode: AppendMode,
+    ) -> Result<Option<Appended>, LogError> {
         check_epoch(epoch)?;
         if now_ms < 0 {
             return Err(FormatError::Field { field: "append time", value: now_ms }.into());
@@ -56,7 +84,8 @@ impl Log {
         let config = self.config();
         let at_append = config.timestamp_type == TimestampType::LogAppendTime && !config.mirrored;
         let append_time = at_append.then_some(now_ms);
-        let mut writer = self.writer.lock();
+        let Some(mut writer) = self.writer_for(mode) else { return Ok(None) };
+        let mut headers = Vec::with_capacity(batches.len());
         let (placed, steps, end) = {
             let state = self.state.read();
             state.check_online()?;
@@ -67,7 +96,7 @@ impl Log {
                 Admission::new(&state, config.renamed_at, self.has_lost_producers());
             let mut placed = Vec::with_capacity(batches.len());
             let mut next = state.end;
-            for batch in &mut batches {
+            for batch in batches.iter_mut() {
                 check_offset(next)?;
                 if let Some(place) = admission.check_origin(batch, next, &config) {
                     placed.push(place);
@@ -80,21 +109,22 @@ impl Log {
                 batch.stamp(next, epoch);
                 let place = admission.admit(batch)?;
                 if matches!(place, Placement::At(_)) {
+                    headers.push(*batch.header());
                     next = batch.header().next_offset();
                 }
                 placed.push(place);
             }
             (placed, admission.steps, state.end)
         };
-        let mut places = placed.iter();
-        batches.retain(|_| matches!(places.next(), Some(Placement::At(_))));
-        if batches.is_empty() && !placed.is_empty() {
-            return Ok(Appended { first_offset: end, end_offset: end, placed, append_time });
-        }
-        let headers: Vec<BatchHeader> = batches.iter().map(|batch| *batch.header()).collect();
-        self.append_run(&mut writer, gather(batches), &headers, &steps, Some(now_ms))?;
-        let end_offset = headers[headers.len() - 1].next_offset();
-        Ok(Appended { first_offset: end, end_offset, placed, append_time })
+        let runs = || {
+            let mut places = placed.iter();
+            batches.retain(|_| matches!(places.next(), Some(Placement::At(_))));
+            gather(std::mem::take(batches))
+        };
+        let is_done = (headers.is_empty() && !placed.is_empty())
+            || self.append_run(&mut writer, runs, &headers, &steps, Some(now_ms), mode)?;
+        let end_offset = headers.last().map_or(end, BatchHeader::next_offset);
+        Ok(is_done.then_some(Appended { first_offset: end, end_offset, placed, append_time }))
     }
 
     /// Appends whole batches unchanged, with the offsets and epochs that a leader stamped. The
@@ -105,6 +135,19 @@ impl Log {
     /// # Errors
     /// As [`Log::append_as_leader`], and `NotContiguous`.
     pub fn append_as_follower(&self, batches: Bytes) -> Result<Appended, LogError> {
+        let appended = self.try_append_as_follower(&batches, AppendMode::WriteThrough)?;
+        Ok(appended.expect("only the cache declines"))
+    }
+
+    /// The same in a given mode. Returns `None` if the cache cannot take the batches.
+    ///
+    /// # Errors
+    /// As [`Log::append_as_follower`].
+    pub fn try_append_as_follower(
+        &self,
+        batches: &Bytes,
+        mode: AppendMode,
+    ) -> Result<Option<Appended>, LogError> {
         let (mut headers, mut steps) = (Vec::new(), Vec::new());
         let mut position = 0;
         while position < batches.len() {
@@ -119,19 +162,33 @@ impl Log {
         let mut run = match (headers.first(), headers.last()) {
             (Some(first), Some(last)) => {
                 let (base, next) = (first.base_offset, last.next_offset());
-                received(batches, base, next)
+                received(batches.clone(), base, next)
             }
             _ => return Err(FormatError::NoRecords.into()),
         };
-        let mut writer = self.writer.lock();
+        let Some(mut writer) = self.writer_for(mode) else { return Ok(None) };
         let end = self.state.read().end;
         if let Some(rest) = compact::rest_of_placeholder(&run.bytes, &mut headers, end) {
             run = received(rest, end, run.next);
         }
-        self.append_run(&mut writer, vec![run], &headers, &steps, None)?;
+        let is_done = self.append_run(&mut writer, || vec![run], &headers, &steps, None, mode)?;
         let placed: Vec<_> = headers.iter().map(|h| Placement::At(h.base_offset)).collect();
         let (first, last) = (headers[0].base_offset, headers[headers.len() - 1].next_offset());
-        Ok(Appended { first_offset: first, end_offset: last, placed, append_time: None })
+        Ok(is_done.then_some(Appended {
+            first_offset: first,
+            end_offset: last,
+            placed,
+            append_time: None,
+        }))
+    }
+
+    fn writer_for(&self, mode: AppendMode) -> Option<MutexGuard<'_, Writer>> {
+        match mode {
+            AppendMode::WriteThrough => Some(self.writer.lock()),
+            AppendMode::Cached => {
+                self.writer.try_lock().filter(|it| !it.epochs_stale && !it.epoch_begun)
+            }
+        }
     }
 
     /// Whether appending `bytes` in `epoch` is expected to need neither a new segment nor a new
@@ -172,19 +229,20 @@ impl Log {
     }
 
     /// Writes stamped batches that continue the log. `headers` describe the batches in `runs`,
-    /// `steps` the producers' part of them.
+    /// `steps` the producers' part of them. Returns false if the cache cannot take them.
     fn append_run(
         &self,
         writer: &mut Writer,
-        runs: Vec<Run>,
+        runs: impl FnOnce() -> Vec<Run>,
         headers: &[BatchHeader],
         steps: &[Step],
         now_ms: Option<i64>,
-    ) -> Result<(), LogError> {
+        mode: AppendMode,
+    ) -> Result<bool, LogError> {
         let (Some(first), Some(last)) = (headers.first(), headers.last()) else {
             return Err(FormatError::NoRecords.into());
         };
-        let size = runs.iter().map(|run| run.bytes.len()).sum::<usize>();
+        let size = headers.iter().map(BatchHeader::total_len).sum::<usize>();
         check_sizes(size, headers)?;
         let (expected, last_epoch) = {
             let state = self.state.read();
@@ -192,26 +250,20 @@ impl Log {
             (state.end, state.epochs.last())
         };
         check_order(expected, last_epoch, headers)?;
-        let epochs = headers.iter().map(|header| (header.leader_epoch, header.base_offset));
-        self.record_epochs(writer, epochs)?;
         let config = self.config();
-        let slot = self
-            .roll_if_full(&config, size, headers)
-            .and_then(|slot| self.make_room_for(&slot, steps).map(|()| slot))
-            .inspect_err(|_| self.forget_epochs_beyond_end(writer))?;
-        let written = match &runs[..] {
-            [run] => slot.segment.file.write_all_at(slot.size, &[&run.bytes]),
-            runs => {
-                let buffers: Vec<&[u8]> = runs.iter().map(|run| &run.bytes[..]).collect();
-                slot.segment.file.write_all_at(slot.size, &buffers)
-            }
-        };
-        if let Err(error) = written {
-            self.forget_epochs_beyond_end(writer);
-            return Err(self.undo_write(&slot, error));
-        }
-        note_in_index(&slot, headers, config.index_interval_bytes);
         let is_journaled = config.journaled && self.journal.is_some();
+        // A new epoch and an abort marker each write another file.
+        let may_cache = is_journaled
+            && last_epoch == Some(last.leader_epoch)
+            && !steps.iter().any(Step::is_marker);
+        let stored = match mode {
+            AppendMode::WriteThrough => {
+                Some(self.write_through(writer, &config, runs(), (size, headers), steps)?)
+            }
+            AppendMode::Cached if may_cache => self.cache(&config, runs, (size, headers)),
+            AppendMode::Cached => None,
+        };
+        let Some((slot, runs)) = stored else { return Ok(false) };
         let chunks = is_journaled.then(|| runs.iter().map(|run| run.bytes.clone()).collect());
         // Memory first: a reader that sees the new end finds the data there.
         self.tail.push(runs);
@@ -224,7 +276,58 @@ impl Log {
             state.unsynced.add(size, now_ms);
         });
         self.count(first.base_offset, last.next_offset(), size);
-        noted
+        noted.map(|()| true)
+    }
+
+    fn write_through(
+        &self,
+        writer: &mut Writer,
+        config: &LogConfig,
+        runs: Vec<Run>,
+        (size, headers): (usize, &[BatchHeader]),
+        steps: &[Step],
+    ) -> Result<(Slot, Vec<Run>), LogError> {
+        let epochs = headers.iter().map(|header| (header.leader_epoch, header.base_offset));
+        self.record_epochs(writer, epochs)?;
+        let slot = self
+            .roll_if_full(config, size, headers)
+            .and_then(|slot| self.make_room_for(&slot, steps).map(|()| slot))
+            .inspect_err(|_| self.forget_epochs_beyond_end(writer))?;
+        let buffers: Vec<&[u8]> = runs.iter().map(|run| &run.bytes[..]).collect();
+        if let Err(error) = slot.segment.file.write_all_at(slot.size, &buffers) {
+            self.forget_epochs_beyond_end(writer);
+            return Err(self.undo_write(&slot, error));
+        }
+        slot.segment.file.reserve_if_needed(slot.size + size as u64, config.segment_bytes);
+        note_in_index(&mut slot.segment.index.lock(), &slot, headers, config.index_interval_bytes);
+        Ok((slot, runs))
+    }
+
+    /// The caller holds `writer`.
+    fn cache(
+        &self,
+        config: &LogConfig,
+        runs: impl FnOnce() -> Vec<Run>,
+        (size, headers): (usize, &[BatchHeader]),
+    ) -> Option<(Slot, Vec<Run>)> {
+        let (slot, budget) = (self.state.read().active().clone(), self.shared.write_cache()?);
+        // Others hold this lock during I/O.
+        let mut index = slot.segment.index.try_lock()?;
+        if !slot.segment.file.has_space(slot.size + size as u64)
+            || slot.is_full(
+                config,
+                (index.resident_len(), Some(index.first_timestamp()?)),
+                size,
+                headers,
+            )
+        {
+            return None;
+        }
+        let runs = runs();
+        slot.segment.file.cache(slot.size, &runs, budget);
+        note_in_index(&mut index, &slot, headers, config.index_interval_bytes);
+        drop(index);
+        Some((slot, runs))
     }
 
     fn count(&self, first: Offset, next: Offset, size: usize) {
@@ -298,12 +401,10 @@ impl Log {
     }
 }
 
-fn note_in_index(slot: &Slot, headers: &[BatchHeader], interval: u32) {
-    let segment = &slot.segment;
-    let mut index = segment.index.lock();
+fn note_in_index(index: &mut Index, slot: &Slot, headers: &[BatchHeader], interval: u32) {
     let mut position = slot.size;
     for header in headers {
-        index.note(segment.base, header, position, interval);
+        index.note(slot.segment.base, header, position, interval);
         position += header.total_len() as u64;
     }
 }

@@ -53,6 +53,7 @@ mod roll;
 mod salvage;
 mod scrub;
 pub(crate) mod segment;
+pub(crate) mod segment_file;
 pub(crate) mod snapshots;
 mod sync;
 mod tiering;
@@ -67,7 +68,7 @@ mod model_tests;
 mod tests;
 
 pub use crate::config::MAX_OFFSET;
-pub use append::{MAX_APPEND_BYTES, detach};
+pub use append::{AppendMode, MAX_APPEND_BYTES, detach};
 pub(crate) use compact::{CLEANER_FILE, SIZES_FILE};
 pub use compact::{Cleaner, Compacted, CompactionEnd, DEFAULT_KEY_MAP_BYTES, Dirtiness, Repair};
 pub(crate) use evidence::{PRODUCERS_LOST_FILE, SUSPECT_FILE};
@@ -306,6 +307,10 @@ impl Log {
         &self.dir
     }
 
+    fn active_segment(&self) -> Arc<Segment> {
+        Arc::clone(&self.state.read().active().segment)
+    }
+
     fn vfs(&self) -> &dyn Vfs {
         self.shared.vfs()
     }
@@ -383,6 +388,8 @@ impl Log {
     /// cannot be written the next start takes longer, which is no error.
     pub fn close(&self) -> Result<(), LogError> {
         let writer = self.writer.lock();
+        // Also if the log is offline: it may be set aside. The syncs report a failed write.
+        let _ = self.active_segment().file.release_space();
         self.sync()?;
         self.sync_journaled()?;
         self.write_out(&writer);
@@ -425,7 +432,7 @@ impl Log {
 
 impl Drop for Log {
     fn drop(&mut self) {
-        if self.state.get_mut().offline.is_none() {
+        if self.state.get_mut().offline.is_none() && self.write_back().is_ok() {
             self.write_out(&self.writer.lock());
         }
     }

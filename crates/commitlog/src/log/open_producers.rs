@@ -68,7 +68,7 @@ impl Opening<'_> {
     pub(super) fn end_segment(&self, segment: &Segment) {
         let mut index = segment.aborted.lock();
         let seen = self.producers.as_ref().is_some_and(Producers::has_seen_transactions);
-        if let Err(error) = if seen { index.seal(self.vfs, &*segment.file) } else { Ok(()) } {
+        if let Err(error) = if seen { index.seal(self.vfs, &segment.file) } else { Ok(()) } {
             tracing::warn!(
                 path = %segment.path.display(),
                 %error,
@@ -123,7 +123,7 @@ impl Opening<'_> {
             *index = TxnIndex::empty(&slot.segment.path);
             return Ok(());
         }
-        let Err(why) = index.load(self.vfs, &*slot.segment.file) else { return Ok(()) };
+        let Err(why) = index.load(self.vfs, &slot.segment.file) else { return Ok(()) };
         match rebuild(self.vfs, self.dir, &self.slots, interval, &mut index, &why) {
             Err(LogError::Corrupt { .. }) if self.set_aside.is_some() => {
                 *index = TxnIndex::empty(&slot.segment.path);

@@ -92,7 +92,7 @@ impl Log {
             snapshots::write_durably(vfs, &self.dir, next, &snapshot).map_err(failed)?;
             let mut aborted = segment.aborted.lock();
             *aborted = index;
-            aborted.seal(vfs, &*segment.file).map_err(failed)?;
+            aborted.seal(vfs, &segment.file).map_err(failed)?;
             drop(aborted);
             let Some(end) = end else {
                 self.state.write().producers = producers;

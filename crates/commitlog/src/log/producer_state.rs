@@ -203,7 +203,7 @@ impl Log {
     /// `active` is the active segment.
     pub(super) fn close_producers(&self, active: &Segment) {
         let has_index = self.state.read().producers.has_seen_transactions();
-        if has_index && let Err(error) = active.aborted.lock().seal(self.vfs(), &*active.file) {
+        if has_index && let Err(error) = active.aborted.lock().seal(self.vfs(), &active.file) {
             tracing::warn!(
                 path = %active.path.display(),
                 %error,
@@ -267,7 +267,7 @@ impl Log {
         }
         let mut index = segment.aborted.lock();
         let cut =
-            index.load(self.vfs(), &*segment.file).and_then(|()| index.truncate(self.vfs(), end));
+            index.load(self.vfs(), &segment.file).and_then(|()| index.truncate(self.vfs(), end));
         if let Err(error) = cut
             && rebuild(self.vfs(), &self.dir, &slots, interval, &mut index, &error)
                 .map_err(|error| self.offline(error))?

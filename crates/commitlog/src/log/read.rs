@@ -5,6 +5,7 @@ use super::segment::Segment;
 use super::{Log, Slot};
 use crate::LogError;
 use crate::format::{BatchHeader, TimestampType, batch_headers, check_batch, decode_records};
+use crate::vfs::VfsFile as _;
 use bytes::Bytes;
 use ottla_proto::Offset;
 use std::ops::Range;

@@ -17,6 +17,7 @@ use super::{Slot, salvage};
 use crate::LogError;
 use crate::format::check_batch;
 use crate::log::opening::{Opening, Recovery, Tail};
+use crate::vfs::VfsFile as _;
 use ottla_proto::{LeaderEpoch, Offset};
 
 struct Scan {
@@ -58,7 +59,7 @@ pub(super) fn recover(opening: &mut Opening<'_>) -> Result<Tail, LogError> {
         if let Some(dir) = opening.set_aside {
             salvage::copy(
                 opening.vfs,
-                &*slot.segment.file,
+                &slot.segment.file,
                 scan.good_bytes..slot.size,
                 &log_path(dir, scan.next),
             )?;

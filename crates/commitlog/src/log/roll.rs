@@ -14,6 +14,26 @@ use crate::format::BatchHeader;
 use crate::{LogConfig, LogError};
 use std::sync::Arc;
 
+impl Slot {
+    /// Whether `size` bytes with `headers` need a new segment.
+    pub(super) fn is_full(
+        &self,
+        config: &LogConfig,
+        (index_entries, first_timestamp): (usize, Option<i64>),
+        size: usize,
+        headers: &[BatchHeader],
+    ) -> bool {
+        let last = headers.last().map_or(self.segment.base, BatchHeader::last_offset);
+        let newest = headers.iter().map(|header| header.max_timestamp).max();
+        let age =
+            newest.zip(first_timestamp).map_or(0, |(newest, first)| newest.saturating_sub(first));
+        self.size + size as u64 > config.segment_bytes.min(MAX_SEGMENT_BYTES)
+            || last - self.segment.base > i32::MAX as u64
+            || index_entries >= config.max_index_entries as usize
+            || u64::try_from(age).unwrap_or(0) > config.longest_segment_ms()
+    }
+}
+
 impl Log {
     /// The segment for the next `size` bytes, which hold `headers`. Age is measured by record
     /// timestamps, not by the file's age, so followers finish segments where leaders did.
@@ -27,22 +47,17 @@ impl Log {
         if active.size == 0 {
             return Ok(active);
         }
-        let segment = &active.segment;
-        let limit = config.segment_bytes.min(MAX_SEGMENT_BYTES);
-        let entries = segment.index.lock().resident_len();
-        let index_full = entries >= config.max_index_entries as usize;
-        let last = headers.last().map_or(segment.base, BatchHeader::last_offset);
-        let too_far = last - segment.base > i32::MAX as u64;
-        let too_large = active.size + size as u64 > limit;
-        let newest = headers.iter().map(|header| header.max_timestamp).max();
-        let first = match segment.first_timestamp(active.size) {
+        let entries = active.segment.index.lock().resident_len();
+        let first = match active.segment.first_timestamp(active.size) {
             // Writes continue in a new segment while this one is repaired.
             Err(error) if self.note_corruption(&error) => return self.roll(),
             first => first?,
         };
-        let age = newest.zip(first).map_or(0, |(newest, first)| newest.saturating_sub(first));
-        let too_old = u64::try_from(age).unwrap_or(0) > config.longest_segment_ms();
-        if too_large || too_far || index_full || too_old { self.roll() } else { Ok(active) }
+        if active.is_full(config, (entries, first), size, headers) {
+            self.roll()
+        } else {
+            Ok(active)
+        }
     }
 
     /// The size of the segment that is being written.
@@ -75,6 +90,8 @@ impl Log {
             state.check_online()?; // a sync may have failed while we waited
             (state.active().clone(), state.end)
         };
+        // The sync reports a failed write.
+        let _ = active.segment.file.release_space();
         self.sync_active(&active.segment)?;
         active.segment.finish_index(self.vfs());
         self.seal_aborted(&active.segment)?;

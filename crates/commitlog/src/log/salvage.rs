@@ -63,7 +63,7 @@ impl Log {
                 // A damaged segment is kept whole.
                 _ => (segment.base, 0),
             };
-            copy(self.vfs(), &*segment.file, position..slot.size, &log_path(&dir, base))?;
+            copy(self.vfs(), &segment.file, position..slot.size, &log_path(&dir, base))?;
         }
         Ok(())
     }

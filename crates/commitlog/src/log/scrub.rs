@@ -4,6 +4,7 @@ use super::segment::base_of;
 use super::{Log, Slot};
 use crate::LogError;
 use crate::format::batch_headers;
+use crate::vfs::VfsFile as _;
 use bytes::Bytes;
 use ottla_proto::Offset;
 use std::io::ErrorKind::NotFound;
@@ -76,8 +77,9 @@ impl Log {
         let path = &slot.segment.path;
         // Best effort.
         let _ = slot.segment.file.drop_clean_cache();
+        let written = slot.segment.file.cached_from().map_or(slot.size, |it| it.min(slot.size));
         match self.vfs().open_read_only(path).and_then(|file| file.len()) {
-            Ok(len) if len < slot.size => Err(LogError::corrupt(path, len, "the file ends early")),
+            Ok(len) if len < written => Err(LogError::corrupt(path, len, "the file ends early")),
             Err(error) if error.kind() == NotFound => {
                 Err(LogError::corrupt(path, 0, "the file is missing"))
             }

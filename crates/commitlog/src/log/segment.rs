@@ -1,6 +1,7 @@
 //! One segment: a file of whole batches, named by its first offset, and the indexes beside it.
 
 use super::index::{Index, OffsetEntry, TimeEntry};
+use super::segment_file::SegmentFile;
 use super::txn_index::TxnIndex;
 use super::walk::{HEADERS_CHUNK_BYTES, LOOKUP_CHUNK_BYTES, Walker};
 use crate::LogError;
@@ -17,7 +18,7 @@ use std::sync::{Arc, OnceLock};
 pub(super) struct Segment {
     pub(super) base: Offset,
     pub(super) path: PathBuf,
-    pub(super) file: Arc<dyn VfsFile>,
+    pub(super) file: SegmentFile,
     pub(super) index: Mutex<Index>,
     pub(super) aborted: Mutex<TxnIndex>,
     /// The last stable offset according to the snapshot at `base`; 0 without one.
@@ -114,6 +115,7 @@ impl Segment {
         let index = Mutex::new(Index::empty(&path));
         let aborted = Mutex::new(TxnIndex::empty(&path));
         let (stable_before, verified_end, is_outdated) = Default::default();
+        let file = SegmentFile::new(file);
         Self { base, path, file, index, aborted, stable_before, verified_end, is_outdated }
     }
 
@@ -404,6 +406,6 @@ impl Segment {
 
     /// Walks from the batch at `position`.
     pub(super) fn walk(&self, position: u64, size: u64, chunk: usize) -> Walker<'_> {
-        Walker::new(&self.path, &*self.file, position, size, chunk)
+        Walker::new(&self.path, &self.file, position, size, chunk)
     }
 }

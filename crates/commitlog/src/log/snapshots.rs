@@ -30,7 +30,7 @@ use crate::LogError;
 use crate::checkpoint;
 use crate::format::{BatchHeader, FormatError, check_batch, decode_marker};
 use crate::producers::{AbortedTxn, Marker, Producers, Step};
-use crate::vfs::Vfs;
+use crate::vfs::{Vfs, VfsFile as _};
 use bytes::Bytes;
 use ottla_proto::Offset;
 use std::io;

@@ -18,6 +18,7 @@
 use super::segment::Segment;
 use super::{Log, Unsynced};
 use crate::LogError;
+use crate::vfs::VfsFile as _;
 use ottla_proto::Offset;
 use std::time::Instant;
 

@@ -5,6 +5,7 @@ use super::segment::{Segment, remove_files};
 use super::{Log, MAX_OFFSET, Slot, Unsynced, Writer, snapshots};
 use crate::LogError;
 use crate::producers::Producers;
+use crate::vfs::VfsFile as _;
 use ottla_proto::Offset;
 use std::sync::Arc;
 

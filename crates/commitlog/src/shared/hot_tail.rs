@@ -33,6 +33,9 @@ const COPY_BELOW_BYTES: usize = 64 * 1024;
 /// there are live ones.
 const VOID_ENTRIES: usize = 1024;
 
+/// Runs that a read checks before it searches.
+const RECENT_RUNS: usize = 4;
+
 /// Consecutive batches in one piece of memory.
 #[derive(Clone)]
 pub(crate) struct Run {
@@ -104,6 +107,10 @@ impl HotTail {
         }
     }
 
+    pub(super) fn budget(&self) -> usize {
+        self.budget.load(Ordering::Relaxed)
+    }
+
     pub(super) fn usage(&self) -> HotTailUse {
         HotTailUse {
             bytes: self.queue.lock().used as u64,
@@ -153,7 +160,7 @@ impl Tail {
         let budget = self.all.budget.load(Ordering::Relaxed);
         let mut runs = self.runs.lock();
         for mut run in added {
-            run.cost += RUN_OVERHEAD_BYTES;
+            run.cost = run.memory();
             let follows = runs.back().is_none_or(|(_, last)| last.next == run.base);
             if !follows || run.cost > budget {
                 for (_, old) in runs.drain(..) {
@@ -219,7 +226,15 @@ impl Tail {
 
     fn find(&self, from: Offset, limit: Offset, max_bytes: usize) -> Option<Bytes> {
         let runs = self.runs.lock();
-        let index = runs.partition_point(|(_, run)| run.next <= from);
+        // Most reads start in the newest runs, and a binary search would miss the CPU's cache.
+        let recent = runs
+            .iter()
+            .enumerate()
+            .rev()
+            .take(RECENT_RUNS)
+            .find(|(_, (_, run))| (run.base..run.next).contains(&from));
+        let index = recent
+            .map_or_else(|| runs.partition_point(|(_, run)| run.next <= from), |(index, _)| index);
         let first = &runs.get(index).filter(|(_, run)| run.base <= from)?.1;
         let range = first.select(from, limit, max_bytes)?;
         let mut more = Vec::new();
@@ -257,6 +272,11 @@ impl Drop for Tail {
 }
 
 impl Run {
+    /// Its cost, with the bookkeeping.
+    pub(crate) fn memory(&self) -> usize {
+        self.cost + RUN_OVERHEAD_BYTES
+    }
+
     /// The range of the batches from the one that holds `from` on, below `limit` and of about
     /// `max_bytes`, but at least one if it is below the limit.
     fn select(&self, from: Offset, limit: Offset, max_bytes: usize) -> Option<Range<usize>> {

@@ -12,12 +12,32 @@ pub(crate) use hot_tail::{Run, Tail};
 use crate::vfs::Vfs;
 use hot_tail::HotTail;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
+
+/// The memory in the write caches of all segments.
+#[derive(Default)]
+pub(crate) struct WriteCacheBudget(AtomicUsize);
+
+impl WriteCacheBudget {
+    pub(crate) fn is_below(&self, bytes: usize) -> bool {
+        self.0.load(Relaxed) < bytes
+    }
+
+    pub(crate) fn charge(&self, bytes: usize) {
+        self.0.fetch_add(bytes, Relaxed);
+    }
+
+    pub(crate) fn release(&self, bytes: usize) {
+        self.0.fetch_sub(bytes, Relaxed);
+    }
+}
 
 /// What all logs of a node share. Create one per node, and pass it to every
 /// [`crate::Log::open`].
 pub struct Shared {
     vfs: Arc<dyn Vfs>,
     hot_tail: Arc<HotTail>,
+    write_cache: Arc<WriteCacheBudget>,
     figures: Figures,
 }
 
@@ -31,7 +51,12 @@ impl Shared {
     /// For the logs of one node, whose hot tails take at most about `bytes` together; 0: none.
     #[must_use]
     pub fn with_hot_tail(vfs: Arc<dyn Vfs>, bytes: usize) -> Arc<Self> {
-        Arc::new(Self { vfs, hot_tail: HotTail::new(bytes), figures: Figures::default() })
+        Arc::new(Self {
+            vfs,
+            hot_tail: HotTail::new(bytes),
+            write_cache: Arc::default(),
+            figures: Figures::default(),
+        })
     }
 
     /// The file system.
@@ -55,6 +80,12 @@ impl Shared {
     /// Changes the memory for all hot tails together.
     pub fn set_hot_tail(&self, bytes: usize) {
         self.hot_tail.resize(bytes);
+    }
+
+    /// `None` while the write caches are full. They share their buffers with the hot tails, and have the
+    /// same limit.
+    pub(crate) fn write_cache(&self) -> Option<&Arc<WriteCacheBudget>> {
+        Some(&self.write_cache).filter(|used| used.is_below(self.hot_tail.budget()))
     }
 
     /// A hot tail for one log.

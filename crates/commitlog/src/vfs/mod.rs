@@ -150,6 +150,15 @@ pub trait VfsFile: Send + Sync {
         Err(io::ErrorKind::Unsupported.into())
     }
 
+    /// Reserves disk space for later writes to `range`, without changing the length.
+    /// [`VfsFile::set_len`] frees it.
+    ///
+    /// # Errors
+    /// The system's error.
+    fn reserve(&self, _range: std::ops::Range<u64>) -> io::Result<()> {
+        Err(io::ErrorKind::Unsupported.into())
+    }
+
     /// Makes bytes and length durable (fdatasync). Never retry a failed call: the second one
     /// may return `Ok` for lost data.
     ///

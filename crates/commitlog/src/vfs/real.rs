@@ -131,6 +131,12 @@ impl VfsFile for RealFile {
         Ok(rustix::fs::fallocate(&self.0, rustix::fs::FallocateFlags::empty(), 0, len)?)
     }
 
+    #[cfg(target_os = "linux")]
+    fn reserve(&self, range: std::ops::Range<u64>) -> io::Result<()> {
+        let flags = rustix::fs::FallocateFlags::KEEP_SIZE;
+        Ok(rustix::fs::fallocate(&self.0, flags, range.start, range.end - range.start)?)
+    }
+
     fn sync_data(&self) -> io::Result<()> {
         self.0.sync_data()
     }

@@ -1,10 +1,12 @@
 //! Keeps a connection to one leader: connects, replicates, and reconnects with backoff.
 
 use crate::core::{Event, FollowRefusal};
+use crate::local::Context;
 use crate::local::follow::pieces::Pieces;
-use crate::local::outbox::{Credit, Outbox};
-use crate::local::partition::{Incoming, Message, ResetPoint};
-use crate::local::{Context, wire};
+use crate::local::state::outbox::{Credit, Outbox};
+use crate::local::state::partition::{Incoming, Message, ResetPoint};
+use crate::local::state::wire;
+use futures::{FutureExt as _, Stream, StreamExt as _, stream};
 use ottla_commitlog::detach;
 use ottla_grpc::{Client, Messages};
 use ottla_host::ChannelOptions;
@@ -16,10 +18,11 @@ use ottla_proto::internal::v1::{Hello, ReplicateRequest, ReplicateResponse};
 use ottla_proto::{LeaderEpoch, MAX_GRPC_MESSAGE_BYTES, NodeId, PartitionId, service_client};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
+use std::task::Poll;
 use std::time::Duration;
-use tokio::sync::{mpsc, watch};
+use tokio::sync::oneshot;
+use tokio::task::coop::consume_budget;
 use tokio::time::Instant;
-use tokio_stream::wrappers::ReceiverStream;
 
 /// First wait before a reconnect. It is enough for a process that restarts, or an accept queue
 /// that overflowed.
@@ -42,35 +45,21 @@ const PING_TIMEOUT: Duration = Duration::from_secs(1);
 const CHANNEL: ChannelOptions =
     ChannelOptions::new(CONNECT_TIMEOUT).keep_alive(PING_INTERVAL, PING_TIMEOUT).bulk();
 
-/// Messages between the outbox and the socket. The outbox keeps only the newest of each kind,
-/// so few should wait here, where they cannot be replaced.
-const REQUESTS_ON_THE_WAY: usize = 64;
-
-pub(super) struct Link {
+struct Link {
     leader: NodeId,
     outbox: Arc<Outbox>,
-    connected: watch::Sender<bool>,
 }
 
-impl Link {
-    pub(super) fn new(leader: NodeId, credit_bytes: usize) -> Self {
-        let connected = watch::Sender::new(false);
-        Self { leader, outbox: Arc::new(Outbox::new(credit_bytes)), connected }
-    }
-
-    pub(super) fn connected(&self) -> watch::Receiver<bool> {
-        self.connected.subscribe()
-    }
-
-    pub(super) fn outbox(&self) -> &Outbox {
-        &self.outbox
-    }
-}
-
-/// Connects whenever a partition wants to follow this leader, until the node stops.
-pub(super) async fn run(context: Arc<Context>, link: Arc<Link>) {
-    let stop = context.stop.clone();
-    stop.run_until_cancelled(connect_for_ever(&context, &link)).await;
+/// The outbox for `leader`. A task connects it while it has a partition to follow.
+pub(crate) fn outbox(context: &Arc<Context>, leader: NodeId) -> Arc<Outbox> {
+    context.outboxes.get_or_insert(leader, || {
+        let outbox = Arc::new(Outbox::new(context.limits().replica_credit_bytes));
+        let (node, link) = (Arc::clone(context), Link { leader, outbox: Arc::clone(&outbox) });
+        context.tasks.spawn(async move {
+            node.stop.run_until_cancelled(connect_for_ever(&node, &link)).await
+        });
+        outbox
+    })
 }
 
 async fn connect_for_ever(context: &Context, link: &Link) {
@@ -103,23 +92,20 @@ async fn connect(context: &Context, link: &Link, broker: &Broker) -> String {
         Err(error) => return error.to_string(),
     };
     let mut client = service_client!(ReplicationServiceClient, Client::new(channel));
-    let (requests, receiver) = mpsc::channel(REQUESTS_ON_THE_WAY);
-    if requests.send(hello(context)).await.is_err() {
-        return "closed".to_owned();
-    }
-    let responses = match client.replicate(ReceiverStream::new(receiver)).await {
+    let (accept, accepted) = oneshot::channel();
+    let responses = match client.replicate(requests(context, link, accepted)).await {
         Ok(response) => Messages::of_response(response, MAX_GRPC_MESSAGE_BYTES),
         Err(status) => return status.to_string(),
     };
-    let (connection, partitions) = link.outbox.begin();
+    let (connection, partitions) = link.outbox.connect();
     tracing::debug!(leader = %link.leader, partitions = partitions.len(), "replication connected");
-    link.connected.send_replace(true);
-    let reason = tokio::select! {
-        reason = receive(context, link, connection, responses) => reason,
-        reason = send(context, link, requests, partitions) => reason,
-    };
-    link.connected.send_replace(false);
-    reason
+    // If the call has ended, its responses say why.
+    let _ = accept.send(connection.number);
+    for partition in partitions.into_iter().filter_map(|id| context.partition(id)) {
+        partition.send(Message::Event(Event::LinkOpened { leader: link.leader }));
+        consume_budget().await;
+    }
+    receive(context, link, connection.number, responses).await
 }
 
 fn hello(context: &Context) -> ReplicateRequest {
@@ -134,29 +120,26 @@ fn hello(context: &Context) -> ReplicateRequest {
     ReplicateRequest { message: Some(Request::Hello(hello)) }
 }
 
-async fn send(
+/// gRPC takes requests directly from the outbox, once the connection has a number.
+fn requests(
     context: &Context,
     link: &Link,
-    requests: mpsc::Sender<ReplicateRequest>,
-    partitions: Vec<PartitionId>,
-) -> String {
-    for id in partitions {
-        if let Some(partition) = context.partition(id) {
-            let opened = Event::LinkOpened { leader: link.leader };
-            partition.send(Message::Event(opened)).await;
+    accepted: oneshot::Receiver<u64>,
+) -> impl Stream<Item = ReplicateRequest> + use<> {
+    let (outbox, has_reads) = (Arc::clone(&link.outbox), Arc::clone(&context.has_follower_reads));
+    let taken = accepted.map(|connection| {
+        stream::poll_fn(move |task| match connection {
+            Ok(connection) => outbox.poll_take(connection, task),
+            Err(_) => Poll::Ready(None),
+        })
+    });
+    let requests = taken.flatten_stream().flat_map(stream::iter).map(move |mut message| {
+        if let Request::Progress(progress) = &mut message {
+            progress.allows_late_watermarks = !has_reads.load(Ordering::Relaxed);
         }
-    }
-    loop {
-        for mut request in link.outbox.take().await {
-            if let Some(Request::Progress(progress)) = &mut request.message {
-                progress.allows_late_watermarks =
-                    !context.has_follower_reads.load(Ordering::Relaxed);
-            }
-            if requests.send(request).await.is_err() {
-                return "the leader stopped accepting requests".to_owned();
-            }
-        }
-    }
+        ReplicateRequest { message: Some(message) }
+    });
+    stream::iter([hello(context)]).chain(requests).boxed()
 }
 
 async fn receive(
@@ -167,11 +150,13 @@ async fn receive(
 ) -> String {
     let mut pieces = Pieces::default();
     loop {
+        // HTTP/2 may have megabytes ready, and does not yield.
+        consume_budget().await;
         match responses.message().await {
             Ok(Some(response)) => match message_of(link, connection, &mut pieces, response) {
                 Ok(Some((id, message))) => {
                     if let Some(partition) = context.partition(id) {
-                        partition.send(message).await;
+                        partition.send(message);
                     }
                 }
                 Ok(None) => {}

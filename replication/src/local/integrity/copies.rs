@@ -1,6 +1,7 @@
 //! Reads the other copies of a partition for a repair. `None` means that a source did not respond.
 
-use crate::local::{Context, wire};
+use crate::local::Context;
+use crate::local::state::wire;
 use bytes::Bytes;
 use ottla_host::ChannelOptions;
 use ottla_proto::internal::v1::replication_service_client::ReplicationServiceClient;

@@ -5,7 +5,7 @@
 use super::copies::{Copies, Source};
 use crate::local::Context;
 use crate::local::maintenance::pause;
-use crate::local::partition::{Message, Partition};
+use crate::local::state::partition::{Message, Partition};
 use bytes::Bytes;
 use ottla_commitlog::{Log, LogError, Repair};
 use ottla_host::blocking;
@@ -120,7 +120,7 @@ impl Job<'_> {
         };
         tracing::warn!(partition, offset, %error, "failed to repair a segment; will retry");
         if let Some(reason) = self.log.offline_reason() {
-            self.partition.send(Message::Failed(reason)).await;
+            self.partition.send(Message::Failed(reason));
         }
         let missing = if let RepairError::NoCopy(missing) = error { Some(missing) } else { None };
         if missing.is_some_and(|missing| self.must_step_down(missing)) {
@@ -221,7 +221,7 @@ impl Job<'_> {
     async fn delete_before(&self, start: Offset) -> Result<(), RepairError> {
         let log = Arc::clone(self.log);
         on_disk(move || log.delete_before(start)).await?;
-        self.partition.send(Message::StartRaised).await;
+        self.partition.send(Message::StartRaised);
         Ok(())
     }
 

@@ -6,8 +6,8 @@
 
 use crate::local::Context;
 use crate::local::maintenance::pause;
-use crate::local::opening::OpeningProgress;
-use crate::local::partition::Partition;
+use crate::local::state::opening::OpeningProgress;
+use crate::local::state::partition::Partition;
 use crate::options::Limits;
 use ottla_commitlog::checkpoint;
 use ottla_host::blocking;

@@ -5,7 +5,7 @@ mod postponed;
 
 use crate::local::Context;
 use crate::local::maintenance::{held, pause, settle};
-use crate::local::partition::Partition;
+use crate::local::state::partition::Partition;
 use crate::log_config::COORDINATOR_SEGMENT_BYTES;
 use crate::options::Limits;
 use ottla_commitlog::{Cleaner, Dirtiness, Log, LogError};
@@ -136,7 +136,7 @@ async fn conclude(partition: &Partition, result: Result<Result<(), LogError>, St
             partition.note_corruption(error);
             tracing::warn!(partition = %partition.id, %error, "compaction failed");
         }
-        _ => settle(partition, "compaction", result).await,
+        _ => settle(partition, "compaction", result),
     }
 }
 

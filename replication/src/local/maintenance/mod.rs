@@ -3,12 +3,12 @@
 //! rest for itself, below its high watermark. Nothing expires until a majority of clocks agrees.
 //!
 //! Not its job: which records are old (the log's configuration decides that), and deleting
-//! what the leader has deleted (the partition's task does that at once).
+//! what the leader has deleted (the partition's actor does that at once).
 
 mod cleaner;
 
 use crate::local::Context;
-use crate::local::partition::{Message, Partition};
+use crate::local::state::partition::{Message, Partition};
 use crate::options::Limits;
 use cleaner::Logs;
 use ottla_commitlog::{Held, Log, LogError, Retention};
@@ -27,6 +27,9 @@ const MAX_INITIAL_DELAY: Duration = Duration::from_secs(30);
 
 /// The interval of retention while a disk is full, so that a lower retention takes effect promptly.
 const FULL_DISK_CHECK: Duration = Duration::from_secs(5);
+
+/// How long appends stay in the write cache.
+const WRITE_BACK_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Maintains the logs until the node stops. Work in progress is finished first, so nothing
 /// here touches a log after this returns.
@@ -50,7 +53,9 @@ pub(crate) async fn run(context: Arc<Context>) {
         |partition, log| forget(&context, partition, log),
     );
     let cleaning = |logs| cleaner::run(Arc::clone(&context), logs);
+    let writing = (0..context.data_dirs.count()).map(|directory| write_back(&context, directory));
     tokio::join!(
+        futures::future::join_all(writing),
         flushing,
         retaining,
         forgetting,
@@ -103,13 +108,31 @@ async fn every<F: Future<Output = ()>>(
     }
 }
 
+/// Writes the cached appends of a data directory to their segments.
+async fn write_back(context: &Context, directory: usize) {
+    while pause(context, Instant::now(), |_| WRITE_BACK_INTERVAL).await {
+        let mut partitions = context.all_partitions();
+        partitions.retain(|it| {
+            it.directory() == Some(directory) && it.log().is_some_and(|log| log.has_cached_writes())
+        });
+        if partitions.is_empty() {
+            continue;
+        }
+        let write = |it: Arc<Partition>| Some((it.log()?.write_back().err()?, it));
+        let failed = blocking(move || partitions.into_iter().filter_map(write).collect::<Vec<_>>());
+        for (error, partition) in failed.await.into_iter().flatten() {
+            settle(&partition, "write-back", Ok(Err(error)));
+        }
+    }
+}
+
 /// Syncs by `flush.ms` and `flush.messages`, and moves the recovery point, from which a start
 /// after a crash scans the log.
 async fn flush(context: &Context, partition: Arc<Partition>, log: Arc<Log>) {
     if log.flush_due(context.cluster.clock().now_ms()) {
         let log = Arc::clone(&log);
         let synced = blocking(move || log.sync().map(drop)).await;
-        settle(&partition, "flush", synced.map_err(|lost| lost.to_string())).await;
+        settle(&partition, "flush", synced.map_err(|lost| lost.to_string()));
     }
     if log.has_recovery_point() {
         // The log itself reports errors.
@@ -150,9 +173,9 @@ async fn retain(context: &Context, partition: Arc<Partition>, log: Arc<Log>) {
         let partition = partition.id;
         tracing::warn!(%partition, timestamp, "a record with a future timestamp delays retention");
     }
-    settle(&partition, "retention", result.map(|done| done.map(drop))).await;
+    settle(&partition, "retention", result.map(|done| done.map(drop)));
     if log.bounds().start > before {
-        partition.send(Message::StartRaised).await;
+        partition.send(Message::StartRaised);
     }
 }
 
@@ -223,7 +246,7 @@ fn retain_all(
 }
 
 /// A failed disk takes the partition offline. A full one is retried at the next interval.
-async fn settle(partition: &Partition, what: &str, result: Result<Result<(), LogError>, String>) {
+fn settle(partition: &Partition, what: &str, result: Result<Result<(), LogError>, String>) {
     let reason = match result {
         Ok(Ok(()) | Err(LogError::Offline { .. })) => return,
         Ok(Err(error @ LogError::DiskFull { .. })) => {
@@ -239,5 +262,5 @@ async fn settle(partition: &Partition, what: &str, result: Result<Result<(), Log
         Ok(Err(error)) => error.to_string(),
         Err(lost) => lost,
     };
-    partition.send(Message::Failed(reason)).await;
+    partition.send(Message::Failed(reason));
 }

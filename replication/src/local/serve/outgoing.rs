@@ -1,49 +1,64 @@
-//! Orders responses on their way to the socket: live traffic first.
+//! The responses of a follower's connection, which gRPC takes when the socket has space.
 //!
-//! There are two short queues, because a response that is in one can no longer be overtaken.
-//! gRPC takes from them when the connection has room.
+//! Live traffic is read from memory at that moment, for all partitions that have any. Other traffic
+//! waits in two queues of one response each.
 
+use crate::flow::Traffic;
+use crate::local::serve::read;
+use crate::local::state::session::Session;
+use crate::local::state::throttle::Traffics;
 use futures::Stream;
 use ottla_proto::internal::v1::ReplicateResponse;
 use ottla_proto::internal::v1::replicate_response::Message as Body;
+use std::collections::VecDeque;
 use std::pin::Pin;
-use std::task::{Context, Poll, ready};
+use std::sync::{Arc, Weak};
+use std::task::{Context, Poll};
 use tokio::sync::mpsc::{self, Receiver, Sender};
+use tokio::sync::oneshot;
 use tonic::Status;
 
-/// Groups of responses to in-sync followers between the log and the socket. Each holds about one
-/// turn's bytes, or one batch.
-const LIVE_ON_THE_WAY: usize = 4;
-
-/// The same for all other traffic. A live record may have to wait for what is queued here, so
-/// it is one response at most.
-const CATCH_UP_ON_THE_WAY: usize = 1;
+/// Limits for the live traffic that is read at a time, before the queues get their turn.
+const GROUP_RESPONSES: usize = 256;
+const GROUP_BYTES: usize = 512 * 1024;
 
 type Answer = Result<ReplicateResponse, Status>;
 
-/// Takes groups of responses, which share a write to the socket.
-pub(super) type Responses = Sender<Vec<Answer>>;
+/// Has space again only when its response can no longer be overtaken.
+pub(super) type Responses = Sender<Answer>;
 
 /// The sending ends of the queues.
 #[derive(Clone)]
 pub(super) struct Queues {
-    pub(super) live: Responses,
+    pub(super) lagging: Responses,
     pub(super) catch_up: Responses,
 }
 
-/// The receiving end, from which gRPC takes.
 pub(super) struct Outgoing {
-    group: std::vec::IntoIter<Answer>,
-    live: Receiver<Vec<Answer>>,
-    catch_up: Receiver<Vec<Answer>>,
+    group: VecDeque<Answer>,
+    /// Weak, so that a follower that reads nothing keeps no log open.
+    session: Weak<Session>,
+    greeted: oneshot::Receiver<Weak<Session>>,
+    traffics: Arc<Traffics>,
+    lagging: Receiver<Answer>,
+    catch_up: Receiver<Answer>,
 }
 
-pub(super) fn queues() -> (Queues, Outgoing) {
-    let (live, from_live) = mpsc::channel(LIVE_ON_THE_WAY);
-    let (catch_up, from_catch_up) = mpsc::channel(CATCH_UP_ON_THE_WAY);
-    let outgoing =
-        Outgoing { group: Vec::new().into_iter(), live: from_live, catch_up: from_catch_up };
-    (Queues { live, catch_up }, outgoing)
+/// `greeted` delivers the session once the follower has identified itself.
+pub(super) fn queues(
+    greeted: oneshot::Receiver<Weak<Session>>,
+    traffics: Arc<Traffics>,
+) -> (Queues, Outgoing) {
+    let ((to_lagging, lagging), (to_catch_up, catch_up)) = (mpsc::channel(1), mpsc::channel(1));
+    let outgoing = Outgoing {
+        group: VecDeque::new(),
+        session: Weak::new(),
+        greeted,
+        traffics,
+        lagging,
+        catch_up,
+    };
+    (Queues { lagging: to_lagging, catch_up: to_catch_up }, outgoing)
 }
 
 pub(super) fn answer(body: Body) -> Answer {
@@ -53,27 +68,53 @@ pub(super) fn answer(body: Body) -> Answer {
 impl Stream for Outgoing {
     type Item = Answer;
 
-    fn poll_next(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<Answer>> {
-        loop {
-            if let Some(answer) = self.group.next() {
-                return Poll::Ready(Some(answer));
-            }
-            let Some(group) = ready!(self.poll_group(context)) else { return Poll::Ready(None) };
-            self.group = group.into_iter();
+    fn poll_next(mut self: Pin<&mut Self>, task: &mut Context<'_>) -> Poll<Option<Answer>> {
+        if self.group.is_empty() && !self.fill(task) {
+            return Poll::Ready(None);
         }
+        self.group.pop_front().map_or(Poll::Pending, |answer| Poll::Ready(Some(answer)))
     }
 }
 
 impl Outgoing {
-    fn poll_group(&mut self, context: &mut Context<'_>) -> Poll<Option<Vec<Answer>>> {
-        if let Poll::Ready(Some(group)) = self.live.poll_recv(context) {
-            return Poll::Ready(Some(group));
+    /// Returns false if the connection has ended.
+    fn fill(&mut self, task: &mut Context<'_>) -> bool {
+        if !self.greeted.is_terminated()
+            && let Poll::Ready(Ok(session)) = Pin::new(&mut self.greeted).poll(task)
+        {
+            self.session = session;
         }
-        match self.catch_up.poll_recv(context) {
-            // Both queues are closed together.
-            Poll::Ready(None) if self.live.is_closed() && self.live.is_empty() => Poll::Ready(None),
-            Poll::Ready(None) => Poll::Pending,
-            ready => ready,
+        let mut owes_catch_up = false;
+        if let Some(session) = self.session.upgrade() {
+            while self.group.is_empty() && session.has_live(task.waker()) {
+                self.read_live(&session);
+                owes_catch_up = session.owes_catch_up();
+            }
         }
+        match self.lagging.poll_recv(task) {
+            Poll::Ready(Some(answer)) => self.group.push_back(answer),
+            Poll::Ready(None) => return false,
+            Poll::Pending => {}
+        }
+        if (self.group.is_empty() || owes_catch_up)
+            && let Poll::Ready(answer) = self.catch_up.poll_recv(task)
+        {
+            self.group.extend(answer);
+        }
+        true
+    }
+
+    fn read_live(&mut self, session: &Session) {
+        let answers = std::iter::from_fn(|| session.next_answer()).take(GROUP_RESPONSES);
+        self.group.extend(answers.map(answer));
+        let mut bytes = 0;
+        while self.group.len() < GROUP_RESPONSES && bytes < GROUP_BYTES {
+            let Some(turn) = session.next(Traffic::Live) else { break };
+            let read = read::from_memory(&turn);
+            bytes += read.bytes();
+            self.group.extend(session.finish(&turn, read).map(answer));
+            session.release(&turn);
+        }
+        self.traffics.count(Traffic::Live, bytes);
     }
 }

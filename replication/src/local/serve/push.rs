@@ -1,15 +1,13 @@
-//! Sends to one follower: a loop for each kind of traffic, all on one connection.
+//! Sends a follower the records that are not live traffic.
 //!
-//! Live traffic is read from memory and sent at once, without a blocking thread. Everything
-//! else is read where it may wait for a disk, at most one turn ahead of the socket. Each kind
-//! has its own loop, so one that waits for its rate limit or for a slow disk does not delay
-//! the others.
+//! They are read on a blocking thread, at most one turn ahead of the socket. Each kind of traffic has
+//! its own loop, so one that waits for its rate limit or for a slow disk does not delay the others.
 
 use crate::flow::{CATCH_UP_TURN_BYTES, PIECE_BYTES, Traffic};
 use crate::local::serve::outgoing::{Queues, Responses, answer};
 use crate::local::serve::read;
-use crate::local::serve::session::{Read, Session, Turn};
-use crate::local::serve::throttle::Traffics;
+use crate::local::state::session::{Read, Session, Turn};
+use crate::local::state::throttle::Traffics;
 use ottla_host::blocking;
 use ottla_proto::internal::v1::Piece;
 use ottla_proto::internal::v1::replicate_response::Message as Body;
@@ -23,44 +21,14 @@ const TURN_BYTES: usize = 512 * 1024;
 /// with a small lag.
 const PARTITIONS_PER_TURN: usize = 32;
 
-/// Most responses that are read from memory and queued together.
-const RESPONSES_PER_GROUP: usize = 256;
-
 /// Sends until the connection ends.
-pub(super) async fn push(session: &Arc<Session>, traffics: &Traffics, queues: &Queues) {
+pub(super) async fn push(session: Arc<Session>, traffics: Arc<Traffics>, queues: Queues) {
+    let (session, traffics) = (&session, &*traffics);
     tokio::select! {
-        () = live(session, traffics, queues) => {}
         () = session.send_late_watermarks() => {}
-        () = from_disk(session, traffics, Traffic::Lagging, &queues.live) => {}
+        () = from_disk(session, traffics, Traffic::Lagging, &queues.lagging) => {}
         () = from_disk(session, traffics, Traffic::CatchUp, &queues.catch_up) => {}
         () = from_disk(session, traffics, Traffic::Moving, &queues.catch_up) => {}
-    }
-}
-
-/// Sends answers, and records that are in memory.
-async fn live(session: &Session, traffics: &Traffics, queues: &Queues) {
-    while let Ok(place) = queues.live.reserve().await {
-        session.has(Traffic::Live).await;
-        // Lets the other partitions of the same request join the group.
-        tokio::task::yield_now().await;
-        // Catch-up traffic that has waited for long enough goes first, before more live traffic
-        // is queued ahead of it.
-        if session.owes_catch_up() && queues.catch_up.reserve().await.is_err() {
-            return;
-        }
-        let answers = std::iter::from_fn(|| session.next_answer()).take(RESPONSES_PER_GROUP);
-        let (mut group, mut bytes): (Vec<_>, _) = (answers.map(answer).collect(), 0);
-        while group.len() < RESPONSES_PER_GROUP && bytes < TURN_BYTES {
-            let Some(turn) = session.next(Traffic::Live) else { break };
-            let read = read::from_memory(&turn);
-            bytes += len(&read);
-            group.extend(session.finish(&turn, read).map(answer));
-            session.release(&turn);
-        }
-        traffics.count(Traffic::Live, bytes);
-        if !group.is_empty() {
-            place.send(group);
-        }
     }
 }
 
@@ -89,7 +57,7 @@ async fn from_disk(
                 return;
             }
         };
-        let bytes = reads.iter().map(|(_, read)| len(read)).sum();
+        let bytes = reads.iter().map(|(_, read)| read.bytes()).sum();
         traffics.count(traffic, bytes);
         if let Some(throttle) = throttle {
             throttle.take(bytes);
@@ -100,7 +68,7 @@ async fn from_disk(
             let body = session.finish(&turn, read);
             turns.push(turn);
             let sent = match body {
-                Some(body) if traffic.in_sync() => responses.send(vec![answer(body)]).await.is_ok(),
+                Some(body) if traffic.in_sync() => responses.send(answer(body)).await.is_ok(),
                 Some(body) => send_in_pieces(session, responses, body).await,
                 None => true,
             };
@@ -124,13 +92,13 @@ async fn send_in_pieces(session: &Session, responses: &Responses, mut body: Body
             session.go(PIECE_BYTES).await;
             let record_batches = append.record_batches.split_to(PIECE_BYTES);
             let piece = Piece { partition: append.partition.clone(), record_batches };
-            if responses.send(vec![answer(Body::Piece(piece))]).await.is_err() {
+            if responses.send(answer(Body::Piece(piece))).await.is_err() {
                 return false;
             }
         }
         session.go(append.record_batches.len()).await;
     }
-    responses.send(vec![answer(body)]).await.is_ok()
+    responses.send(answer(body)).await.is_ok()
 }
 
 fn read_turns(session: &Session, traffic: Traffic) -> Vec<(Turn, Read)> {
@@ -140,20 +108,16 @@ fn read_turns(session: &Session, traffic: Traffic) -> Vec<(Turn, Read)> {
         let Some(mut turn) = session.next(traffic) else { break };
         turn.max_bytes = turn.max_bytes.min(limit - bytes);
         let read = read::from_disk(&turn);
-        bytes += len(&read);
+        bytes += read.bytes();
         reads.push((turn, read));
     }
     reads
 }
 
-fn len(read: &Read) -> usize {
-    if let Read::Records { batches, .. } = read { batches.len() } else { 0 }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::local::Clock;
+    use crate::local::state::clock::Clock;
 
     use ottla_proto::internal::v1::{Append, Hello};
     use tokio::sync::mpsc;
@@ -170,7 +134,7 @@ mod tests {
         let follower = async {
             let mut sizes = Vec::new();
             loop {
-                let response = received.recv().await.expect("more").remove(0).expect("an answer");
+                let response = received.recv().await.expect("more").expect("an answer");
                 let (size, last) = match response.message.expect("a message") {
                     Body::Piece(piece) => (piece.record_batches.len(), false),
                     Body::Append(append) => (append.record_batches.len(), true),

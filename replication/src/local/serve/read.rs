@@ -1,7 +1,8 @@
 //! Reads records for a follower, or for a replica that repairs its log.
 
-use crate::local::serve::session::{Read, Turn};
-use crate::local::{Context, wire};
+use crate::local::Context;
+use crate::local::state::session::{Read, Turn};
+use crate::local::state::wire;
 use bytes::Bytes;
 use ottla_commitlog::format::batch_headers;
 use ottla_commitlog::{Log, LogError};

@@ -1,13 +1,14 @@
 //! The gRPC service that followers call.
 
 use crate::core::{Event, FollowRefusal, Peer};
-use crate::local::partition::Message;
 use crate::local::serve::outgoing::{Queues, queues};
-use crate::local::serve::session::Session;
 use crate::local::serve::{push, read};
-use crate::local::{Context, quiesce, wire};
+use crate::local::state::partition::Message;
+use crate::local::state::session::Session;
+use crate::local::state::wire;
+use crate::local::{Context, quiesce};
 use futures::future::join_all;
-use ottla_grpc::{Answers, answer};
+use ottla_grpc::{Answers, Framing, answer_framed};
 use ottla_metadata::controller::MAX_LEADER_MOVES;
 use ottla_proto::internal::v1::replicate_request::Message as Body;
 use ottla_proto::internal::v1::replication_service_server::ReplicationService;
@@ -20,8 +21,10 @@ use ottla_proto::{
     ApiError, BrokerEpoch, LeaderEpoch, MAX_GRPC_MESSAGE_BYTES, NodeId, PartitionId,
 };
 use std::collections::BTreeSet;
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 use std::time::Duration;
+use tokio::sync::oneshot;
+use tokio_util::task::AbortOnDropHandle;
 use tonic::{Request, Response, Status, Streaming};
 
 /// Partitions that one call quiesces at most: as many as the controller moves at once.
@@ -50,10 +53,11 @@ impl ReplicationService for ReplicationRpc {
             let message = format!("node {} is shutting down", self.context.node_id);
             return Err(ApiError::new(R::ShuttingDown, message).into());
         }
-        let (queues, outgoing) = queues();
+        let (started, greeted) = oneshot::channel();
+        let (queues, outgoing) = queues(greeted, Arc::clone(&self.context.traffics));
         let requests = request.into_inner();
-        self.context.tasks.spawn(converse(Arc::clone(&self.context), requests, queues));
-        Ok(answer(outgoing, MAX_GRPC_MESSAGE_BYTES))
+        self.context.tasks.spawn(converse(Arc::clone(&self.context), requests, queues, started));
+        Ok(answer_framed(outgoing, MAX_GRPC_MESSAGE_BYTES, Framing::BULK))
     }
 
     async fn hold_writes(
@@ -98,6 +102,7 @@ async fn converse(
     context: Arc<Context>,
     mut requests: Streaming<ReplicateRequest>,
     queues: Queues,
+    started: oneshot::Sender<Weak<Session>>,
 ) {
     let stop = context.stop.clone();
     let greeted = match stop.run_until_cancelled(greet(&context, &mut requests)).await {
@@ -110,9 +115,17 @@ async fn converse(
     let peer = Peer { node, stream: session.stream() };
     let broker_epoch = BrokerEpoch(greeted.broker_epoch);
     let mut followed = BTreeSet::new();
+    // If the call has ended, so have its requests.
+    let _ = started.send(Arc::downgrade(&session));
+    // A task of its own, so that acknowledgements do not poll it.
+    let pushing = AbortOnDropHandle::new(context.tasks.spawn(push::push(
+        Arc::clone(&session),
+        Arc::clone(&context.traffics),
+        queues.clone(),
+    )));
     let work = async {
         tokio::select! {
-            () = push::push(&session, &context.traffics, &queues) => Ok(()),
+            _ = pushing => Ok(()),
             ended = listen(&context, &session, peer, broker_epoch, &mut requests, &mut followed) => ended,
         }
     };
@@ -122,7 +135,7 @@ async fn converse(
         refuse(status, &queues).await;
     }
     for partition in followed.into_iter().filter_map(|id| context.partition(id)) {
-        partition.send(Message::Event(Event::Unfollow { peer })).await;
+        partition.send(Message::Event(Event::Unfollow { peer }));
     }
 }
 
@@ -130,7 +143,7 @@ async fn converse(
 async fn refuse(status: Status, queues: &Queues) {
     tracing::debug!(%status, "a follower's connection ended");
     // Fails if the follower is gone; then the reason does not matter.
-    let _ = queues.live.send(vec![Err(status)]).await;
+    let _ = queues.lagging.send(Err(status)).await;
 }
 
 /// Reads the first message, which identifies the follower. A broker epoch newer than the known
@@ -165,9 +178,10 @@ async fn listen(
     followed: &mut BTreeSet<PartitionId>,
 ) -> Result<(), Status> {
     while let Some(request) = requests.message().await? {
+        tokio::task::coop::consume_budget().await;
         match request.message {
             Some(Body::Follow(follow)) => {
-                on_follow(context, session, peer, broker_epoch, &follow, followed).await?;
+                on_follow(context, session, peer, broker_epoch, &follow, followed)?;
             }
             Some(Body::Progress(progress)) => {
                 session.allow_late_watermarks(progress.allows_late_watermarks);
@@ -175,14 +189,14 @@ async fn listen(
                     && let Some(partition) = context.partition(id)
                 {
                     let event = Event::Progress(wire::progress_from(&progress, peer));
-                    partition.send(Message::Event(event)).await;
+                    partition.send(Message::Event(event));
                 }
             }
             Some(Body::Unfollow(unfollow)) => {
                 if let Some(id) = wire::partition_id(unfollow.partition.as_ref()) {
                     followed.remove(&id);
                     if let Some(partition) = context.partition(id) {
-                        partition.send(Message::Event(Event::Unfollow { peer })).await;
+                        partition.send(Message::Event(Event::Unfollow { peer }));
                     }
                 }
             }
@@ -193,7 +207,7 @@ async fn listen(
     Ok(())
 }
 
-async fn on_follow(
+fn on_follow(
     context: &Context,
     session: &Session,
     peer: Peer,
@@ -209,7 +223,7 @@ async fn on_follow(
     match context.partition(id) {
         Some(partition) => {
             followed.insert(id);
-            partition.send(Message::Follow(follow)).await;
+            partition.send(Message::Follow(follow));
         }
         None => {
             let of = wire::session_ref(message.session, message.leader_epoch);

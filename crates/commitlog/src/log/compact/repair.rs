@@ -11,6 +11,7 @@ use crate::log::segment::Segment;
 use crate::log::snapshots::Restored;
 use crate::log::walk::{HEADERS_CHUNK_BYTES, SCAN_CHUNK_BYTES};
 use crate::log::{Log, MAX_SEGMENT_BYTES, Slot, snapshots};
+use crate::vfs::VfsFile as _;
 use crate::vfs::create_dir_durably;
 use bytes::Bytes;
 use ottla_proto::{MAX_BATCH_BYTES, Offset};

@@ -11,6 +11,7 @@ use crate::log::compact::files::cleaned_path;
 use crate::log::segment::Segment;
 use crate::log::walk::{SCAN_CHUNK_BYTES, WalkedBatch};
 use crate::log::{Log, MAX_SEGMENT_BYTES, Slot};
+use crate::vfs::VfsFile as _;
 use bytes::Bytes;
 
 /// Bytes that are gathered for one write.

@@ -6,7 +6,7 @@
 use super::frame::HEADER_BYTES;
 use crate::vfs::{Vfs, VfsFile};
 use crate::{Log, LogError, Shared};
-use std::collections::BTreeMap;
+use std::collections::HashMap;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Weak};
@@ -15,7 +15,7 @@ use std::time::Instant;
 /// The number of steps in which a file grows to its full size.
 const GROWTH_STEPS: u64 = 64;
 
-pub(super) type Logs = BTreeMap<Arc<str>, Weak<Log>>;
+pub(super) type Logs = HashMap<Arc<str>, Weak<Log>, foldhash::fast::FixedState>;
 
 pub(super) struct JournalFile {
     path: PathBuf,
@@ -32,7 +32,7 @@ pub(super) struct JournalFile {
 
 impl JournalFile {
     pub(super) fn new(path: PathBuf) -> Self {
-        Self { path, file: None, len: 0, allocated: 0, first_sequence: 0, logs: Logs::new() }
+        Self { path, file: None, len: 0, allocated: 0, first_sequence: 0, logs: Logs::default() }
     }
 
     pub(super) fn len(&self) -> u64 {

@@ -55,6 +55,23 @@ impl Log {
         self.state.read().fits_journal()
     }
 
+    /// Whether [`Log::write_back`] has something to write.
+    #[must_use]
+    pub fn has_cached_writes(&self) -> bool {
+        self.state.read().active().segment.file.cached_from().is_some()
+    }
+
+    /// Writes the cached appends to their segment, without a sync. Appends continue meanwhile.
+    ///
+    /// # Errors
+    /// `Io` (offline now), `Offline`.
+    pub fn write_back(&self) -> Result<(), LogError> {
+        self.state.read().check_online()?;
+        let segment = self.active_segment();
+        let written = segment.file.write_back(self.config().segment_bytes);
+        written.map_err(|error| self.offline(LogError::io("write", &segment.path, error)))
+    }
+
     pub(super) fn take_tail(&self) -> Option<UnsyncedTail> {
         let mut state = self.state.write();
         if !state.fits_journal() {

@@ -1,8 +1,8 @@
 //! The write-ahead journal of a data directory: one fdatasync for small appends to many logs.
 //!
-//! Appends go to their segments as always. To make them durable, [`Journal::commit`] copies the
-//! unsynced bytes of many logs into one frame and syncs only that. After a crash, [`Journal::open`]
-//! writes those bytes to the segments again, before any log is recovered.
+//! Appends go to their segments or to the segments' write caches. To make them durable,
+//! [`Journal::commit`] copies the unsynced bytes of many logs into one frame and syncs only that. After
+//! a crash, [`Journal::open`] writes those bytes to the segments, before any log is recovered.
 //!
 //! Two files take turns. When one is full, [`Journal::checkpoint`] syncs the segments that it
 //! covers and invalidates it, while commits go to the other. If both are full, or the disk is, logs
@@ -20,7 +20,7 @@ mod replay;
 mod tests;
 
 pub(super) use member::UnsyncedTail;
-pub(crate) use replay::unapplied;
+pub(crate) use replay::{tails, unapplied};
 
 use crate::{Log, LogConfig, LogError, OpenMode, Recovery, Shared};
 use file::JournalFile;
@@ -97,6 +97,14 @@ impl Journal {
             was_corrupt,
             opened_ms: now_ms,
         }))
+    }
+
+    /// Whether the segments in `dir` lack bytes that [`Journal::open`] would restore.
+    ///
+    /// # Errors
+    /// `Io`.
+    pub fn needs_replay(vfs: &dyn crate::vfs::Vfs, dir: &Path) -> Result<bool, LogError> {
+        Ok(!unapplied(vfs, dir)?.segments.is_empty())
     }
 
     /// Opens a log below the journal's directory, as [`Log::open`] does. It uses the journal while

@@ -70,6 +70,28 @@ pub(crate) fn unapplied(vfs: &dyn Vfs, dir: &Path) -> Result<Unapplied, LogError
     Ok(Unapplied { segments: found, corrupt: corrupt.map(Path::to_owned) })
 }
 
+/// For each segment that ends before its appends in the journal: its length, and the bytes that follow.
+pub(crate) fn tails(
+    vfs: &dyn Vfs,
+    dir: &Path,
+) -> Result<BTreeMap<PathBuf, (u64, bytes::Bytes)>, LogError> {
+    let (files, mut tails) = (read_files(vfs, dir)?, BTreeMap::new());
+    for (path, appends) in contents(vfs, dir, &files)?.segments {
+        // The reader of the segment reports this error.
+        let Ok(len) = vfs.open_read_only(&path).and_then(|file| file.len()) else { continue };
+        let mut tail = Vec::new();
+        for Append { position, bytes, .. } in appends {
+            let Some(known) = (len + tail.len() as u64).checked_sub(position) else { break };
+            tail.extend_from_slice(bytes.get(known as usize..).unwrap_or_default());
+        }
+        // A segment that ends within a batch is torn, and is reported as such.
+        if crate::format::check_batch(&tail).is_ok() {
+            tails.insert(path, (len, tail.into()));
+        }
+    }
+    Ok(tails)
+}
+
 /// The contents of the journal's files, the older one first.
 fn read_files(vfs: &dyn Vfs, dir: &Path) -> Result<Vec<(PathBuf, Vec<u8>)>, LogError> {
     let mut files = Vec::new();

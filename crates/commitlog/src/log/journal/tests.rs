@@ -29,7 +29,21 @@ fn log(journal: &Arc<Journal>, index: usize) -> Arc<Log> {
     try_log(journal, index, LogConfig::default()).expect("opens")
 }
 
+/// Returns whether the write cache took the record.
+fn cache(log: &Log, value: &str) -> Result<bool, LogError> {
+    let appended = log.try_append_as_leader(
+        &mut vec![batch(&[value])],
+        LeaderEpoch(1),
+        NOW,
+        crate::AppendMode::Cached,
+    )?;
+    Ok(appended.is_some())
+}
+
 fn append(log: &Log, value: &str) -> Result<(), LogError> {
+    if cache(log, value)? {
+        return Ok(());
+    }
     log.append_as_leader(vec![batch(&[value])], LeaderEpoch(1), NOW).map(drop)
 }
 
@@ -71,6 +85,66 @@ fn one_sync_covers_many_logs() {
     let journal = open(&vfs, LARGE);
     assert_eq!(unapplied(&vfs, Path::new(DIR)).expect("reads"), Unapplied::default());
     (0..20).for_each(|index| assert_eq!(contents(&log(&journal, index)), ["first", "second"]));
+}
+
+/// A log whose third record is only in the write cache and the journal.
+fn with_cached_record(vfs: &SimVfs) -> (Arc<Journal>, Arc<Log>) {
+    let journal = open(vfs, LARGE);
+    let log = log(&journal, 0);
+    assert!(write(&journal, &log, "a") && write(&journal, &log, "b"));
+    let before = vfs.changes();
+    assert!(write(&journal, &log, "c") && log.has_cached_writes());
+    assert_eq!(vfs.changes() - before, 2, "only the journal is written and synced");
+    (journal, log)
+}
+
+#[test]
+fn cached_records_are_readable_and_survive_a_kill() {
+    let vfs = SimVfs::new();
+    let (_journal, killed) = with_cached_record(&vfs);
+    killed.shared.set_hot_tail(0);
+    assert!(!cache(&killed, "over the budget").expect("online"));
+    assert_eq!(contents(&killed), ["a", "b", "c"]);
+    assert_eq!((killed.scrub(0, 1 << 20).map(|it| it.next), killed.damage()), (Some(3), vec![]));
+    let tails = tails(&vfs, Path::new(DIR)).expect("reads");
+    assert_eq!(tails[&log_path(&log_dir(0), 0)].1, killed.read(2, 3, 1).expect("reads"));
+    vfs.close_all();
+    assert_eq!(contents(&log(&open(&vfs, LARGE), 0)), ["a", "b", "c"]);
+}
+
+#[test]
+fn a_full_disk_has_space_for_all_cached_records() {
+    let vfs = SimVfs::new();
+    let (journal, log) = with_cached_record(&vfs);
+    vfs.fill();
+    let rejected = (0..1_000).find_map(|_| append(&log, "value").err());
+    assert!(matches!(rejected, Some(LogError::DiskFull { .. })), "{rejected:?}");
+    assert!(log.bounds().end > 100);
+    log.close().expect("syncs");
+    journal.empty().expect("nothing depends on it");
+    vfs.heal();
+    vfs.crash(0);
+    assert_eq!(self::log(&open(&vfs, LARGE), 0).bounds(), log.bounds());
+}
+
+#[test]
+fn the_journal_keeps_what_a_failed_write_back_lost() {
+    let vfs = SimVfs::new();
+    let (journal, failing) = with_cached_record(&vfs);
+    vfs.fail(rule(Operation::Write, ".log", Fault::Eio));
+    assert!(failing.write_back().is_err() && journal.empty().is_err());
+    vfs.crash(0);
+    assert_eq!(contents(&log(&open(&vfs, LARGE), 0)), ["a", "b", "c"]);
+}
+
+#[test]
+fn a_cached_append_waits_for_no_lock() {
+    let (_journal, log) = with_cached_record(&SimVfs::new());
+    let segment = log.active_segment();
+    let is_cached = || cache(&log, "value").expect("online");
+    assert!(!(log.writer.lock(), is_cached()).1);
+    assert!(!(segment.index.lock(), is_cached()).1);
+    assert!((log.gate.lock(), log.shape.lock(), segment.aborted.lock(), is_cached()).3);
 }
 
 #[test]
@@ -227,6 +301,7 @@ impl Model {
                 self.log = try_log(journal, index, small()).ok();
                 return Some(());
             }
+            5 => log.write_back().ok()?,
             // Values of one length, so that a stale one would fit where it does not belong.
             _ => {
                 self.written.push(format!("{:08x}", rng.random::<u32>()));

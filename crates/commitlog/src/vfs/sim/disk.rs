@@ -35,6 +35,8 @@ pub(super) struct FileData {
     pub(super) visible: Vec<u8>,
     pub(super) durable: Vec<u8>,
     pub(super) unsynced: Vec<Change>,
+    /// Writes below this position succeed on a full disk.
+    pub(super) reserved: u64,
 }
 
 #[derive(Clone)]
@@ -118,6 +120,7 @@ fn survive_names(dir: &mut Dir, draw: &mut Draw) {
 
 fn survive_bytes(file: &mut FileData, draw: &mut Draw) {
     let changes = std::mem::take(&mut file.unsynced);
+    file.reserved = 0;
     match draw.below(4) {
         // All of it reached the disk, none of it, …
         0 => changes.iter().for_each(|change| change.apply(&mut file.durable)),

@@ -55,8 +55,11 @@ impl VfsFile for SimFile {
     fn write_all_at(&self, offset: u64, buffers: &[&[u8]]) -> io::Result<()> {
         self.with(|disk| {
             let mut data = buffers.concat();
+            let reserved = disk.files.get(&self.inode).map_or(0, |file| file.reserved);
+            let is_reserved = (1..=reserved).contains(&(offset + data.len() as u64));
             let result = match disk.fault(Operation::Write, &self.path) {
                 None => Ok(()),
+                Some(Fault::Enospc | Fault::ShortWrite(_)) if is_reserved => Ok(()),
                 Some(Fault::Enospc) => return Err(enospc()),
                 Some(Fault::ShortWrite(len)) => {
                     data.truncate(len);
@@ -76,7 +79,16 @@ impl VfsFile for SimFile {
     fn set_len(&self, len: u64) -> io::Result<()> {
         self.with(|disk| {
             disk.check(Operation::SetLen, &self.path)?;
+            disk.files.entry(self.inode).and_modify(|file| file.reserved = 0);
             self.change(disk, Change::SetLen(len))
+        })
+    }
+
+    fn reserve(&self, range: std::ops::Range<u64>) -> io::Result<()> {
+        self.with(|disk| {
+            disk.check(Operation::Write, &self.path)?;
+            disk.files.entry(self.inode).and_modify(|file| file.reserved = range.end);
+            Ok(())
         })
     }
 

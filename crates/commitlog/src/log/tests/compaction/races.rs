@@ -1,6 +1,7 @@
 //! Changes of the log while a compaction is running.
 
 use super::*;
+use crate::vfs::VfsFile as _;
 
 fn worn() -> (SimVfs, Log) {
     let vfs = SimVfs::new();

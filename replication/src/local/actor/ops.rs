@@ -1,21 +1,24 @@
 //! Operations on a partition's log. They run one at a time and in order; adjacent writes, and
 //! adjacent copies, are merged.
 
-use crate::core::{Durability, LogState, RequestId, Stage};
-use crate::local::outbox::Credit;
-use crate::local::partition::fit::fit;
-use crate::local::partition::{Admission, is_full};
-use crate::local::{Context, small_appends};
+use crate::core::{Acks, Durability, LogState, RequestId, Stage};
+use crate::local::Context;
+use crate::local::actor::fit::reset_point;
+use crate::local::state::outbox::Credit;
+use crate::local::state::partition::Admission;
+use crate::local::state::small_appends;
 use crate::remote::continues;
 use bytes::Bytes;
+use futures::FutureExt as _;
 use futures::future::Either;
 use ottla_commitlog::format::{ValidBatch, batch_headers};
-use ottla_commitlog::{Log, LogError, Placement, ProducerRefusal};
+use ottla_commitlog::{AppendMode, Log, LogError, Placement, ProducerRefusal};
 use ottla_host::Blocking;
 use ottla_metadata::records::RemoteLog;
 use ottla_proto::{LeaderEpoch, Offset};
 use std::collections::VecDeque;
 use std::sync::Arc;
+use std::task::{self, Poll};
 use tokio::sync::oneshot;
 
 /// Most bytes that are appended by the runtime's own threads: about a millisecond's worth.
@@ -25,11 +28,34 @@ const BRIEF_BYTES: usize = 2 * 1024 * 1024;
 /// that waking another thread would cost as much as writing them.
 const BRIEF_SYNCED_BYTES: usize = 256 * 1024;
 
-pub(super) struct Write {
-    pub(super) id: RequestId,
-    pub(super) batch: ValidBatch,
-    pub(super) admission: Arc<Admission>,
-    pub(super) trace_parent: String,
+/// Writes that are appended together.
+pub(super) struct Writes {
+    batches: Vec<ValidBatch>,
+    requests: Vec<WriteRequest>,
+}
+
+struct WriteRequest {
+    id: RequestId,
+    offsets: u64,
+    trace_parent: String,
+    acks: Acks,
+    _admission: Arc<Admission>,
+}
+
+impl Writes {
+    pub(super) fn one(
+        id: RequestId,
+        batch: ValidBatch,
+        acks: Acks,
+        admission: Arc<Admission>,
+        trace_parent: String,
+    ) -> Self {
+        let offsets = u64::from(batch.header().last_offset_delta) + 1;
+        Self {
+            batches: vec![batch],
+            requests: vec![WriteRequest { id, offsets, trace_parent, acks, _admission: admission }],
+        }
+    }
 }
 
 pub(super) struct CopiedBatches {
@@ -48,7 +74,7 @@ pub(super) enum Op {
     RaiseStart(Stage, Offset),
     /// Precedes the operation with which a role starts.
     Rewind(Stage, ottla_commitlog::Rewind),
-    Write(Stage, LeaderEpoch, Vec<Write>),
+    Write(Stage, LeaderEpoch, Writes),
     Copy(Stage, Vec<CopiedBatches>),
 }
 
@@ -110,12 +136,41 @@ impl Op {
         }
     }
 
+    /// Completes a small append in the write cache. After `None`, what is left of it needs the disk.
+    pub(super) fn try_cache(&mut self, context: &Context, log: &Log) -> Option<Done> {
+        let is_small = |bytes: usize| bytes <= small_appends::MAX_BYTES;
+        if self.removes() {
+            return None;
+        }
+        match self {
+            // A write with acks=1 is acknowledged before its sync, and must survive a kill even so.
+            Self::Write(stage, epoch, writes)
+                if writes.requests.iter().all(|it| it.acks == Acks::All)
+                    && is_small(writes.batches.iter().map(ValidBatch::len).sum()) =>
+            {
+                write(
+                    log,
+                    (*stage, *epoch),
+                    writes,
+                    context.cluster.clock().now_ms(),
+                    AppendMode::Cached,
+                )
+            }
+            Self::Copy(stage, copies)
+                if is_small(copies.iter().map(|it| it.batches.len()).sum()) =>
+            {
+                copy(log, *stage, copies, AppendMode::Cached)
+            }
+            _ => None,
+        }
+    }
+
     /// Its size, if it only writes to the page cache.
     fn plain_append_bytes(&self, log: &Log) -> Option<usize> {
         let (bytes, epoch) = match self {
             _ if self.removes() => return None,
             Self::Write(_, epoch, writes) => {
-                (writes.iter().map(|write| write.batch.len()).sum(), *epoch)
+                (writes.batches.iter().map(ValidBatch::len).sum(), *epoch)
             }
             Self::Copy(_, copies) => {
                 let (last, _) = batch_headers(&copies.last()?.batches).last()?.ok()?;
@@ -134,7 +189,7 @@ impl Op {
             | Self::Rewind(..)
             | Self::StartEpoch(_, _, Some(_)) => true,
             Self::Write(_, _, writes) => {
-                writes.first().is_some_and(|it| it.batch.log_start().is_some())
+                writes.batches.first().is_some_and(|it| it.log_start().is_some())
             }
             _ => false,
         }
@@ -153,7 +208,8 @@ impl OpQueue {
             (Some(Op::Write(stage, epoch, queued)), Op::Write(s, e, mut more))
                 if *stage == s && *epoch == e =>
             {
-                queued.append(&mut more);
+                queued.batches.append(&mut more.batches);
+                queued.requests.append(&mut more.requests);
             }
             (Some(Op::Copy(stage, queued)), Op::Copy(s, mut more)) if *stage == s => {
                 queued.append(&mut more);
@@ -213,12 +269,14 @@ impl Running {
         Self { removes, work }
     }
 
-    pub(super) async fn done(&mut self) -> Done {
+    pub(super) fn poll(&mut self, task: &mut task::Context<'_>) -> Poll<Done> {
         let done = match &mut self.work {
-            Either::Left(work) => work.await.map_err(|lost| lost.to_string()),
-            Either::Right(result) => result.await.map_err(|_| "an append panicked".to_owned()),
+            Either::Left(work) => work.poll_unpin(task).map_err(|lost| lost.to_string()),
+            Either::Right(result) => {
+                result.poll_unpin(task).map_err(|_| "an append panicked".to_owned())
+            }
         };
-        done.unwrap_or_else(Done::Failed)
+        done.map(|done| done.unwrap_or_else(Done::Failed))
     }
 }
 
@@ -234,8 +292,14 @@ pub(super) fn inspect(log: &Log) -> LogState {
 
 fn carry_out(log: &Log, op: Op, now_ms: i64) -> Done {
     let (stage, result) = match op {
-        Op::Write(stage, epoch, writes) => return write(log, stage, epoch, writes, now_ms),
-        Op::Copy(stage, copies) => return copy(log, stage, copies),
+        Op::Write(stage, epoch, mut writes) => {
+            return write(log, (stage, epoch), &mut writes, now_ms, AppendMode::WriteThrough)
+                .expect("only the cache declines");
+        }
+        Op::Copy(stage, mut copies) => {
+            return copy(log, stage, &mut copies, AppendMode::WriteThrough)
+                .expect("only the cache declines");
+        }
         Op::RaiseStart(stage, to) => match log.delete_before(to) {
             Ok(()) => return Done::StartRaised,
             failed => (stage, failed),
@@ -263,7 +327,7 @@ fn carry_out(log: &Log, op: Op, now_ms: i64) -> Done {
         Err(LogError::OutOfRange { .. }) if matches!(op, Op::Truncate(..)) => {
             Done::Settled { stage, log: inspect(log) }
         }
-        Err(error) if is_full(&error) => Done::Blocked(op),
+        Err(LogError::DiskFull { .. }) => Done::Blocked(op),
         Err(error) if log.note_corruption(&error) => Done::Blocked(match op {
             Op::Truncate(stage, to, _) => Op::Truncate(stage, to, false),
             op => op,
@@ -293,60 +357,72 @@ fn lead(
     log.start_epoch(epoch)
 }
 
-fn write(log: &Log, stage: Stage, epoch: LeaderEpoch, writes: Vec<Write>, now_ms: i64) -> Done {
-    let mut places = Vec::with_capacity(writes.len());
-    let mut batches = Vec::with_capacity(writes.len());
-    let mut admissions = Vec::with_capacity(writes.len());
-    for Write { id, batch, admission, trace_parent } in writes {
-        places.push((id, trace_parent, u64::from(batch.header().last_offset_delta) + 1));
-        batches.push(batch);
-        admissions.push(admission);
-    }
+fn write(
+    log: &Log,
+    (stage, epoch): (Stage, LeaderEpoch),
+    Writes { batches, requests }: &mut Writes,
+    now_ms: i64,
+    mode: AppendMode,
+) -> Option<Done> {
     let start = batches.first().and_then(ValidBatch::log_start).filter(|_| log.bounds().end == 0);
     let started = start.map_or(Ok(()), |start| log.reset_to(start));
-    match started.and_then(|()| log.append_as_leader(batches, epoch, now_ms)) {
+    let appended = started.and_then(|()| log.try_append_as_leader(batches, epoch, now_ms, mode));
+    Some(match appended.transpose()? {
         // The replica cannot learn the new end from a rejection.
         Err(error) if start == Some(log.bounds().end) => Done::Failed(error.to_string()),
         Ok(appended) => {
-            assert_eq!(appended.placed.len(), places.len(), "one place a batch");
-            let placed = places.into_iter().zip(appended.placed);
-            let placed = placed.map(|((id, trace_parent, records), place)| {
+            assert_eq!(appended.placed.len(), requests.len(), "one place a batch");
+            let placed = requests.drain(..).zip(appended.placed);
+            let placed = placed.map(|(WriteRequest { id, offsets, trace_parent, .. }, place)| {
                 let append_time =
                     appended.append_time.filter(|_| matches!(place, Placement::At(_)));
                 let place = match place {
-                    Placement::At(base) | Placement::Duplicate(base) => Ok((base, base + records)),
+                    Placement::At(base) | Placement::Duplicate(base) => Ok((base, base + offsets)),
                     Placement::Refused(refusal) => Err(refusal),
                 };
                 Placed { id, place, append_time, trace_parent }
             });
             Done::Wrote { stage, epoch, end: appended.end_offset, writes: placed.collect() }
         }
-        Err(error) if is_full(&error) => {
-            let ids = places.into_iter().map(|(id, ..)| id).collect();
+        Err(LogError::DiskFull { .. }) => {
+            let ids = requests.iter().map(|it| it.id).collect();
             Done::WriteRejected { stage, ids }
         }
         Err(error) => Done::Failed(error.to_string()),
-    }
+    })
 }
 
-fn copy(log: &Log, stage: Stage, copies: Vec<CopiedBatches>) -> Done {
-    let mut credits = Vec::with_capacity(copies.len());
-    for CopiedBatches { batches, credit } in copies {
-        let result = fit(log, &batches).and_then(|()| log.append_as_follower(batches));
-        credits.push(credit);
+fn copy(
+    log: &Log,
+    stage: Stage,
+    copies: &mut Vec<CopiedBatches>,
+    mode: AppendMode,
+) -> Option<Done> {
+    for (done, CopiedBatches { batches, .. }) in copies.iter().enumerate() {
+        let result = match reset_point(log, batches) {
+            Some(_) if mode == AppendMode::Cached => Ok(None),
+            start => start
+                .map_or(Ok(()), |start| log.reset_to(start))
+                .and_then(|()| log.try_append_as_follower(batches, mode)),
+        };
         match result {
-            Ok(_) => {}
+            Ok(Some(_)) => {}
+            Ok(None) => {
+                copies.drain(..done);
+                return None;
+            }
             // The records are invalid or the disk is full. The log is unchanged.
             Err(
                 error @ (LogError::DiskFull { .. }
                 | LogError::Invalid(_)
                 | LogError::NotContiguous { .. }
                 | LogError::EpochWentBack { .. }),
-            ) => return Done::CopyRejected { stage, reason: error },
-            Err(error) => return Done::Failed(error.to_string()),
+            ) => return Some(Done::CopyRejected { stage, reason: error }),
+            Err(error) => return Some(Done::Failed(error.to_string())),
         }
     }
-    Done::Copied { stage, end: log.bounds().end, credit: credits }
+    let credit = copies.drain(..).map(|copy| copy.credit).collect();
+    Some(Done::Copied { stage, end: log.bounds().end, credit })
 }
 
 #[cfg(test)]

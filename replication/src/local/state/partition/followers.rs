@@ -1,13 +1,13 @@
-//! Follower progress, readable outside the partition's task. Empty unless this node leads.
+//! Follower progress, readable outside the partition's actor. Empty unless this node leads.
 
 use crate::core::Replica;
 use ottla_proto::{NodeId, Offset};
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
 
-/// As of the last step of the partition's task.
+/// As of the last step of the partition's actor.
 #[derive(Default)]
-pub(super) struct Followers(Mutex<Known>);
+pub(crate) struct Followers(Mutex<Known>);
 
 #[derive(Default)]
 struct Known {
@@ -20,7 +20,7 @@ struct Known {
 impl Followers {
     /// Copies the state from the replica. Returns whether the high watermark now waits for
     /// other followers than before.
-    pub(super) fn publish(&self, replica: &Replica) -> bool {
+    pub(crate) fn publish(&self, replica: &Replica) -> bool {
         let mut known = self.0.lock();
         known.ends.clear();
         known.ends.extend(replica.followers());
@@ -33,13 +33,13 @@ impl Followers {
     }
 
     /// Whether the high watermark waits for this follower.
-    pub(super) fn waits_for(&self, follower: NodeId) -> bool {
+    pub(crate) fn waits_for(&self, follower: NodeId) -> bool {
         self.0.lock().waited_for.contains(&follower)
     }
 
     /// Raises each follower's entry in `most` to its lag here, in records, behind a log that
     /// ends at `end`.
-    pub(super) fn add_lag(&self, end: Offset, most: &mut BTreeMap<NodeId, u64>) {
+    pub(crate) fn add_lag(&self, end: Offset, most: &mut BTreeMap<NodeId, u64>) {
         for (node, has) in &self.0.lock().ends {
             let Some(has) = has else { continue };
             let most = most.entry(*node).or_default();

@@ -1,16 +1,17 @@
 //! Carries out the effects of the replica's state machine.
 
 use crate::core::{Effect, FollowRefusal, SessionRef};
-use crate::local::partition::Message;
-use crate::local::partition::actor::Actor;
-use crate::local::partition::ops::{CopiedBatches, Op, Write};
+use crate::local::actor::Actor;
+use crate::local::actor::ops::{CopiedBatches, Op, Writes};
+use crate::local::follow;
+use crate::local::state::partition::Message;
 use bytes::Bytes;
 use ottla_metadata::controller::IsrProposal;
 use ottla_proto::Offset;
 
 /// Data that came with the current event.
 pub(super) enum Payload {
-    Write(Write),
+    Write(Writes),
     Copy(CopiedBatches),
     /// The state that a reset log starts with.
     Producers(Bytes),
@@ -66,11 +67,11 @@ impl Actor {
             }
             Effect::Reconsider(follow) => self.on_message(Message::Follow(follow)),
             Effect::Follow { leader, of, log } => {
-                self.context.links.follow(&self.context, leader, id, of, log);
+                follow::outbox(&self.context, leader).follow(id, of, log);
             }
-            Effect::Unfollow { leader } => self.context.links.unfollow(leader, id),
+            Effect::Unfollow { leader } => self.context.outboxes.unfollow(leader, id),
             Effect::Acknowledge { leader, of, end, synced, start } => {
-                self.context.links.acknowledge(leader, id, of, (end, synced, start));
+                self.context.outboxes.acknowledge(leader, id, of, (end, synced, start));
             }
             Effect::AnswerDeletion { id: request, result } => {
                 self.requests.answer_deletion(&self.context, id, request, result);
@@ -121,7 +122,7 @@ impl Actor {
             }
             (Effect::RaiseStart { stage, to }, _) => Some(Op::RaiseStart(stage, to)),
             (Effect::Write { stage, epoch, .. }, Some(Payload::Write(write))) => {
-                Some(Op::Write(stage, epoch, vec![write]))
+                Some(Op::Write(stage, epoch, write))
             }
             (Effect::Copy { stage }, Some(Payload::Copy(copy))) => {
                 Some(Op::Copy(stage, vec![copy]))

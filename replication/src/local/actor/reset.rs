@@ -4,9 +4,9 @@
 //! Without it, the follower would as leader append a retried batch twice.
 
 use crate::core::{Event, FollowRefusal, Peer, SessionRef, Stage};
-use crate::local::partition::actor::Actor;
-use crate::local::partition::actor::effects::Payload;
-use crate::local::partition::{Message, ResetPoint};
+use crate::local::actor::Actor;
+use crate::local::actor::effects::Payload;
+use crate::local::state::partition::{Message, ResetPoint};
 use ottla_host::blocking;
 use std::sync::Arc;
 
@@ -31,7 +31,7 @@ impl Actor {
                 }
                 Err(_) => None,
             };
-            partition.send(Message::ResetPrepared { stage, peer, of, state }).await;
+            partition.send(Message::ResetPrepared { stage, peer, of, state });
         });
     }
 

@@ -30,7 +30,7 @@ impl<T> BatchQueue<T> {
     /// Takes up to `limit` items. `None`: the task must end.
     pub(crate) async fn next_batch(&self, limit: usize) -> Option<Vec<T>> {
         if !self.0.lock().waiting.is_empty() {
-            // Lets the other partitions of the same request join the batch.
+            // Lets the other requests that have arrived join the batch.
             tokio::task::yield_now().await;
         }
         let mut state = self.0.lock();

@@ -3,9 +3,8 @@
 //!
 //! Not its job: sampling, which the sender of a write decides.
 
-use crate::local::Context;
-use ottla_proto::{LeaderEpoch, Offset, PartitionId};
-use ottla_trace::{Side, Span};
+use ottla_proto::{LeaderEpoch, Offset};
+use ottla_trace::{Side, Span, Tracer};
 use parking_lot::Mutex;
 use std::collections::VecDeque;
 
@@ -25,7 +24,7 @@ struct Appended {
 
 impl Traced {
     /// Remembers a traced write. Call before its records are sent to any follower.
-    pub(super) fn appended(&self, epoch: LeaderEpoch, base: Offset, trace_parent: String) {
+    pub(crate) fn appended(&self, epoch: LeaderEpoch, base: Offset, trace_parent: String) {
         let mut all = self.0.lock();
         if all.len() == MAX_TRACED {
             all.pop_front();
@@ -43,21 +42,21 @@ impl Traced {
 
 /// A follower's spans for records received but not yet synced.
 #[derive(Default)]
-pub(super) struct Copying(VecDeque<(Offset, Span)>);
+pub(crate) struct Copying(VecDeque<(Offset, Span)>);
 
 impl Copying {
     /// Begins a span below each of the leader's. They end when the log is synced up to `end`.
-    pub(super) fn begin(
+    pub(crate) fn begin(
         &mut self,
-        context: &Context,
-        id: PartitionId,
+        tracer: &Tracer,
+        name: impl Fn() -> String,
         parents: &[String],
         end: Offset,
     ) {
         for parent in parents {
-            let mut span = context.tracer.below(parent, "replicate", Side::Consumer);
+            let mut span = tracer.below(parent, "replicate", Side::Consumer);
             if span.is_recorded() {
-                span.set("messaging.destination.name", context.name(id));
+                span.set("messaging.destination.name", name());
                 if self.0.len() == MAX_TRACED {
                     self.0.pop_front();
                 }
@@ -66,12 +65,12 @@ impl Copying {
         }
     }
 
-    pub(super) fn synced(&mut self, up_to: Offset) {
+    pub(crate) fn synced(&mut self, up_to: Offset) {
         self.0.retain(|(end, _)| *end > up_to);
     }
 
     /// Ends all spans after a change of role or epoch: their records are sent again, or never.
-    pub(super) fn start_over(&mut self) {
+    pub(crate) fn start_over(&mut self) {
         self.0.clear();
     }
 }

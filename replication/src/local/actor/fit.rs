@@ -5,25 +5,16 @@
 //! offset gets the whole batch.
 
 use bytes::Bytes;
+use ottla_commitlog::Log;
 use ottla_commitlog::format::batch_headers;
-use ottla_commitlog::{Log, LogError};
+use ottla_proto::Offset;
 
-/// If the first batch begins before the end of an empty log, resets the log to the start of
-/// that batch.
-///
-/// # Errors
-/// Those of [`Log::reset_to`].
-pub(super) fn fit(log: &Log, batches: &Bytes) -> Result<(), LogError> {
-    let Some(Ok((first, _))) = batch_headers(batches).next() else { return Ok(()) };
-    let bounds = log.bounds();
-    if first.base_offset >= bounds.end || first.next_offset() <= bounds.end {
-        return Ok(());
-    }
-    if bounds.start == bounds.end {
-        // Records below the leader's start are deleted again when that start is received.
-        log.reset_to(first.base_offset)?;
-    }
-    Ok(())
+/// The start of the first batch, if an empty log ends within it and must be reset. Records below the
+/// leader's start are deleted again when that start is received.
+pub(super) fn reset_point(log: &Log, batches: &Bytes) -> Option<Offset> {
+    let end = Some(log.bounds()).filter(|bounds| bounds.start == bounds.end)?.end;
+    let (first, _) = batch_headers(batches).next()?.ok()?;
+    (first.base_offset < end && end < first.next_offset()).then_some(first.base_offset)
 }
 
 #[cfg(test)]
@@ -58,7 +49,7 @@ mod tests {
         let sent = leader.read(5, 8, 1 << 20).expect("the batch that holds 5");
         let log = open();
         log.reset_to(5).expect("reset");
-        fit(&log, &sent).expect("fits");
+        log.reset_to(reset_point(&log, &sent).expect("within the batch")).expect("reset");
         log.append_as_follower(sent).expect("appended");
         assert_eq!((log.bounds().start, log.bounds().end), (4, 8));
     }
@@ -70,7 +61,6 @@ mod tests {
         let other = open();
         other.append_as_leader(vec![batch(9)], EPOCH, 0).expect("appended");
         let sent = other.read(0, 9, 1 << 20).expect("a batch");
-        fit(&log, &sent).expect("as it is");
-        assert_eq!(log.bounds().end, 4);
+        assert_eq!(reset_point(&log, &sent), None);
     }
 }

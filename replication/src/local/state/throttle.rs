@@ -2,7 +2,7 @@
 //! counters of bytes sent.
 
 use crate::flow::{Bucket, Traffic};
-use crate::local::Clock;
+use crate::local::state::clock::Clock;
 use parking_lot::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
@@ -36,7 +36,7 @@ impl Throttle {
 
     /// Waits until the limit allows a read. While the guard is held, no other connection is
     /// admitted.
-    pub(super) async fn admit(&self) -> Option<MutexGuard<'_, ()>> {
+    pub(crate) async fn admit(&self) -> Option<MutexGuard<'_, ()>> {
         if !self.bucket.lock().is_limited() {
             return None;
         }
@@ -55,7 +55,7 @@ impl Throttle {
         }
     }
 
-    pub(super) fn take(&self, bytes: usize) {
+    pub(crate) fn take(&self, bytes: usize) {
         self.bucket.lock().take(bytes, self.clock.micros());
     }
 }
@@ -79,7 +79,7 @@ impl Traffics {
     }
 
     /// The limit for a kind of traffic; `None` for live traffic, which is never limited.
-    pub(super) fn throttle(&self, traffic: Traffic) -> Option<&Throttle> {
+    pub(crate) fn throttle(&self, traffic: Traffic) -> Option<&Throttle> {
         match traffic {
             Traffic::Live | Traffic::Lagging => None,
             Traffic::CatchUp => Some(&self.catch_up),
@@ -87,7 +87,7 @@ impl Traffics {
         }
     }
 
-    pub(super) fn count(&self, traffic: Traffic, bytes: usize) {
+    pub(crate) fn count(&self, traffic: Traffic, bytes: usize) {
         self.sent[traffic.index()].fetch_add(bytes as u64, Ordering::Relaxed);
     }
 

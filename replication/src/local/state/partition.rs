@@ -1,79 +1,41 @@
-//! A partition on this node: the task that owns its replica, and the handle through which
-//! others read its state and send messages.
+//! The handle through which others read a local partition's state and send it messages.
 
-mod actor;
-mod fit;
 mod followers;
 mod gate;
-mod ops;
-mod requests;
-mod task;
-mod traced;
+mod published;
+pub(crate) mod traced;
 
 pub(crate) use gate::Entry;
+pub use published::LocalPartition;
+pub(crate) use published::Published;
 
 use crate::ReplicaCounts;
 use crate::budget::Share;
 use crate::core::{Acks, Event, Follow, Peer, ReplicaStatus, RoleKind, SessionRef, Stage, View};
 use crate::flow::Traffic;
-use crate::local::Context;
-use crate::local::outbox::Credit;
+use crate::local::state::outbox::Credit;
 use bytes::Bytes;
 use followers::Followers;
 use gate::Gate;
-use ottla_commitlog::data_dir::Place;
 use ottla_commitlog::format::ValidBatch;
 use ottla_commitlog::{Log, LogConfig, LogError};
 use ottla_metadata::records::RemoteLog;
 use ottla_proto::{ApiError, LeaderEpoch, NodeId, Offset, PartitionId};
 use parking_lot::Mutex;
-use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, OnceLock};
-use tokio::sync::{mpsc, oneshot, watch};
+use std::collections::BTreeMap;
+use std::sync::{Arc, OnceLock, Weak};
+use tokio::sync::{oneshot, watch};
 use tokio::time::Instant;
 use traced::Traced;
 
-/// Capacity of a partition's mailbox. The task takes many messages at once. The bytes they
-/// hold are bounded by the produce memory and the replication credit.
-const MAILBOX_MESSAGES: usize = 1024;
-
-/// State of a local partition, for readers, health checks and tests.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum LocalPartition {
-    /// The log is being opened.
-    Opening,
-    /// The replica is in operation.
-    Running {
-        /// Its role, epochs and offsets.
-        status: ReplicaStatus,
-        /// The committed ISR, as far as this node knows it.
-        isr: Arc<BTreeSet<NodeId>>,
-    },
-    /// Unusable on this node until the node restarts.
-    Offline {
-        /// The first error.
-        reason: Arc<str>,
-    },
-}
-
-impl LocalPartition {
-    /// The replica's status, while it is in operation.
-    #[must_use]
-    pub fn status(&self) -> Option<&ReplicaStatus> {
-        match self {
-            Self::Running { status, .. } => Some(status),
-            Self::Opening | Self::Offline { .. } => None,
-        }
-    }
-
-    /// The replica's status, if it leads and its leadership has started.
-    #[must_use]
-    pub fn leading(&self) -> Option<&ReplicaStatus> {
-        self.status().filter(|status| status.role == RoleKind::Leader)
-    }
+/// Handles the messages of a partition.
+pub(crate) trait Recipient: Send + Sync {
+    fn receive(&self, message: Message);
 }
 
 pub(crate) enum Message {
+    /// The offset below which a commit has made the log durable; `None` if the journal did not take it.
+    Committed(Option<Result<Offset, String>>),
     Produce(ProduceRequest),
     DeleteRecords(DeleteRequest),
     /// A request for the log end offsets of the followers.
@@ -151,7 +113,7 @@ pub(crate) struct Incoming {
 
 /// What the manager wants a partition's task to do.
 #[derive(Clone)]
-enum Directive {
+pub(crate) enum Directive {
     /// With the remote log of the same metadata, if old records are read from the bucket.
     Run(Arc<View>, Option<Arc<RemoteLog>>),
     /// End, with everything synced.
@@ -160,20 +122,13 @@ enum Directive {
     Delete,
 }
 
-/// How a partition starts in this process.
-pub(crate) struct Start {
-    /// Where its log lies, or why it cannot be used.
-    pub(crate) place: Result<Place, String>,
-    /// Whether the node had this partition when it started.
-    pub(crate) at_start: bool,
-}
-
 /// Handle to a partition and its task.
 pub(crate) struct Partition {
     pub(crate) id: PartitionId,
-    mailbox: mpsc::Sender<Message>,
+    /// Owned by the partition's task.
+    recipient: Weak<dyn Recipient>,
     directive: watch::Sender<Directive>,
-    state: watch::Sender<LocalPartition>,
+    pub(crate) published: Arc<Published>,
     log: OnceLock<Arc<Log>>,
     /// The wanted configuration of the log, kept also while the log is being opened.
     config: Mutex<LogConfig>,
@@ -181,7 +136,7 @@ pub(crate) struct Partition {
     adding: Mutex<Vec<NodeId>>,
     /// That of the directive. Readers need it even after the directive has become `Stop`.
     remote: Mutex<Option<Arc<RemoteLog>>>,
-    followers: Followers,
+    pub(crate) followers: Followers,
     /// Number of the data directory that holds the log, if it can be used.
     directory: Option<usize>,
     /// Counts writes in progress; closed to quiesce the partition.
@@ -191,45 +146,43 @@ pub(crate) struct Partition {
 }
 
 impl Partition {
-    /// Starts the partition's task, which opens the log first.
-    pub(crate) fn start(
-        context: &Arc<Context>,
+    pub(crate) fn new(
         id: PartitionId,
+        recipient: Weak<dyn Recipient>,
         (view, remote): (View, Option<Arc<RemoteLog>>),
         config: LogConfig,
-        start: Start,
-    ) -> Arc<Self> {
-        let (mailbox, messages) = mpsc::channel(MAILBOX_MESSAGES);
-        let (directive, directives) =
-            watch::channel(Directive::Run(Arc::new(view), remote.clone()));
-        let state = watch::Sender::new(LocalPartition::Opening);
-        let directory = start.place.as_ref().ok().map(|place| place.directory);
-        let (log, config) = (OnceLock::new(), Mutex::new(config));
-        let writes = Gate::default();
-        let partition = Arc::new(Self {
+        directory: Option<usize>,
+    ) -> Self {
+        Self {
             id,
-            mailbox,
-            directive,
-            state,
-            log,
-            config,
+            recipient,
+            directive: watch::Sender::new(Directive::Run(Arc::new(view), remote.clone())),
+            published: Arc::new(Published::new()),
+            log: OnceLock::new(),
+            config: Mutex::new(config),
             adding: Mutex::default(),
             remote: Mutex::new(remote),
             followers: Followers::default(),
             directory,
-
-            writes,
+            writes: Gate::default(),
             traced: Traced::default(),
-        });
-        let (of, node) = (Arc::clone(&partition), Arc::clone(context));
-        context.tasks.spawn(task::run(node, of, messages, directives, start));
-        partition
+        }
     }
 
-    /// Sends a message to the task. It is lost if the task has ended.
-    pub(crate) async fn send(&self, message: Message) {
-        // The published state tells callers that the partition has ended.
-        let _ = self.mailbox.send(message).await;
+    /// Handles a message on this thread, or drops it if the partition has ended. The caller must not hold a
+    /// lock or a borrow of the node's state.
+    pub(crate) fn send(&self, message: Message) {
+        if let Some(recipient) = self.recipient.upgrade() {
+            recipient.receive(message);
+        }
+    }
+
+    pub(crate) fn directives(&self) -> watch::Receiver<Directive> {
+        self.directive.subscribe()
+    }
+
+    pub(crate) fn config(&self) -> LogConfig {
+        *self.config.lock()
     }
 
     pub(crate) fn set_view(&self, view: View, remote: Option<Arc<RemoteLog>>) {
@@ -277,7 +230,7 @@ impl Partition {
     }
 
     /// Publishes the opened log, with the configuration that was set meanwhile.
-    fn opened(&self, log: &Arc<Log>) {
+    pub(crate) fn opened(&self, log: &Arc<Log>) {
         let wanted = self.config.lock();
         log.configure(*wanted);
         assert!(self.log.set(Arc::clone(log)).is_ok(), "a partition is opened once");
@@ -292,12 +245,12 @@ impl Partition {
     }
 
     pub(crate) fn state(&self) -> watch::Receiver<LocalPartition> {
-        self.state.subscribe()
+        self.published.state.subscribe()
     }
 
     /// Adds the current state to `counts`.
     pub(crate) fn count(&self, counts: &mut ReplicaCounts) {
-        let count = match &*self.state.borrow() {
+        let count = match &*self.published.state.borrow() {
             LocalPartition::Opening => &mut counts.opening,
             LocalPartition::Offline { .. } => &mut counts.offline,
             LocalPartition::Running { status, .. } => match status.role {
@@ -315,7 +268,7 @@ impl Partition {
 
     /// The replica's status, if it leads and its leadership has started.
     pub(crate) fn leading(&self) -> Option<ReplicaStatus> {
-        self.state.borrow().leading().copied()
+        self.published.state.borrow().leading().copied()
     }
 
     /// Number of the data directory that holds the log, if it can be used.
@@ -325,26 +278,17 @@ impl Partition {
 
     /// Whether the log is open and its disk has not failed.
     pub(crate) fn is_running(&self) -> bool {
-        self.state.borrow().status().is_some()
+        self.published.state.borrow().status().is_some()
     }
 
     /// The high watermark, as far as this replica knows it.
     pub(crate) fn committed(&self) -> Option<Offset> {
-        self.state.borrow().status().map(|status| status.high_watermark)
+        self.published.state.borrow().status().map(|status| status.high_watermark)
     }
 
     /// The log, once it is open.
     pub(crate) fn log(&self) -> Option<&Arc<Log>> {
         self.log.get()
-    }
-
-    /// Called when the node stops before the log was opened. After an unclean stop the log
-    /// still needs recovery, so this stop must not count as clean either.
-    fn leave_closed(&self, context: &Context) {
-        if !context.clean_start {
-            let reason = "the node stopped before its log was recovered".into();
-            self.state.send_replace(LocalPartition::Offline { reason });
-        }
     }
 
     /// Schedules a repair if `error` says that a segment is corrupt. Returns whether it does.
@@ -354,41 +298,6 @@ impl Partition {
 
     /// The replica's status, while it is in operation.
     pub(crate) fn status(&self) -> Option<ReplicaStatus> {
-        self.state.borrow().status().copied()
+        self.published.state.borrow().status().copied()
     }
-
-    /// The log is deleted from this node. Wakes everything that waits for its records.
-    fn is_gone(&self) {
-        let reason = "it was deleted from this node".into();
-        self.state.send_replace(LocalPartition::Offline { reason });
-    }
-
-    /// Takes the partition offline because its disk failed.
-    fn fail(&self, context: &Context, reason: &str) {
-        if let Some(directory) = self.directory {
-            context.data_dirs.suspect(directory, &format!("log of {} failed: {reason}", self.id));
-        }
-        self.go_offline(context, reason);
-    }
-
-    /// Takes the partition offline because its task panicked. The disk is not suspected.
-    fn broke(&self, context: &Context, reason: &str) {
-        let leader = self.state.borrow().status().and_then(|status| status.leader);
-        if let Some(leader) = leader {
-            context.links.unfollow(leader, self.id);
-        }
-        self.go_offline(context, reason);
-    }
-
-    /// Marks the partition as offline and reports it, so that another replica leads.
-    fn go_offline(&self, context: &Context, reason: &str) {
-        tracing::error!(partition = %self.id, reason, "partition is offline on this node");
-        self.state.send_replace(LocalPartition::Offline { reason: reason.into() });
-        context.offline.add(self.id);
-    }
-}
-
-/// Whether an append may succeed later.
-fn is_full(error: &LogError) -> bool {
-    matches!(error, LogError::DiskFull { .. })
 }

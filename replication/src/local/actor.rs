@@ -1,35 +1,40 @@
-//! The task that owns a partition's replica. It takes messages in batches, steps the replica's
-//! state machine, and carries out its effects. Only this task orders operations on the log,
-//! and it never waits for anything but its next event.
+//! Steps a partition's replica and carries out its effects, on the thread of whoever has an event.
+//!
+//! It never waits. An append that the write cache takes completes within the step; other operations on
+//! the log run elsewhere, one at a time, and wake the partition's task.
 
 mod effects;
+mod fit;
+mod ops;
+pub(super) mod requests;
 mod reset;
 
 use crate::core::{
-    Event, FollowRefusal, LogState, Replica, ReplicaConfig, ReplicaStatus, RoleKind, View,
+    Durability, Event, FollowRefusal, LogState, Replica, ReplicaConfig, ReplicaStatus, RoleKind,
+    View,
 };
-use crate::local::journals::{GroupCommit, Syncing};
-use crate::local::partition::ops::{
-    self, CopiedBatches, Done, Op, OpQueue, Placed, Running, Write,
+use crate::local::state::journals::GroupCommit;
+use crate::local::state::partition::traced::Copying;
+use crate::local::state::partition::{
+    DeleteRequest, Directive, Message, Partition, ProduceRequest,
 };
-use crate::local::partition::requests::Requests;
-use crate::local::partition::traced::Copying;
-use crate::local::partition::{
-    DeleteRequest, Directive, LocalPartition, Message, Partition, ProduceRequest,
-};
-use crate::local::serve::Session;
+use crate::local::state::session::Session;
 use crate::local::{Context, watermarks};
 use bytes::Bytes;
 use effects::Payload;
+use futures::FutureExt as _;
+use ops::{CopiedBatches, Done, Op, OpQueue, Placed, Running, Writes};
 use ottla_commitlog::format::batch_headers;
 use ottla_commitlog::{Log, LogError};
-use ottla_host::blocking;
+use ottla_host::{Blocking, blocking};
 use ottla_metadata::records::RemoteLog;
 use ottla_proto::Offset;
+use requests::Requests;
 use std::pin::Pin;
 use std::sync::Arc;
+use std::task::{self, Poll, Waker};
 use std::time::Duration;
-use tokio::sync::{mpsc, watch};
+use tokio::sync::watch;
 use tokio::time::{Instant, Sleep, sleep};
 
 /// Wait before something that was refused or failed is retried, such as a Follow or a proposed
@@ -39,18 +44,16 @@ const RETRY_BACKOFF: Duration = Duration::from_millis(50);
 /// Wait before an operation that found the disk full is retried.
 const FULL_DISK_BACKOFF: Duration = Duration::from_secs(1);
 
-/// Messages taken at once: those that arrive during one sync at some 100,000 a second.
-const MESSAGES_PER_TURN: usize = 256;
-
-/// Capacity that the message buffer keeps between turns. Otherwise thousands of partitions
-/// would each hold the memory of their largest burst.
-const MESSAGES_KEPT: usize = 16;
-
 pub(super) struct Actor {
     context: Arc<Context>,
     partition: Arc<Partition>,
     log: Arc<Log>,
     replica: Replica,
+    directives: watch::Receiver<Directive>,
+    /// Wakes the partition's task.
+    waker: Waker,
+    /// Whether the timer, an operation or a sync has not been polled with `waker` yet.
+    needs_poll: bool,
     remote: Option<Arc<RemoteLog>>,
     ops: OpQueue,
     running: Option<Running>,
@@ -60,7 +63,7 @@ pub(super) struct Actor {
     /// Set after a full disk: when the next operation may begin.
     blocked_until: Option<Instant>,
     timer: Pin<Box<Sleep>>,
-    is_timer_set: bool,
+    timer_at: Option<Instant>,
     requests: Requests,
     served: Vec<Arc<Session>>,
     copying: Copying,
@@ -68,23 +71,25 @@ pub(super) struct Actor {
     failure: Option<String>,
 }
 
-/// Why a wait ended.
-enum Woken {
-    Messages,
-    Op(Done),
-    Sync(Result<Offset, String>),
-    Directive,
-    Time,
+/// A sync in flight.
+enum Syncing {
+    Segment(Blocking<Result<Offset, LogError>>),
+    Journal,
 }
 
 impl Actor {
+    /// `None` if the partition has been stopped.
     pub(super) async fn new(
         context: Arc<Context>,
         partition: Arc<Partition>,
         log: Arc<Log>,
         commits: Arc<GroupCommit>,
-        (view, remote): (View, Option<Arc<RemoteLog>>),
-    ) -> Self {
+    ) -> Option<Self> {
+        let mut directives = partition.directives();
+        let Directive::Run(view, remote) = directives.borrow_and_update().clone() else {
+            return None;
+        };
+        let view = View::clone(&view);
         let config = ReplicaConfig { me: context.node_id, retry_backoff: millis(RETRY_BACKOFF) };
         let watermark = watermarks::restore(&context, partition.id, &log, view.clean_since).await;
         let state = ops::inspect(&log);
@@ -98,6 +103,9 @@ impl Actor {
             log,
             replica,
             remote,
+            directives,
+            waker: Waker::noop().clone(),
+            needs_poll: false,
             ops: OpQueue::default(),
             running: None,
             commits,
@@ -105,7 +113,7 @@ impl Actor {
             sync_wanted: false,
             blocked_until: None,
             timer: Box::pin(sleep(Duration::ZERO)),
-            is_timer_set: false,
+            timer_at: None,
             requests: Requests::default(),
             served: Vec::new(),
             copying: Copying::default(),
@@ -113,80 +121,94 @@ impl Actor {
         };
         actor.apply(effects, None);
         actor.publish_status(actor.status());
-        actor
+        Some(actor)
     }
 
-    pub(super) async fn run(
-        mut self,
-        mut mailbox: mpsc::Receiver<Message>,
-        directives: &mut watch::Receiver<Directive>,
-    ) {
-        let mut messages = Vec::new();
+    pub(super) fn receive(&mut self, message: Message) {
+        // First, because the sender may have read newer metadata.
+        if self.apply_directive() {
+            self.on_message(message);
+            self.advance();
+        }
+    }
+
+    pub(super) fn on_wake(&mut self, waker: &Waker) {
+        self.waker.clone_from(waker);
+        self.needs_poll = true;
+        if self.apply_directive() {
+            self.advance();
+        }
+    }
+
+    /// Returns false once the partition has been stopped.
+    fn apply_directive(&mut self) -> bool {
+        if !self.directives.has_changed().unwrap_or(false) {
+            return true;
+        }
+        let Directive::Run(view, remote) = self.directives.borrow_and_update().clone() else {
+            self.directives.mark_changed();
+            return false;
+        };
+        self.remote = remote;
+        self.step(Event::Metadata(View::clone(&view)));
+        true
+    }
+
+    /// Does everything that needs no waiting.
+    fn advance(&mut self) {
         loop {
             self.start_ops();
             self.publish();
-            let woken = self.wait(&mut mailbox, &mut messages, directives).await;
-            // Before any message: its sender may have read newer metadata.
-            if directives.has_changed().unwrap_or(false) {
-                match &*directives.borrow_and_update() {
-                    Directive::Run(view, remote) => {
-                        self.remote.clone_from(remote);
-                        let view = View::clone(view);
-                        self.step(Event::Metadata(view));
-                    }
-                    Directive::Stop | Directive::Delete => break,
-                }
-            }
-            for message in messages.drain(..) {
-                self.on_message(message);
-            }
-            messages.shrink_to(MESSAGES_KEPT);
-            match woken {
-                Woken::Op(done) => self.on_done(done),
-                Woken::Sync(Ok(up_to)) => self.step(Event::Synced { up_to }),
-                Woken::Sync(Err(reason)) => self.on_failure(reason),
-                Woken::Time => self.step(Event::Tick),
-                Woken::Messages | Woken::Directive => {}
+            self.set_timer();
+            self.needs_poll = self.needs_poll && self.handle_completion();
+            if !self.needs_poll {
+                return;
             }
         }
-        self.end(mailbox).await;
     }
 
-    async fn wait(
-        &mut self,
-        mailbox: &mut mpsc::Receiver<Message>,
-        messages: &mut Vec<Message>,
-        directives: &mut watch::Receiver<Directive>,
-    ) -> Woken {
+    fn set_timer(&mut self) {
         let tick = self.replica.next_deadline().map(|millis| self.context.clock.instant(millis));
         let wake = [tick, self.blocked_until].into_iter().flatten().min();
         // A deadline that moves later keeps the timer: an early tick is harmless, and rare.
-        if let Some(wake) = wake.filter(|at| !self.is_timer_set || *at < self.timer.deadline()) {
+        if let Some(wake) = wake.filter(|at| self.timer_at.is_none_or(|set| *at < set)) {
             self.timer.as_mut().reset(wake);
-            self.is_timer_set = true;
+            (self.timer_at, self.needs_poll) = (Some(wake), true);
         }
-        let (running, syncing) = (&mut self.running, &mut self.syncing);
-        tokio::select! {
-            done = async { running.as_mut().expect("guarded").done().await },
-                if running.is_some() => {
-                self.running = None;
-                Woken::Op(done)
+    }
+
+    /// Returns false if nothing has completed.
+    fn handle_completion(&mut self) -> bool {
+        let task = &mut task::Context::from_waker(&self.waker);
+        if let Some(running) = &mut self.running
+            && let Poll::Ready(done) = running.poll(task)
+        {
+            self.running = None;
+            self.on_done(done);
+        } else if let Some(Syncing::Segment(work)) = &mut self.syncing
+            && let Poll::Ready(synced) = work.poll_unpin(task)
+        {
+            let synced = synced.map_err(|lost| lost.to_string());
+            self.on_synced(synced.and_then(|it| it.map_err(|error| error.to_string())));
+        } else if self.timer_at.is_some() && self.timer.poll_unpin(task).is_ready() {
+            self.timer_at = None;
+            self.blocked_until = self.blocked_until.filter(|until| *until > Instant::now());
+            self.step(Event::Tick);
+        } else {
+            return false;
+        }
+        true
+    }
+
+    fn on_synced(&mut self, synced: Result<Offset, String>) {
+        self.syncing = None;
+        match synced {
+            Ok(up_to) => {
+                // A sync also covers the appends that were made while it was queued.
+                self.sync_wanted = self.sync_wanted && up_to < self.log.bounds().end;
+                self.step(Event::Synced { up_to });
             }
-            synced = async { syncing.as_mut().expect("guarded").done().await },
-                if syncing.is_some() => {
-                self.syncing = None;
-                Woken::Sync(synced)
-            }
-            _ = mailbox.recv_many(messages, MESSAGES_PER_TURN) => Woken::Messages,
-            _ = directives.changed() => {
-                directives.mark_changed();
-                Woken::Directive
-            }
-            () = &mut self.timer, if self.is_timer_set => {
-                self.is_timer_set = false;
-                self.blocked_until = self.blocked_until.filter(|until| *until > Instant::now());
-                Woken::Time
-            }
+            Err(reason) => self.on_failure(reason),
         }
     }
 
@@ -200,6 +222,8 @@ impl Actor {
                 self.step(Event::Unfollow { peer });
             }
             Message::Event(event) => self.step(event),
+            Message::Committed(Some(synced)) => self.on_synced(synced),
+            Message::Committed(None) => self.sync_segment(),
             Message::Produce(request) => self.on_produce(request),
             Message::DeleteRecords(request) => self.on_delete_records(request),
             Message::StartRaised => self.on_start_raised(),
@@ -230,7 +254,8 @@ impl Actor {
                     let refusal = FollowRefusal::UnknownPartition;
                     return self.step(Event::FollowRefused { of, refusal });
                 };
-                self.copying.begin(&self.context, self.partition.id, &incoming.trace_parents, end);
+                let name = || self.context.name(self.partition.id);
+                self.copying.begin(&self.context.tracer, name, &incoming.trace_parents, end);
                 let log_start = incoming.log_start;
                 let event = Event::Data { of, base, end, watermark, log_start };
                 let effects = self.replica.step(event, self.context.clock.now());
@@ -265,7 +290,7 @@ impl Actor {
         let event = Event::Produce { id, acks, deadline };
         let effects = self.replica.step(event, self.context.clock.now());
         let ProduceRequest { batch, trace_parent, .. } = request;
-        let write = Write { id, batch, admission, trace_parent };
+        let write = Writes::one(id, batch, acks, admission, trace_parent);
         self.apply(effects, Some(Payload::Write(write)));
     }
 
@@ -290,28 +315,48 @@ impl Actor {
                     let path = self.log.dir().to_owned();
                     self.on_done(Done::CopyRejected { stage, reason: LogError::DiskFull { path } });
                 }
-                Some(op) => {
-                    let syncs_segment = matches!(self.syncing, Some(Syncing::Segment(_)));
-                    let directory = self.partition.directory().expect("its log is open");
-                    let (disk, durability) =
-                        ((&*self.context, directory), self.replica.durability());
-                    self.running =
-                        Some(Running::begin(disk, &self.log, op, durability, syncs_segment));
-                }
+                Some(op) => self.start_op(op),
                 None => break,
             }
         }
         let may_sync = !self.running.as_ref().is_some_and(|running| running.removes);
         if self.sync_wanted && self.syncing.is_none() && may_sync && self.failure.is_none() {
             self.sync_wanted = false;
-            self.syncing = Some(self.commits.sync(&self.context, Arc::clone(&self.log)));
+            if self.log.fits_journal() {
+                self.syncing = Some(Syncing::Journal);
+                self.commits.add(Arc::clone(&self.log), Arc::clone(&self.partition));
+            } else {
+                self.sync_segment();
+            }
         }
+    }
+
+    fn start_op(&mut self, mut op: Op) {
+        let durability = self.replica.durability();
+        if durability == Durability::Disk
+            && let Some(done) = op.try_cache(&self.context, &self.log)
+        {
+            return self.on_done(done);
+        }
+        let syncs_segment = matches!(self.syncing, Some(Syncing::Segment(_)));
+        let disk = (&*self.context, self.directory());
+        self.running = Some(Running::begin(disk, &self.log, op, durability, syncs_segment));
+        self.needs_poll = true;
+    }
+
+    fn sync_segment(&mut self) {
+        let log = Arc::clone(&self.log);
+        let work = self.context.disk_threads[self.directory()].run(move || log.sync());
+        (self.syncing, self.needs_poll) = (Some(Syncing::Segment(work)), true);
+    }
+
+    fn directory(&self) -> usize {
+        self.partition.directory().expect("its log is open")
     }
 
     /// The last free bytes of a disk are reserved for internal topics.
     fn lacks_room_for_copies(&self) -> bool {
-        let disk = self.partition.directory().map(|directory| self.context.disks.of(directory));
-        disk.is_some_and(|disk| disk.room.refuses_copies())
+        self.context.disks.of(self.directory()).room.refuses_copies()
             && !self.context.is_internal(self.partition.id)
     }
 
@@ -372,7 +417,7 @@ impl Actor {
 
     fn on_failure(&mut self, reason: String) {
         if self.failure.is_none() {
-            self.partition.fail(&self.context, &reason);
+            self.context.fail(&self.partition, &reason);
             self.failure = Some(reason);
             self.step(Event::DiskFailed);
         }
@@ -425,40 +470,32 @@ impl Actor {
         if self.failure.is_some() {
             return;
         }
-        let isr = self.replica.isr();
-        self.partition.state.send_modify(|state| {
-            let isr = match state {
-                LocalPartition::Running { isr: known, .. } if **known == *isr => Arc::clone(known),
-                _ => Arc::new(isr.clone()),
-            };
-            *state = LocalPartition::Running { status, isr };
-        });
+        self.partition.published.set_running(status, self.replica.isr());
         if status.leader.is_none() {
             self.context.leaderless.notify_one();
         }
     }
 
-    /// Ends the task in order: waits for operations in progress, then closes the log.
-    async fn end(mut self, mailbox: mpsc::Receiver<Message>) {
-        drop(mailbox);
+    /// Waits for the operations in progress, then closes the log.
+    pub(super) async fn close(mut self: Box<Self>) {
         for session in self.served.drain(..) {
             session.forget(self.partition.id);
         }
         if let Some(leader) = self.published.leader {
-            self.context.links.unfollow(leader, self.partition.id);
+            self.context.outboxes.unfollow(leader, self.partition.id);
         }
         if let Some(mut running) = self.running.take() {
-            running.done().await;
+            std::future::poll_fn(|task| running.poll(task)).await;
         }
-        if let Some(mut syncing) = self.syncing.take() {
+        if let Some(Syncing::Segment(work)) = self.syncing.take() {
             // Closing the log finds the same error.
-            let _ = syncing.done().await;
+            let _ = work.await;
         }
         let log = Arc::clone(&self.log);
         match blocking(move || log.close()).await {
             Ok(Ok(())) => {}
-            Ok(Err(error)) => self.partition.fail(&self.context, &error.to_string()),
-            Err(error) => self.partition.fail(&self.context, &error.to_string()),
+            Ok(Err(error)) => self.context.fail(&self.partition, &error.to_string()),
+            Err(error) => self.context.fail(&self.partition, &error.to_string()),
         }
     }
 }

@@ -1,9 +1,9 @@
-//! Runs the small appends of a data directory in batches.
+//! Runs the small appends of a data directory that bypass the write cache, in batches.
 //!
 //! A request for a hundred partitions would otherwise wake a hundred threads, each for a write to
 //! the page cache that takes less time than waking it.
 
-use crate::local::batch_queue::BatchQueue;
+use crate::local::state::batch_queue::BatchQueue;
 use ottla_host::InlineIo;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;

@@ -3,23 +3,51 @@
 
 use crate::core::{FollowRefusal, SessionRef};
 use crate::flow::{Schedule, Traffic};
-use crate::local::partition::{Partition, ResetPoint};
+use crate::local::state::partition::{Partition, ResetPoint};
 use bytes::Bytes;
 
-use crate::local::{Clock, wire};
+use crate::local::state::PartitionMap;
+use crate::local::state::clock::Clock;
+use crate::local::state::wire;
 use ottla_proto::internal::v1::replicate_response::Message as Body;
 use ottla_proto::internal::v1::{Append, Diverging, Hello, Refused, Watermark};
 use ottla_proto::{LeaderEpoch, NodeId, Offset, PartitionId};
 use parking_lot::Mutex;
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::task::Waker;
 use std::time::Duration;
 use tokio::sync::Notify;
 
 /// How long a high watermark waits to be sent with records, if nobody reads from the follower.
 /// Otherwise every write would cost each follower a second message.
 const WATERMARK_DELAY: Duration = Duration::from_millis(200);
+
+/// The sessions of a node, by the number of their connection. Numbers are never reused, and a
+/// newer connection has a higher one.
+#[derive(Default)]
+pub(crate) struct Sessions {
+    open: Mutex<HashMap<u64, Arc<Session>>>,
+    last: AtomicU64,
+}
+
+impl Sessions {
+    pub(crate) fn get(&self, stream: u64) -> Option<Arc<Session>> {
+        self.open.lock().get(&stream).map(Arc::clone)
+    }
+
+    pub(crate) fn begin(&self, greeted: &Hello, clock: Clock) -> Arc<Session> {
+        let stream = self.last.fetch_add(1, Ordering::Relaxed) + 1;
+        let session = Arc::new(Session::new(stream, greeted, clock));
+        self.open.lock().insert(stream, Arc::clone(&session));
+        session
+    }
+
+    pub(crate) fn end(&self, stream: u64) {
+        self.open.lock().remove(&stream);
+    }
+}
 
 /// A follower's position in a partition.
 struct Served {
@@ -36,7 +64,11 @@ struct Served {
 }
 
 struct State {
-    served: HashMap<PartitionId, Served>,
+    served: PartitionMap<Served>,
+    /// The task that sends live traffic.
+    sender: Option<Waker>,
+    /// Whether a piece waits for the congestion window.
+    awaits_room: bool,
     /// Refusals and divergences, which are sent instead of records.
     answers: BTreeMap<PartitionId, Body>,
     schedule: Schedule<PartitionId>,
@@ -61,20 +93,27 @@ pub(crate) struct Session {
 }
 
 /// One partition's turn: what to read.
-pub(super) struct Turn {
-    pub(super) id: PartitionId,
-    pub(super) of: SessionRef,
-    pub(super) next: Offset,
-    pub(super) max_bytes: usize,
-    pub(super) partition: Arc<Partition>,
+pub(crate) struct Turn {
+    pub(crate) id: PartitionId,
+    pub(crate) of: SessionRef,
+    pub(crate) next: Offset,
+    pub(crate) max_bytes: usize,
+    pub(crate) partition: Arc<Partition>,
     told: Option<(Offset, Offset)>,
 }
 
 impl Session {
-    pub(super) fn new(stream: u64, greeted: &Hello, clock: Clock) -> Self {
-        let (served, answers) = (HashMap::new(), BTreeMap::new());
+    pub(crate) fn new(stream: u64, greeted: &Hello, clock: Clock) -> Self {
+        let (served, answers) = (PartitionMap::default(), BTreeMap::new());
         let schedule = Schedule::new(greeted.credit_bytes);
-        let state = Mutex::new(State { served, answers, schedule, late: Vec::new() });
+        let state = Mutex::new(State {
+            served,
+            answers,
+            schedule,
+            late: Vec::new(),
+            sender: None,
+            awaits_room: false,
+        });
         let (node, takes_pieces) = (NodeId(greeted.node_id), greeted.takes_pieces);
         Self {
             stream,
@@ -94,7 +133,7 @@ impl Session {
     }
 
     /// Whether the follower accepts large batches in pieces.
-    pub(super) fn takes_pieces(&self) -> bool {
+    pub(crate) fn takes_pieces(&self) -> bool {
         self.takes_pieces
     }
 
@@ -161,12 +200,12 @@ impl Session {
         true
     }
 
-    pub(super) fn allow_late_watermarks(&self, allowed: bool) {
+    pub(crate) fn allow_late_watermarks(&self, allowed: bool) {
         self.allows_late_watermarks.store(allowed, Ordering::Relaxed);
     }
 
     /// Schedules the partitions whose high watermark has waited. Never returns.
-    pub(super) async fn send_late_watermarks(&self) {
+    pub(crate) async fn send_late_watermarks(&self) {
         loop {
             self.became_late.notified().await;
             tokio::time::sleep(WATERMARK_DELAY).await;
@@ -185,10 +224,10 @@ impl Session {
         state.schedule.remove(id);
     }
 
-    pub(super) fn add_credit(&self, bytes: u64) {
+    pub(crate) fn add_credit(&self, bytes: u64) {
         let mut state = self.state.lock();
         state.schedule.add_credit(bytes, self.clock.micros());
-        self.tell(&state);
+        self.tell(&mut state);
     }
 
     fn answer(&self, id: PartitionId, body: Body) {
@@ -196,7 +235,7 @@ impl Session {
         state.served.remove(&id);
         state.schedule.remove(id);
         state.answers.insert(id, body);
-        self.tell(&state);
+        self.tell(&mut state);
     }
 
     fn ready(&self, state: &mut State, id: PartitionId) -> bool {
@@ -214,44 +253,58 @@ impl Session {
     }
 
     /// Wakes the loops that can send now.
-    fn tell(&self, state: &State) {
-        for traffic in Traffic::ALL {
+    fn tell(&self, state: &mut State) {
+        if state.has(Traffic::Live)
+            && let Some(sender) = state.sender.take()
+        {
+            sender.wake();
+        }
+        for traffic in [Traffic::Lagging, Traffic::CatchUp, Traffic::Moving] {
             if state.has(traffic) {
                 self.changed[traffic.index()].notify_one();
             }
         }
-        if state.schedule.may_go() {
+        if state.awaits_room && state.schedule.may_go() {
+            state.awaits_room = false;
             self.room.notify_waiters();
         }
     }
 
     /// Restores the credit of `bytes` that [`go`](Self::go) will charge piece by piece.
-    pub(super) fn defer(&self, bytes: usize) {
+    pub(crate) fn defer(&self, bytes: usize) {
         let mut state = self.state.lock();
         state.schedule.defer(bytes);
-        self.tell(&state);
+        self.tell(&mut state);
     }
 
     /// Waits until the congestion window allows `bytes` outside live traffic, and counts them
     /// as sent. They must have been [deferred](Self::defer).
-    pub(super) async fn go(&self, bytes: usize) {
+    pub(crate) async fn go(&self, bytes: usize) {
         loop {
             let room = self.room.notified();
             tokio::pin!(room);
             room.as_mut().enable();
             {
-                let schedule = &mut self.state.lock().schedule;
+                let State { schedule, awaits_room, .. } = &mut *self.state.lock();
                 if schedule.may_go() {
                     schedule.charge(bytes);
                     return schedule.goes(bytes, self.clock.micros());
                 }
+                *awaits_room = true;
             }
             room.await;
         }
     }
 
-    /// Waits until there is something of this kind to send, and credit for it.
-    pub(super) async fn has(&self, traffic: Traffic) {
+    /// Whether there is live traffic to send. If not, `sender` is woken when there is.
+    pub(crate) fn has_live(&self, sender: &Waker) -> bool {
+        let mut state = self.state.lock();
+        state.sender = (!state.has(Traffic::Live)).then(|| sender.clone());
+        state.sender.is_none()
+    }
+
+    /// Waits until there is something of another kind to send, and credit for it.
+    pub(crate) async fn has(&self, traffic: Traffic) {
         loop {
             let changed = self.changed[traffic.index()].notified();
             if self.state.lock().has(traffic) {
@@ -261,17 +314,17 @@ impl Session {
         }
     }
 
-    pub(super) fn next_answer(&self) -> Option<Body> {
+    pub(crate) fn next_answer(&self) -> Option<Body> {
         self.state.lock().answers.pop_first().map(|(_, body)| body)
     }
 
     /// Whether catch-up traffic has waited for long enough to go before live traffic.
-    pub(super) fn owes_catch_up(&self) -> bool {
+    pub(crate) fn owes_catch_up(&self) -> bool {
         self.state.lock().schedule.owes_catch_up()
     }
 
     /// The next partition to read. Return each turn with [`release`](Self::release).
-    pub(super) fn next(&self, traffic: Traffic) -> Option<Turn> {
+    pub(crate) fn next(&self, traffic: Traffic) -> Option<Turn> {
         let mut state = self.state.lock();
         loop {
             let grant = state.schedule.next(traffic)?;
@@ -292,7 +345,7 @@ impl Session {
 
     /// Takes the result of a read, and returns the message to send. `None` if the follower's
     /// position has changed meanwhile, or if there is nothing new.
-    pub(super) fn finish(&self, turn: &Turn, read: Read) -> Option<Body> {
+    pub(crate) fn finish(&self, turn: &Turn, read: Read) -> Option<Body> {
         let mut state = self.state.lock();
         let State { served, schedule, .. } = &mut *state;
         let place = served.get_mut(&turn.id)?;
@@ -312,9 +365,9 @@ impl Session {
                 schedule.pushed(turn.id, 0, true);
                 return None;
             }
-            // The partition's task will send what the follower has to know.
+            // The partition's actor will send what the follower has to know.
             Read::Ended => return None,
-            // The follower retries, and the partition's task then tells it where to restart.
+            // The follower retries, and the partition's actor then tells it where to restart.
             Read::Gone => FollowRefusal::NotLeader,
             Read::Failed => FollowRefusal::Offline,
         };
@@ -323,14 +376,14 @@ impl Session {
     }
 
     /// Ends a partition's turn, when its records can no longer be overtaken.
-    pub(super) fn release(&self, turn: &Turn) {
+    pub(crate) fn release(&self, turn: &Turn) {
         let mut state = self.state.lock();
         let served = state.served.get(&turn.id);
         match served.map(|served| self.traffic(served)) {
             Some(traffic) => state.schedule.done(turn.id, traffic),
             None => state.schedule.forget(turn.id),
         }
-        self.tell(&state);
+        self.tell(&mut state);
     }
 }
 
@@ -372,7 +425,7 @@ fn body(
 }
 
 /// Result of a read.
-pub(super) enum Read {
+pub(crate) enum Read {
     /// Records up to `next`, possibly none.
     Records { batches: Bytes, next: Offset, watermark: Offset, log_start: Offset, more: bool },
     /// The records are only on the disk.
@@ -383,4 +436,10 @@ pub(super) enum Read {
     Gone,
     /// The disk failed, or a record is corrupt.
     Failed,
+}
+
+impl Read {
+    pub(crate) fn bytes(&self) -> usize {
+        if let Self::Records { batches, .. } = self { batches.len() } else { 0 }
+    }
 }

@@ -3,7 +3,7 @@
 use crate::Produced;
 use crate::core::{DeletionRefusal, ProduceRefusal, RequestId};
 use crate::local::Context;
-use crate::local::partition::Admission;
+use crate::local::state::partition::Admission;
 use ottla_commitlog::ProducerRefusal;
 use ottla_proto::v1::ErrorReason as R;
 use ottla_proto::{ApiError, LeaderEpoch, Offset, PartitionId};
@@ -22,7 +22,7 @@ struct Request {
 /// Produce requests are bounded by the node's produce memory, of which each holds a share.
 #[derive(Default)]
 pub(super) struct Requests {
-    open: HashMap<RequestId, Request>,
+    open: HashMap<RequestId, Request, foldhash::fast::FixedState>,
     deletions: HashMap<RequestId, oneshot::Sender<Result<Offset, ApiError>>>,
     last: RequestId,
 }
@@ -97,7 +97,7 @@ impl Requests {
     }
 }
 
-pub(super) fn error_of(context: &Context, id: PartitionId, refusal: ProduceRefusal) -> ApiError {
+pub(crate) fn error_of(context: &Context, id: PartitionId, refusal: ProduceRefusal) -> ApiError {
     let (node, name) = (context.node_id, context.name(id));
     let (reason, message) = match refusal {
         ProduceRefusal::NotLeader => return context.not_leader(id),
@@ -127,7 +127,7 @@ pub(super) fn error_of(context: &Context, id: PartitionId, refusal: ProduceRefus
         .with_leader(context.leader_hint(id).filter(|l| l.node_id != node))
 }
 
-pub(super) fn deletion_error(
+pub(crate) fn deletion_error(
     context: &Context,
     id: PartitionId,
     refusal: DeletionRefusal,
