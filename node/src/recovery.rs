@@ -8,6 +8,7 @@ use crate::config::NodeConfig;
 use crate::{storage, tiering};
 use anyhow::Context as _;
 use ottla_commitlog::data_dir::{DataDir, set_aside};
+use ottla_commitlog::inspect::JournaledVfs;
 use ottla_commitlog::{DEFAULT_JOURNAL_BYTES, Journal};
 use ottla_host::{Network as _, Tcp};
 use ottla_metadata::image::Image;
@@ -17,6 +18,9 @@ use ottla_proto::NodeId;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
+
+const UNREADABLE_JOURNAL: &str =
+    "cannot read a journal; move its files away to continue without their records";
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 
@@ -59,8 +63,9 @@ impl StoppedNode {
     /// The system's error.
     pub fn replay_journals(&self) -> anyhow::Result<()> {
         for dir in &self.dirs {
-            // The next start takes a directory with an unreadable journal offline.
-            if Journal::needs_replay(self.metadata.shared.vfs(), dir.path()).unwrap_or(false) {
+            if Journal::needs_replay(self.metadata.shared.vfs(), dir.path())
+                .context(UNREADABLE_JOURNAL)?
+            {
                 Journal::open(
                     &self.metadata.shared,
                     dir.path(),
@@ -77,10 +82,12 @@ impl StoppedNode {
     pub fn inventory(&self) -> anyhow::Result<Inventory> {
         let mut logs = BTreeMap::new();
         for dir in &self.dirs {
+            // A dry run has not replayed the journal.
+            let vfs = JournaledVfs::around(dir.path()).context(UNREADABLE_JOURNAL)?;
             for id in dir.partition_dirs()? {
                 let path = dir.partition_dir(id);
                 let summary =
-                    log_summary::read(&path).with_context(|| path.display().to_string())?;
+                    log_summary::read(&vfs, &path).with_context(|| path.display().to_string())?;
                 let is_new = logs.insert(id, summary).is_none();
                 anyhow::ensure!(is_new, "partition {id} exists in more than one data directory");
             }
@@ -94,7 +101,8 @@ impl StoppedNode {
         entries.sort_unstable();
         for entry in entries {
             let path = entry.path();
-            let summary = log_summary::read(&path).with_context(|| path.display().to_string())?;
+            let summary = log_summary::read(&JournaledVfs::default(), &path)
+                .with_context(|| path.display().to_string())?;
             logs.insert(entry.partition, LogSummary { is_set_aside: true, ..summary });
         }
         let (config, databases) = (&self.config, Arc::new(SledDatabases));

@@ -10,7 +10,7 @@
 //!   last 64 traced writes of a partition in its leadership; a follower that catches up later
 //!   gets none.
 //! - **Spans are explicit**, not those of the `tracing` crate. A write passes through tasks, a
-//!   partition's mailbox and other nodes, so there is no call stack for a span to follow.
+//!   partition's actor and other nodes, so there is no call stack for a span to follow.
 //! - **Records get no trace header**, since that would change what is stored. A program whose
 //!   consumers should continue the trace adds a header itself.
 //!

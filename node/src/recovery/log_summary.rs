@@ -1,7 +1,8 @@
 //! Finds the end of a partition's log without opening it, because opening may truncate it.
 
 use ottla_commitlog::format::{self, BatchHeader, HEADER_LEN, Record};
-use ottla_commitlog::vfs::{RealVfs, Vfs};
+use ottla_commitlog::inspect::JournaledVfs;
+use ottla_commitlog::vfs::Vfs;
 use ottla_metadata::recovery::LogSummary;
 use ottla_proto::internal::v1::{self as wire, group_record_key, share_record_key};
 use ottla_proto::{GROUPS_TOPIC, SHARES_TOPIC, TRANSACTIONS_TOPIC, TopicId};
@@ -17,13 +18,14 @@ const SAMPLE_BYTES: usize = 256 * 1024;
 const MAX_BATCH_BYTES: usize = 256 * 1024 * 1024;
 
 /// Reads the last segment that has records, up to its first invalid batch.
-pub(super) fn read(dir: &Path) -> io::Result<LogSummary> {
+pub(super) fn read(vfs: &JournaledVfs, dir: &Path) -> io::Result<LogSummary> {
     let with_base = |name: String| Some((name.strip_suffix(".log")?.parse::<u64>().ok()?, name));
-    let mut segments = Vec::from_iter(RealVfs.list(dir)?.into_iter().filter_map(with_base));
+    let mut segments = Vec::from_iter(vfs.list(dir)?.into_iter().filter_map(with_base));
     segments.sort_unstable();
     let mut summary = LogSummary::default();
     while let Some((base, name)) = segments.pop().filter(|_| summary.last_epoch.is_none()) {
-        let mut file = BufReader::new(File::open(dir.join(name))?);
+        let path = dir.join(name);
+        let mut file = BufReader::new(File::open(&path)?).chain(vfs.tail(&path));
         let (mut end, mut position) = (base, 0);
         while let Some((header, batch)) = next_batch(&mut file)? {
             if header.base_offset < end {

@@ -5,9 +5,9 @@ use crate::local::Context;
 use crate::local::leaving::{logs, reaper};
 use crate::local::task::{self, Start};
 use crate::log_config::{for_coordinator, log_config};
-use ottla_commitlog::LogConfig;
 use ottla_commitlog::data_dir::set_aside::logs_in_service;
 use ottla_commitlog::data_dir::{Place, Wanted};
+use ottla_commitlog::{LogConfig, LogError};
 use ottla_host::blocking;
 use ottla_metadata::image::{self, Delta, Image, Topic};
 use ottla_metadata::records::{self, FeatureLevel};
@@ -73,6 +73,10 @@ async fn set_strays_aside(context: &Arc<Context>, image: &Image, on_disk: Vec<Pa
             && let Err(error) = context.journal(directory).await
         {
             tracing::warn!(%error, "failed to replay the journal: stray logs may lack records");
+            // On a full disk, their space may be what the replay needs.
+            if !matches!(error, LogError::DiskFull { .. }) {
+                context.leaving.unreplayed.lock().extend(found.iter().copied().filter(is_stray));
+            }
         }
         strays.extend(found.into_iter().filter(is_stray));
     }

@@ -255,6 +255,11 @@ async fn retire_log(context: &Arc<Context>, partition: &Partition) {
     let (context, id, log) = (Arc::clone(context), partition.id, partition.log().map(Arc::clone));
     let evidence = set_aside::evidence(&context.cluster.images().borrow(), context.node_id, id);
     let opened_in = partition.directory().filter(|_| log.is_some());
+    if let Some(directory) = partition.directory()
+        && let Err(LogError::Offline { .. }) = context.journal(directory).await
+    {
+        context.leaving.unreplayed.lock().insert(id);
+    }
     let retired = blocking(move || {
         if let Some(log) = log {
             // The journal forgets the log, so its segments must have every record.
@@ -263,7 +268,11 @@ async fn retire_log(context: &Arc<Context>, partition: &Partition) {
             {
                 tracing::debug!(partition = %id, %error, "the log is already closed or offline");
             }
-            log.discard();
+            if evidence.is_none() && log.has_cached_writes() {
+                context.leaving.unreplayed.lock().insert(id);
+            } else {
+                log.discard();
+            }
         }
         logs::retire(&context, id, opened_in, evidence);
     });

@@ -161,7 +161,7 @@ impl Replicas {
         } else if newest.remote.logs.get(&id).is_none() {
             return Ok(());
         }
-        // The partition's task must know the new start before the caller does.
+        // The partition's actor must know the new start before the caller does.
         let late = |_| ApiError::new(R::RequestTimedOut, "the new log start is not applied yet");
         timeout_at(deadline, self.images().wait_for(is_done)).await.map(drop).map_err(late)
     }

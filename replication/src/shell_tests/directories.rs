@@ -2,8 +2,11 @@
 
 use super::cluster::{Machine, PATIENCE, Quorum, Three, batch};
 use crate::{Acks, Limits, LocalPartition, OpeningProgress, ProduceOptions};
+use ottla_commitlog::Log;
 use ottla_commitlog::data_dir::DirectoryState;
+use ottla_commitlog::data_dir::set_aside::entries;
 use ottla_commitlog::vfs::{Fault, FaultRule, Operation};
+use ottla_metadata::controller::Command;
 use ottla_proto::{NodeId, PartitionId};
 use std::path::PathBuf;
 use tokio::time::{Instant, timeout};
@@ -116,6 +119,40 @@ async fn only_writes_that_wait_for_their_sync_are_cached() {
     // The write-back finds a failed disk without a further write.
     machine.vfs.fail_one_in(1, 0);
     node.until_state(id, "offline", |state| state.status().is_none()).await;
+    node.die().await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_log_is_set_aside_only_with_the_records_of_its_journal() {
+    let (quorum, mut machine) = (Quorum::new(), Machine::with_directories(1, 1));
+    let mut node = machine.start(&quorum).await;
+    let id = quorum.create_topic("t", &[]);
+    for value in ["one", "two", "cached"] {
+        node.produce("t", value).await.expect("acknowledged");
+    }
+    let (operation, path_ends_with) = (Operation::Write, ".log".to_owned());
+    machine.vfs.fail(FaultRule {
+        operation,
+        path_ends_with,
+        skip: 0,
+        times: u64::MAX,
+        fault: Fault::Eio,
+    });
+    quorum.submit(Command::DeleteTopic { name: "t".to_owned() }).expect("deleted");
+    let mut set_aside = Vec::new();
+    // The write-back fails, then the replay, and then nothing.
+    for run in 0..3 {
+        let offset = quorum.image().offset;
+        drop(node.replicas.images().wait_for(|image| image.offset >= offset).await);
+        node.die().await;
+        set_aside = entries(&machine.vfs, machine.path()).expect("lists");
+        assert_eq!(set_aside.iter().any(|it| it.partition == id), run == 2);
+        if run == 1 {
+            machine.vfs.heal();
+        }
+        node = machine.start(&quorum).await;
+    }
+    assert_eq!(Log::verify(&machine.vfs, &set_aside[0].path()).expect("reads").records, 3);
     node.die().await;
 }
 

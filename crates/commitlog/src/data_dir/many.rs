@@ -17,6 +17,7 @@ use ottla_proto::{BrokerEpoch, DirectoryId, PartitionId};
 use parking_lot::Mutex;
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
+use std::sync::OnceLock;
 
 /// The data directories of a node, locked for this process until dropped.
 #[derive(Debug)]
@@ -24,6 +25,8 @@ pub struct DataDirs {
     entries: Vec<Entry>,
     clean: Option<BrokerEpoch>,
     state: Mutex<State>,
+    /// The first log failure in each directory. Not in `state`, which is locked during I/O.
+    suspect: Vec<OnceLock<String>>,
 }
 
 #[derive(Debug)]
@@ -35,8 +38,6 @@ struct State {
     doubled: BTreeMap<PartitionId, String>,
     /// Number of partitions in each directory; 0 if it is offline.
     counts: Vec<usize>,
-    /// The first log failure in each directory.
-    suspect: Vec<Option<String>>,
 }
 
 /// A partition that this node should have.
@@ -148,9 +149,9 @@ impl DataDirs {
         let clean = epochs.first().copied().flatten();
         let clean = clean.filter(|_| all_here && epochs.iter().all(|epoch| *epoch == clean));
         let counts = entries.iter().map(|entry| count(entry, &assignments)).collect();
-        let suspect = vec![None; entries.len()];
-        let state = State { assignments, stale, doubled, counts, suspect };
-        let this = Self { entries, clean, state: Mutex::new(state) };
+        let suspect = vec![OnceLock::new(); entries.len()];
+        let state = State { assignments, stale, doubled, counts };
+        let this = Self { entries, clean, state: Mutex::new(state), suspect };
         this.store_if_possible();
         Ok(this)
     }
@@ -196,7 +197,7 @@ impl DataDirs {
         let status = |(index, entry): (usize, &Entry)| DirectoryStatus {
             path: entry.path().to_owned(),
             partitions: state.counts[index],
-            state: match (entry, &state.suspect[index]) {
+            state: match (entry, self.suspect[index].get()) {
                 (Entry::Offline { reason, .. }, _) => {
                     DirectoryState::Offline { reason: reason.clone() }
                 }
@@ -262,8 +263,8 @@ impl DataDirs {
 
     /// Notes that a log has failed: new partitions go to other directories, if there are any.
     pub fn suspect(&self, directory: usize, reason: &str) {
-        if let Some(known @ None) = self.state.lock().suspect.get_mut(directory) {
-            *known = Some(reason.to_owned());
+        if let Some(first) = self.suspect.get(directory) {
+            first.get_or_init(|| reason.to_owned());
         }
     }
 
@@ -353,7 +354,7 @@ impl DataDirs {
             });
         let (index, directory) = online
             .min_by_key(|(index, _)| {
-                (state.suspect[*index].is_some(), state.counts[*index], *index)
+                (self.suspect[*index].get().is_some(), state.counts[*index], *index)
             })
             .expect("the first one is online");
         state.assignments.directories.insert(partition, directory);

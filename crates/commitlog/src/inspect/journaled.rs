@@ -25,6 +25,12 @@ impl JournaledVfs {
         let dir = path.ancestors().find(|dir| is_data_dir(dir));
         dir.map_or_else(|| Ok(Self::default()), |dir| tails(&RealVfs, dir).map(Self))
     }
+
+    /// The bytes that a segment lacked when the journal was read.
+    #[must_use]
+    pub fn tail(&self, segment: &Path) -> &[u8] {
+        self.0.get(segment).map_or(&[], |(_, tail)| tail)
+    }
 }
 
 impl Vfs for JournaledVfs {

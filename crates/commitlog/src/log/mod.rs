@@ -10,12 +10,14 @@
 //! - `points`: one recovery point is written at a time, and none while the log is cut;
 //! - a segment's `aborted`: makes a marker and the transaction that it aborts visible
 //!   together;
+//! - the two locks of a `SegmentFile`;
 //! - `state`: what readers see. Held for moments, never during I/O.
 //!
 //! When the disk fails (EIO) or is full:
 //! - **Append, new epoch:** EIO takes the log offline. On a full disk nothing has changed
 //!   (`DiskFull`), and the same can be tried again. No part of a refused append is ever
 //!   visible.
+//! - **Write-back** of cached appends: offline. The journal keeps them.
 //! - **Sync**, alone or within a change: offline. It is not retried, and what was not synced
 //!   may be lost.
 //! - **Roll, truncate, reset, deletion from the start, retention:** EIO takes the log offline,
@@ -389,7 +391,7 @@ impl Log {
     pub fn close(&self) -> Result<(), LogError> {
         let writer = self.writer.lock();
         // Also if the log is offline: it may be set aside. The syncs report a failed write.
-        let _ = self.active_segment().file.release_space();
+        let _ = self.active_segment().file.release_space(false);
         self.sync()?;
         self.sync_journaled()?;
         self.write_out(&writer);

@@ -91,7 +91,7 @@ impl Log {
             (state.active().clone(), state.end)
         };
         // The sync reports a failed write.
-        let _ = active.segment.file.release_space();
+        let _ = active.segment.file.release_space(self.config().journaled);
         self.sync_active(&active.segment)?;
         active.segment.finish_index(self.vfs());
         self.seal_aborted(&active.segment)?;

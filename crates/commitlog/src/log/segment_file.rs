@@ -109,8 +109,9 @@ impl SegmentFile {
     }
 
     /// Writes the cached bytes, and frees the space beyond them. No append may be in progress.
-    pub(super) fn release_space(&self) -> io::Result<()> {
-        if self.cache.lock().reserved == 0 {
+    /// `may_inherit`: a process that crashed may have reserved space too.
+    pub(super) fn release_space(&self, may_inherit: bool) -> io::Result<()> {
+        if self.cache.lock().reserved == 0 && !may_inherit {
             return Ok(());
         }
         self.write_back(0)?;

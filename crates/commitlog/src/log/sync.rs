@@ -1,10 +1,7 @@
 //! Syncs: group commit, and those of `flush.ms` and `flush.messages`.
 //!
 //! **Callers share syncs.** All that arrive while an fdatasync runs are served by the next
-//! one. A partition of `ottla-replication` has at most one write and one sync of its log in
-//! progress, each on any free thread of tokio's pool for blocking work. What arrives meanwhile
-//! queues, and goes into one append and one sync. So steps grow with the load, and no lock is
-//! held while a disk is waited for.
+//! one. No lock that appends need is held meanwhile.
 //!
 //! Small appends are synced through the data directory's journal instead (`journal`).
 //!

@@ -165,7 +165,7 @@ impl Op {
         }
     }
 
-    /// Its size, if it only writes to the page cache.
+    /// Its size, if it needs no sync.
     fn plain_append_bytes(&self, log: &Log) -> Option<usize> {
         let (bytes, epoch) = match self {
             _ if self.removes() => return None,

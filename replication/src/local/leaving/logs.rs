@@ -25,6 +25,9 @@ pub(crate) fn retire(
     opened_in: Option<usize>,
     evidence: Option<&str>,
 ) {
+    if evidence.is_none() && context.leaving.unreplayed.lock().contains(&id) {
+        return tracing::warn!(partition = %id, "a log needs the journal: the next start sets it aside");
+    }
     let (vfs, at_ms) = (context.shared.vfs(), context.cluster.clock().now_ms());
     let kind = if evidence.is_some() { REMOVING } else { LOG };
     let retire_in = |(directory, data_dir)| {
@@ -74,7 +77,9 @@ pub(crate) fn bring_back(
         let logs = listed.filter(|it| it.kind == LOG && wanted.contains(&it.partition));
         found.extend(logs.map(|entry| (entry, *directory)));
     }
-    let mut offline = BTreeMap::new();
+    let unreplayed = wanted.extract_if(.., |id| context.leaving.unreplayed.lock().contains(id));
+    let mut offline: BTreeMap<_, _> =
+        unreplayed.map(|id| (id, "its last records are only in the journal".to_owned())).collect();
     if found.is_empty() && is_complete {
         return offline;
     }

@@ -12,6 +12,9 @@ pub(crate) struct Leaving {
     gone: Notify,
     /// Logs that have returned and are not open yet. A clean shutdown does not vouch for them.
     pub(crate) returned: Mutex<BTreeSet<PartitionId>>,
+    /// Logs whose last records are only in the journal. They stay in place, and offline, until a start
+    /// has replayed it.
+    pub(crate) unreplayed: Mutex<BTreeSet<PartitionId>>,
     /// The bytes that are set aside, by data directory.
     pub(crate) bytes: Mutex<BTreeMap<usize, u64>>,
 }

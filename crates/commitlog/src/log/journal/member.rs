@@ -64,9 +64,8 @@ impl Log {
     /// Writes the cached appends to their segment, without a sync. Appends continue meanwhile.
     ///
     /// # Errors
-    /// `Io` (offline now), `Offline`.
+    /// `Io` (offline now). An offline log tries too, because only its journal may have failed.
     pub fn write_back(&self) -> Result<(), LogError> {
-        self.state.read().check_online()?;
         let segment = self.active_segment();
         let written = segment.file.write_back(self.config().segment_bytes);
         written.map_err(|error| self.offline(LogError::io("write", &segment.path, error)))

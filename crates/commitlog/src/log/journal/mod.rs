@@ -41,7 +41,6 @@ pub struct Journal {
     shared: Arc<Shared>,
     dir: PathBuf,
     file_bytes: u64,
-    was_corrupt: bool,
     opened_ms: i64,
     state: Mutex<State>,
 }
@@ -83,7 +82,7 @@ impl Journal {
         bytes: u64,
         now_ms: i64,
     ) -> Result<Arc<Self>, LogError> {
-        let was_corrupt = replay::replay(shared.vfs(), dir)?;
+        replay::replay(shared.vfs(), dir)?;
         let [active, previous] = FILE_NAMES.map(|name| JournalFile::new(dir.join(name)));
         // Unpredictable, so that no producer can plant a valid frame inside a record.
         let sequence = rand::random::<u64>() >> 1;
@@ -94,7 +93,6 @@ impl Journal {
             dir: dir.to_owned(),
             file_bytes,
             state,
-            was_corrupt,
             opened_ms: now_ms,
         }))
     }
@@ -122,9 +120,6 @@ impl Journal {
         self.state.lock().check_online()?;
         let set_aside = super::salvage::tail_dir(dir, self.opened_ms);
         let (mut log, recovery) = Log::open_as(&self.shared, dir, config, mode, Some(&set_aside))?;
-        if self.was_corrupt && log.last_epoch().is_some() {
-            log.mark_suspect("the journal was corrupt")?;
-        }
         let name = dir.strip_prefix(&self.dir).ok().and_then(Path::to_str);
         log.journal = name.map(|name| Membership { journal: Arc::clone(self), name: name.into() });
         Ok((log, recovery))

@@ -5,21 +5,23 @@ use super::file::truncate;
 use super::frame::{Append, Frame};
 use crate::LogError;
 use crate::log::segment::{bases, log_path};
+use crate::log::{EPOCHS_FILE, evidence};
 use crate::vfs::Vfs;
 use std::collections::BTreeMap;
-use std::io::{self, ErrorKind::NotFound};
+use std::io;
+use std::io::ErrorKind::{NotADirectory, NotFound};
 use std::path::{Component, Path, PathBuf};
 
 /// More frames than a file holds. It tells later frames from arbitrary bytes.
 const MAX_SEQUENCE_GAP: u64 = 1 << 24;
 
 /// Writes the journal's appends to their segments, syncs those, and truncates the journal.
-/// Returns whether a frame was corrupt.
-pub(super) fn replay(vfs: &dyn Vfs, dir: &Path) -> Result<bool, LogError> {
+pub(super) fn replay(vfs: &dyn Vfs, dir: &Path) -> Result<(), LogError> {
     let files = read_files(vfs, dir)?;
     let Contents { segments, corrupt } = contents(vfs, dir, &files)?;
     if let Some(path) = corrupt {
         tracing::error!(path = %path.display(), "the journal is corrupt: skipping its older part");
+        mark_all_suspect(vfs, &dir.join("partitions"))?;
     }
     for (path, appends) in &segments {
         let restore = || {
@@ -37,7 +39,21 @@ pub(super) fn replay(vfs: &dyn Vfs, dir: &Path) -> Result<bool, LogError> {
     if !segments.is_empty() {
         tracing::info!(dir = %dir.display(), logs = segments.len(), "replayed the journal");
     }
-    Ok(corrupt.is_some())
+    Ok(())
+}
+
+/// Any log that has had records may have lost some. Truncating the journal removes the evidence.
+fn mark_all_suspect(vfs: &dyn Vfs, logs: &Path) -> Result<(), LogError> {
+    let list = |dir: &Path| match vfs.list(dir) {
+        Err(error) if matches!(error.kind(), NotFound | NotADirectory) => Ok(Vec::new()),
+        names => names.map_err(|error| LogError::io("list", dir, error)),
+    };
+    for log in list(logs)?.into_iter().map(|name| logs.join(name)) {
+        if list(&log)?.iter().any(|name| name == EPOCHS_FILE) {
+            evidence::write_marker(vfs, &log, "the journal was corrupt")?;
+        }
+    }
+    Ok(())
 }
 
 /// What a replay would do.

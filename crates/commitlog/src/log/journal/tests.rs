@@ -257,6 +257,9 @@ fn any_flipped_byte_of_the_first_frame_is_reported() {
             Some(path),
             "{position}"
         );
+        // A process that only replays the journal must leave the evidence.
+        open(&vfs, LARGE);
+        vfs.crash(0);
         let journal = open(&vfs, LARGE);
         assert!(log(&journal, 0).is_suspect());
         assert_eq!(contents(&log(&journal, 1)), ["second"]);
