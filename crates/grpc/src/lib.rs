@@ -35,7 +35,7 @@ mod tests;
 
 pub use incoming::Messages;
 pub use layer::{Client, Server, ServerLayer};
-pub use outgoing::{Answers, Framing, Shared, answer, answer_framed, ask};
+pub use outgoing::{Answers, Shared, answer, ask};
 
 /// Length of the prefix of each message: whether it is compressed, and its length in bytes
 /// (<https://github.com/grpc/grpc/blob/master/doc/PROTOCOL-HTTP2.md>,

@@ -14,21 +14,9 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 use tonic::{Code, Request, Response, Status};
 
-/// How ready messages are joined into HTTP/2 frames.
-#[derive(Clone, Copy)]
-pub struct Framing {
-    /// Shorter payloads are copied, which is cheaper than a frame for each.
-    pub(crate) min_part_bytes: usize,
-    /// Messages are encoded until they have this size. A single one may be larger.
-    group_bytes: usize,
-}
-
-impl Framing {
-    /// Keeps little memory for each stream.
-    pub const DEFAULT: Self = Self { min_part_bytes: 4 * 1024, group_bytes: 32 * 1024 };
-    /// For the few streams between nodes. Each large frame costs both ends a system call.
-    pub const BULK: Self = Self { min_part_bytes: 64 * 1024, group_bytes: 128 * 1024 };
-}
+/// Ready messages are sent together until they have this many bytes, as in tonic. A single
+/// message may be larger.
+const TOGETHER_BYTES: usize = 32 * 1024;
 
 /// A stream of messages that is polled either by this crate or by tonic.
 pub struct Shared<T>(Arc<Mutex<BoxStream<'static, T>>>);
@@ -58,18 +46,9 @@ pub fn answer<M: Message + 'static>(
     messages: impl Stream<Item = Result<M, Status>> + Send + 'static,
     limit: usize,
 ) -> Response<Answers<M>> {
-    answer_framed(messages, limit, Framing::DEFAULT)
-}
-
-/// Like [`answer`], with a choice of framing.
-pub fn answer_framed<M: Message + 'static>(
-    messages: impl Stream<Item = Result<M, Status>> + Send + 'static,
-    limit: usize,
-    framing: Framing,
-) -> Response<Answers<M>> {
     let (ours, tonics) = Shared::twice(messages);
     let mut response = Response::new(tonics);
-    let body = Outgoing::new(ours.boxed(), Role::Server, limit, framing);
+    let body = Outgoing::new(ours.boxed(), Role::Server, limit);
     response.extensions_mut().insert(Offer::new(body));
     response
 }
@@ -82,7 +61,7 @@ pub fn ask<M: Message + 'static>(
 ) -> Request<Shared<M>> {
     let (ours, tonics) = Shared::twice(messages);
     let mut request = Request::new(tonics);
-    let body = Outgoing::new(ours.map(Ok).boxed(), Role::Client, limit, Framing::DEFAULT);
+    let body = Outgoing::new(ours.map(Ok).boxed(), Role::Client, limit);
     request.extensions_mut().insert(Offer::new(body));
     request
 }
@@ -106,7 +85,6 @@ pub(crate) struct Outgoing<M> {
     /// Encoded, and not sent yet.
     ready: Rope,
     role: Role,
-    group_bytes: usize,
     limit: usize,
     state: State,
 }
@@ -116,10 +94,9 @@ impl<M: Message> Outgoing<M> {
         messages: BoxStream<'static, Result<M, Status>>,
         role: Role,
         limit: usize,
-        Framing { min_part_bytes, group_bytes }: Framing,
     ) -> Self {
-        let (ready, state) = (Rope::new(min_part_bytes), State::Open);
-        Self { messages: messages.fuse(), ready, role, group_bytes, limit, state }
+        let (ready, state) = (Rope::default(), State::Open);
+        Self { messages: messages.fuse(), ready, role, limit, state }
     }
 
     fn encode(&mut self, message: &M) -> Result<(), Status> {
@@ -135,9 +112,9 @@ impl<M: Message> Outgoing<M> {
         encoded.map_err(|error| Status::internal(format!("not encoded: {error}")))
     }
 
-    /// Encodes ready messages, up to `group_bytes`.
+    /// Encodes ready messages, up to [`TOGETHER_BYTES`].
     fn fill(&mut self, context: &mut Context<'_>) {
-        while matches!(self.state, State::Open) && self.ready.len() < self.group_bytes {
+        while matches!(self.state, State::Open) && self.ready.len() < TOGETHER_BYTES {
             let end = match self.messages.poll_next_unpin(context) {
                 Poll::Pending => return,
                 Poll::Ready(Some(Ok(message))) => match self.encode(&message) {

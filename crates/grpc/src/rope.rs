@@ -4,20 +4,19 @@ use bytes::buf::UninitSlice;
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use std::collections::VecDeque;
 
+/// From this length on, in bytes, a payload is a part of its own. Copying a shorter one is
+/// cheaper than an HTTP/2 frame for it.
+pub(crate) const MIN_PAYLOAD_BYTES: usize = 4 * 1024;
+
+#[derive(Default)]
 pub(crate) struct Rope {
     done: VecDeque<Bytes>,
     /// The part that is written to.
     open: BytesMut,
     len: usize,
-    /// A payload of at least this size is a part of its own.
-    min_part_bytes: usize,
 }
 
 impl Rope {
-    pub(crate) fn new(min_part_bytes: usize) -> Self {
-        Self { done: VecDeque::new(), open: BytesMut::new(), len: 0, min_part_bytes }
-    }
-
     /// Bytes that were written and not taken.
     pub(crate) fn len(&self) -> usize {
         self.len + self.open.len()
@@ -63,7 +62,7 @@ unsafe impl BufMut for Rope {
 
     fn put<T: Buf>(&mut self, mut source: T) {
         let len = source.remaining();
-        if len < self.min_part_bytes {
+        if len < MIN_PAYLOAD_BYTES {
             return self.open.put(source);
         }
         self.seal();

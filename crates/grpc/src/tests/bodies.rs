@@ -1,7 +1,7 @@
 use super::{LIMIT, append, payload, payload_of};
-use crate::Framing;
 use crate::incoming::{Incoming, Side};
 use crate::outgoing::{Outgoing, Role};
+use crate::rope::MIN_PAYLOAD_BYTES;
 use bytes::{BufMut, Bytes, BytesMut};
 use futures::{FutureExt as _, StreamExt as _};
 use http_body::{Body as _, Frame};
@@ -38,8 +38,7 @@ impl http_body::Body for Frames {
 }
 
 fn sent(messages: Vec<Answer>, role: Role) -> Vec<Result<Frame<Bytes>, Status>> {
-    let mut body =
-        Outgoing::new(futures::stream::iter(messages).boxed(), role, LIMIT, Framing::DEFAULT);
+    let mut body = Outgoing::new(futures::stream::iter(messages).boxed(), role, LIMIT);
     let mut frames = Vec::new();
     while let Some(frame) = now(poll_fn(|context| Pin::new(&mut body).poll_frame(context))) {
         frames.push(frame);
@@ -80,7 +79,7 @@ fn only_error(mut messages: Vec<Answer>) -> Status {
 
 #[test]
 fn a_large_payload_is_the_same_bytes_on_both_sides() {
-    let records = payload(Framing::DEFAULT.min_part_bytes);
+    let records = payload(MIN_PAYLOAD_BYTES);
     let frames = data(sent(vec![Ok(append(records.clone()))], Role::Client));
     assert!(frames.iter().any(|frame| frame.as_ptr() == records.as_ptr()), "copied when sent");
     let messages = received(frames.into_iter().map(|data| Ok(Frame::data(data))), Side::Server);
@@ -149,8 +148,8 @@ proptest! {
     /// sent ones, and the bytes are those of the specification.
     #[test]
     fn what_is_sent_comes(
-        lens in prop::collection::vec(prop_oneof![0..64usize, 0..3 * Framing::DEFAULT.min_part_bytes], 0..8),
-        cuts in prop::collection::vec(1..2 * Framing::DEFAULT.min_part_bytes, 1..40),
+        lens in prop::collection::vec(prop_oneof![0..64usize, 0..3 * MIN_PAYLOAD_BYTES], 0..8),
+        cuts in prop::collection::vec(1..2 * MIN_PAYLOAD_BYTES, 1..40),
     ) {
         let messages: Vec<_> = lens.into_iter().map(|len| append(payload(len))).collect();
         let wire: Bytes = data(sent(messages.iter().cloned().map(Ok).collect(), Role::Client)).concat().into();

@@ -8,7 +8,7 @@ use crate::local::state::session::Session;
 use crate::local::state::wire;
 use crate::local::{Context, quiesce};
 use futures::future::join_all;
-use ottla_grpc::{Answers, Framing, answer_framed};
+use ottla_grpc::{Answers, answer};
 use ottla_metadata::controller::MAX_LEADER_MOVES;
 use ottla_proto::internal::v1::replicate_request::Message as Body;
 use ottla_proto::internal::v1::replication_service_server::ReplicationService;
@@ -57,7 +57,7 @@ impl ReplicationService for ReplicationRpc {
         let (queues, outgoing) = queues(greeted, Arc::clone(&self.context.traffics));
         let requests = request.into_inner();
         self.context.tasks.spawn(converse(Arc::clone(&self.context), requests, queues, started));
-        Ok(answer_framed(outgoing, MAX_GRPC_MESSAGE_BYTES, Framing::BULK))
+        Ok(answer(outgoing, MAX_GRPC_MESSAGE_BYTES))
     }
 
     async fn hold_writes(
