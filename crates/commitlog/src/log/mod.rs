@@ -390,7 +390,8 @@ impl Log {
     /// cannot be written the next start takes longer, which is no error.
     pub fn close(&self) -> Result<(), LogError> {
         let writer = self.writer.lock();
-        // Also if the log is offline: it may be set aside. The syncs report a failed write.
+        // An offline log also writes its cache, because it may be set aside next.
+        // The syncs below report a failed write.
         let _ = self.active_segment().file.release_space(false);
         self.sync()?;
         self.sync_journaled()?;
