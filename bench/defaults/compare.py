@@ -11,6 +11,7 @@ import statistics
 import subprocess
 import tempfile
 import time
+from collections.abc import Callable
 from contextlib import ExitStack
 from functools import partial
 from pathlib import Path
@@ -23,6 +24,7 @@ from harness.java import jars
 from harness.kafka import BROKER
 from kafka import WARM_BYTES, Kafka, OttlaAtKafkaPort
 from servers import cpu_seconds, peak_bytes
+from steps import attribute
 
 HERE = Path(__file__).resolve().parent
 RECORD_BYTES = 1024
@@ -194,10 +196,21 @@ def compare(
         series = {key: [run[key] for run in measured] for key in warm_up}
         figures = {key: round(statistics.median(values), 1) for key, values in series.items()}
         ranges = {key: [round(min(values)), round(max(values))] for key, values in series.items()}
+        details: dict[str, object] = {"ranges": ranges}
+        if args.steps and case.producers and system in ("ottla", "floor"):
+            load: Callable[[], object] = partial(clients.floor, case, args.seconds)
+            nodes = clusters[system].pids if system in clusters else []
+            if nodes:
+                load = partial(clients.run, clusters[system], name, case, args.seconds)
+            servers = [pid for cluster in clusters.values() for pid in cluster.pids]
+            total = figures["node_cpu_us_per_record"]
+            os.sync()
+            details["steps"] = attribute(load, nodes, servers, total, clients.folder)
         if system in clusters:
             figures["peak_mb"] = round(peak_bytes(clusters[system].pids) / 1e6)
-            clusters[system].delete(name)
-        print(json.dumps({"case": name, "system": system, **figures, "ranges": ranges}), flush=True)
+        print(json.dumps({"case": name, "system": system, **figures, **details}), flush=True)
+    for cluster in clusters.values():
+        cluster.delete(name)
 
 
 def delay_syncs(folder: Path, milliseconds: float) -> None:
@@ -217,6 +230,7 @@ def main() -> None:
     parser.add_argument("--seconds", type=int, default=6)
     parser.add_argument("--warm-bytes", type=float, default=WARM_BYTES, help="written to Kafka")
     parser.add_argument("--without-kafka", action="store_true")
+    parser.add_argument("--steps", action="store_true", help="CPU time by step; see steps.py")
     parser.add_argument("--sync-delay-ms", type=float, help="added to every sync")
     args = parser.parse_args()
     with ExitStack() as stack:

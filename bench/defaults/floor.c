@@ -11,6 +11,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/prctl.h>
 #include <sys/resource.h>
 #include <sys/wait.h>
 #include <time.h>
@@ -102,8 +103,9 @@ int main(int argc, char **argv) {
         int file = open(".", O_TMPFILE | O_WRONLY, 0600);
         for (long at = 0; at < FILE_BYTES; at += 4096) check(write(file, records, 4096) == 4096, "write");
         fsync(file);
-        if (!(pids[n] = fork())) node(n, file);
+        if (!(pids[n] = fork())) prctl(PR_SET_NAME, "floor-node"), node(n, file);
     }
+    prctl(PR_SET_NAME, "floor-client"); // steps.py excludes the setup by its name
     long start = now();
     while (received < total) {
         long due;
