@@ -9,7 +9,7 @@ mod verify;
 use clap::Subcommand;
 use ottla_cli::failure;
 use ottla_cli::output::Format;
-use ottla_node::inspect::JournaledVfs;
+use ottla_node::inspect::{JournaledVfs, Owner};
 use std::io::{self, BufWriter, StdoutLock};
 use std::process::ExitCode;
 
@@ -59,8 +59,13 @@ fn out() -> BufWriter<StdoutLock<'static>> {
 
 /// An unreadable journal must not hide the segments.
 fn with_journal(path: &std::path::Path) -> JournaledVfs {
-    JournaledVfs::around(path).unwrap_or_else(|error| {
+    let vfs = JournaledVfs::around(path).unwrap_or_else(|error| {
         eprintln!("warning: the newest records may be missing: {error}");
         JournaledVfs::default()
-    })
+    });
+    // A running node can overwrite frames while they are read.
+    if vfs.is_corrupt() && path.ancestors().all(|dir| Owner::of_data_dir(dir) != Owner::Running) {
+        eprintln!("warning: the newest records may be missing: the journal is corrupt");
+    }
+    vfs
 }

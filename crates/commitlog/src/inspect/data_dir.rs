@@ -60,14 +60,16 @@ fn check_journal(dir: &Path, problems: &mut Problems) {
         .and_then(|vfs| crate::log::journal::unapplied(&vfs, dir))
     {
         Ok(unapplied) => {
+            let mut replay = "restored by the next start";
             if let Some(path) = unapplied.corrupt {
+                replay = "restored or set aside by the next start";
                 let outcome =
                     "the next start skips all earlier frames: this replica may lose their records";
                 problems.add(&path, 0, Severity::Damage, "a frame is corrupt", outcome);
             }
             for (path, position) in unapplied.segments {
                 let reason = "records from here on are only in the journal";
-                problems.add(&path, position, Severity::Torn, reason, "restored by the next start");
+                problems.add(&path, position, Severity::Torn, reason, replay);
             }
         }
         Err(error) => {

@@ -2,12 +2,11 @@
 
 use super::checkpoints;
 use super::entries::Entries;
-use super::files::FileKind;
+use super::files::{FileKind, segments};
 use super::indexes::{offset_entry, time_entry};
 use super::item::{AbortedEntry, Item};
 use super::scan::{Found, Scan};
 use crate::LogError;
-use crate::log::segment::log_path;
 use crate::vfs::Vfs;
 use ottla_proto::Offset;
 use std::io;
@@ -28,17 +27,10 @@ pub fn dump_log<E: From<LogError>>(
     show: &mut impl FnMut(Item<'_>) -> Shown<E>,
 ) -> Shown<E> {
     let names = vfs.list(dir).map_err(|error| LogError::io("list", dir, error))?;
-    let mut bases: Vec<Offset> = names
-        .iter()
-        .filter_map(|name| match FileKind::of(name) {
-            FileKind::Segment(base) => Some(base),
-            _ => None,
-        })
-        .collect();
-    bases.sort_unstable();
-    let first = bases.partition_point(|base| *base <= range.start).saturating_sub(1);
-    for base in bases[first..].iter().take_while(|base| **base < range.end) {
-        let shown = dump_file(vfs, &log_path(dir, *base), FileKind::Segment(*base), range, show)?;
+    let segments = segments(&names);
+    let first = segments.range(..=range.start).next_back().map_or(0, |(base, _)| *base);
+    for (base, name) in segments.range(first..).take_while(|(base, _)| **base < range.end) {
+        let shown = dump_file(vfs, &dir.join(name), FileKind::Segment(*base), range, show)?;
         if shown.is_break() {
             return Ok(shown);
         }

@@ -1,6 +1,8 @@
 //! The kinds of files in a log's directory, by name.
 
+use crate::log::swap_range;
 use ottla_proto::Offset;
+use std::collections::BTreeMap;
 
 /// The purpose of a file in a log's directory.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -79,6 +81,24 @@ impl FileKind {
             _ => None,
         }
     }
+}
+
+/// The files that hold a log's records, by base offset. During a compaction, a swap file stands for the
+/// segments that it replaces.
+pub(super) fn segments(names: &[String]) -> BTreeMap<Offset, &String> {
+    let mut segments = BTreeMap::new();
+    for name in names {
+        if let FileKind::Segment(base) = FileKind::of(name) {
+            segments.insert(base, name);
+        }
+    }
+    for name in names {
+        if let Some((base, end)) = swap_range(name) {
+            segments.retain(|other, _| !(base..end).contains(other));
+            segments.insert(base, name);
+        }
+    }
+    segments
 }
 
 #[cfg(test)]

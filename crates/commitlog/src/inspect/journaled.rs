@@ -3,18 +3,16 @@
 
 use super::target::is_data_dir;
 use crate::LogError;
-use crate::log::journal::tails;
+use crate::log::journal::{Tails, tails};
 use crate::log::segment_file::SegmentFile;
 use crate::vfs::{RealVfs, Vfs, VfsFile};
-use bytes::Bytes;
-use std::collections::BTreeMap;
 use std::io::{self, ErrorKind::ReadOnlyFilesystem};
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::sync::Arc;
 
 /// A read-only view of the file system. The default one shows files as they are.
 #[derive(Default)]
-pub struct JournaledVfs(BTreeMap<PathBuf, (u64, Bytes)>);
+pub struct JournaledVfs(Tails);
 
 impl JournaledVfs {
     /// Reads the journal of the data directory that contains `path`, if there is one.
@@ -26,17 +24,23 @@ impl JournaledVfs {
         dir.map_or_else(|| Ok(Self::default()), |dir| tails(&RealVfs, dir).map(Self))
     }
 
+    /// Whether a corrupt frame hides a part of the journal.
+    #[must_use]
+    pub fn is_corrupt(&self) -> bool {
+        self.0.is_corrupt
+    }
+
     /// The bytes that a segment lacked when the journal was read.
     #[must_use]
     pub fn tail(&self, segment: &Path) -> &[u8] {
-        self.0.get(segment).map_or(&[], |(_, tail)| tail)
+        self.0.segments.get(segment).map_or(&[], |(_, tail)| tail)
     }
 }
 
 impl Vfs for JournaledVfs {
     fn open_read_only(&self, path: &Path) -> io::Result<Arc<dyn VfsFile>> {
         let file = RealVfs.open_read_only(path)?;
-        Ok(match self.0.get(path) {
+        Ok(match self.0.segments.get(path) {
             // A running node may have written the tail since, or truncated the log.
             Some((start, tail)) if (*start..start + tail.len() as u64).contains(&file.len()?) => {
                 Arc::new(SegmentFile::with_tail(file, *start, tail.clone()))

@@ -1,6 +1,6 @@
 //! One pass over everything in a log's directory.
 
-use super::files::FileKind;
+use super::files::{FileKind, segments};
 use super::indexes::Indexes;
 use super::problem::{Problems, Severity};
 use super::scan::{Found, Scan, check_records};
@@ -15,7 +15,7 @@ use crate::vfs::{Vfs, VfsFile};
 use crate::{LogError, checkpoint};
 use bytes::Bytes;
 use ottla_proto::{LeaderEpoch, Offset};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 const CUT: &str = "an unclean start truncates the log here";
 const READS_FAIL: &str = "reads at this position fail; startup does not check it";
@@ -62,13 +62,15 @@ impl<'a> Look<'a> {
     pub(super) fn all(mut self) -> Result<Verification, LogError> {
         let (names, bases) = self.list()?;
         self.check_names(&names, &bases);
+        let segments = segments(&names);
+        let bases = Vec::from_iter(segments.keys().copied());
         let recorded = self.read_start();
         self.found.start = recorded.max(bases.first().copied()).unwrap_or(0);
         self.found.end = self.found.start;
         self.next = bases.first().copied();
         for (index, base) in bases.iter().enumerate() {
             let next_base = bases.get(index + 1).copied();
-            self.segment(*base, next_base)?;
+            self.segment(self.dir.join(segments[base]), *base, next_base)?;
         }
         self.check_start(recorded, &bases);
         self.check_epochs();
@@ -84,7 +86,7 @@ impl<'a> Look<'a> {
         self.found.start = self.read_start().unwrap_or(0);
         self.problems = Problems::default();
         let next_base = bases.iter().copied().find(|other| *other > base);
-        self.segment(base, next_base)?;
+        self.segment(log_path(self.dir, base), base, next_base)?;
         let end = self.batches_end.unwrap_or(base);
         (self.found.start, self.found.end) = (base.max(self.found.start.min(end)), end);
         self.found.problems = self.problems.0;
@@ -153,8 +155,12 @@ impl<'a> Look<'a> {
     }
 
     /// Checks one segment; `next_base` is the base offset of the next one.
-    fn segment(&mut self, base: Offset, next_base: Option<Offset>) -> Result<(), LogError> {
-        let path = log_path(self.dir, base);
+    fn segment(
+        &mut self,
+        path: PathBuf,
+        base: Offset,
+        next_base: Option<Offset>,
+    ) -> Result<(), LogError> {
         let open = |operation| {
             let path = path.clone();
             move |error| LogError::io(operation, &path, error)
@@ -176,7 +182,8 @@ impl<'a> Look<'a> {
         }
         self.follows(&path, 0, base, next_base);
         self.next = Some(base);
-        let finished = next_base.is_some();
+        // A swap file has no indexes.
+        let finished = next_base.is_some() && path == log_path(self.dir, base);
         let mut indexes = Indexes::open(self.vfs, &path, base, finished, &mut self.problems);
         self.walk(Segment { path: &path, file: &*file, size, base, next_base }, &mut indexes)
     }

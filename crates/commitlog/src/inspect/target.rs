@@ -43,8 +43,8 @@ fn io(path: &Path) -> impl FnOnce(io::Error) -> TargetError {
 }
 
 impl Target {
-    /// What `path` refers to. Several results for a directory that contains data directories,
-    /// or directories with a data directory called `data`, as those of `ottla dev`.
+    /// What `path` refers to. Several results for a directory that contains logs, data
+    /// directories, or directories with a data directory called `data`, as those of `ottla dev`.
     ///
     /// # Errors
     /// It does not exist, cannot be read, or is something else.
@@ -61,11 +61,9 @@ impl Target {
         }
         let mut found = Vec::new();
         for dir in subdirs(&path).map_err(io(&path))? {
-            for dir in [dir.join("data"), dir] {
-                if is_data_dir(&dir) {
-                    found.push(Self::DataDir(dir));
-                    break;
-                }
+            let dir = Some(dir.join("data")).filter(|data| is_data_dir(data)).unwrap_or(dir);
+            if !dir.ends_with("lost+found") {
+                found.extend(Self::of_dir(&dir)?);
             }
         }
         if found.is_empty() { Err(TargetError::Unknown { path }) } else { Ok(found) }

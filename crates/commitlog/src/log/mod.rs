@@ -71,7 +71,7 @@ mod tests;
 
 pub use crate::config::MAX_OFFSET;
 pub use append::{AppendMode, MAX_APPEND_BYTES, detach};
-pub(crate) use compact::{CLEANER_FILE, SIZES_FILE};
+pub(crate) use compact::{CLEANER_FILE, SIZES_FILE, swap_range};
 pub use compact::{Cleaner, Compacted, CompactionEnd, DEFAULT_KEY_MAP_BYTES, Dirtiness, Repair};
 pub(crate) use evidence::{PRODUCERS_LOST_FILE, SUSPECT_FILE};
 pub use held::Held;

@@ -113,3 +113,24 @@ fn a_log_without_records_is_clean() {
     let found = look(&vfs, Owner::Unknown);
     assert_eq!((found.start, found.end, &found.problems[..]), (1000, 1000, &[][..]));
 }
+
+#[test]
+fn a_swap_file_stands_for_the_segments_that_it_replaces() -> Result<(), Box<dyn std::error::Error>>
+{
+    let vfs = written();
+    let (bases, mut merged) = (bases(&vfs), Vec::new());
+    for base in &bases[..3] {
+        vfs.open(&segment(*base))?.read_at(0, 1 << 20, &mut merged)?;
+    }
+    vfs.create(&file(&format!("{:020}-{:020}.swap", 0, bases[3])))?.write_all_at(0, &[&merged])?;
+    vfs.remove_file(&segment(bases[1]))?;
+    let found = look(&vfs, Owner::Unknown);
+    assert!(found.problems.iter().all(|it| it.severity == Severity::Leftover), "{found:?}");
+    let mut batches = 0;
+    let _ = dump_log::<crate::LogError>(&vfs, dir(), &(0..40), &mut |item| {
+        batches += u64::from(matches!(item, Item::Batch { .. }));
+        Ok(std::ops::ControlFlow::Continue(()))
+    })?;
+    assert_eq!((found.batches, batches), (20, 20));
+    Ok(())
+}

@@ -47,6 +47,7 @@ pub use range::Dirtiness;
 pub use repair::Repair;
 pub(crate) use sizes::SIZES_FILE;
 pub(in crate::log) use swap::settle;
+pub(crate) use swap::swap_range;
 pub(in crate::log) use thin::Thinned;
 
 use crate::log::Log;

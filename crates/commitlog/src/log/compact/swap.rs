@@ -26,7 +26,8 @@ fn swap_path(dir: &Path, base: Offset, end: Offset) -> PathBuf {
     dir.join(format!("{base:020}-{end:020}{SWAP}"))
 }
 
-fn swap_range(name: &str) -> Option<(Offset, Offset)> {
+/// The offsets that a swap file of this name replaces.
+pub(crate) fn swap_range(name: &str) -> Option<(Offset, Offset)> {
     let (base, end) = name.strip_suffix(SWAP)?.split_once('-')?;
     let number = |digits: &str| base_of(&format!("{digits}.log"), "log");
     Some((number(base)?, number(end)?))

@@ -20,7 +20,7 @@ mod replay;
 mod tests;
 
 pub(super) use member::UnsyncedTail;
-pub(crate) use replay::{tails, unapplied};
+pub(crate) use replay::{Tails, tails, unapplied};
 
 use crate::{Log, LogConfig, LogError, OpenMode, Recovery, Shared};
 use file::JournalFile;
@@ -82,7 +82,7 @@ impl Journal {
         bytes: u64,
         now_ms: i64,
     ) -> Result<Arc<Self>, LogError> {
-        replay::replay(shared.vfs(), dir)?;
+        replay::replay(shared.vfs(), dir, now_ms)?;
         let [active, previous] = FILE_NAMES.map(|name| JournalFile::new(dir.join(name)));
         // Unpredictable, so that no producer can plant a valid frame inside a record.
         let sequence = rand::random::<u64>() >> 1;

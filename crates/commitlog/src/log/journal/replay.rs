@@ -4,9 +4,12 @@ use super::FILE_NAMES;
 use super::file::truncate;
 use super::frame::{Append, Frame};
 use crate::LogError;
+use crate::format::{BatchHeader, check_batch};
 use crate::log::segment::{bases, log_path};
-use crate::log::{EPOCHS_FILE, evidence};
+use crate::log::segment_file::SegmentFile;
+use crate::log::{EPOCHS_FILE, evidence, salvage};
 use crate::vfs::Vfs;
+use bytes::Bytes;
 use std::collections::BTreeMap;
 use std::io;
 use std::io::ErrorKind::{NotADirectory, NotFound};
@@ -16,12 +19,16 @@ use std::path::{Component, Path, PathBuf};
 const MAX_SEQUENCE_GAP: u64 = 1 << 24;
 
 /// Writes the journal's appends to their segments, syncs those, and truncates the journal.
-pub(super) fn replay(vfs: &dyn Vfs, dir: &Path) -> Result<(), LogError> {
+pub(super) fn replay(vfs: &dyn Vfs, dir: &Path, now_ms: i64) -> Result<(), LogError> {
     let files = read_files(vfs, dir)?;
-    let Contents { segments, corrupt } = contents(vfs, dir, &files)?;
+    let Contents { segments, skipped, corrupt } = contents(vfs, dir, &files)?;
     if let Some(path) = corrupt {
         tracing::error!(path = %path.display(), "the journal is corrupt: skipping its older part");
         mark_all_suspect(vfs, &dir.join("partitions"))?;
+    }
+    for (path, appends) in &skipped {
+        // Recovery dates the log's own tail `now_ms`, and may give it the same name.
+        set_aside(vfs, path, appends, now_ms - 1)?;
     }
     for (path, appends) in &segments {
         let restore = || {
@@ -40,6 +47,21 @@ pub(super) fn replay(vfs: &dyn Vfs, dir: &Path) -> Result<(), LogError> {
         tracing::info!(dir = %dir.display(), logs = segments.len(), "replayed the journal");
     }
     Ok(())
+}
+
+/// Keeps the skipped appends that a segment lacks, because there may be no other copy.
+fn set_aside(
+    vfs: &dyn Vfs,
+    segment: &Path,
+    appends: &[Append<'_>],
+    at_ms: i64,
+) -> Result<(), LogError> {
+    let Some((_, tail)) = missing_tail(vfs, segment, appends) else { return Ok(()) };
+    let file = vfs.open_read_only(segment).map_err(|error| LogError::io("open", segment, error))?;
+    let base = BatchHeader::parse(&tail).map_or(0, |header| header.base_offset);
+    let to = log_path(&salvage::tail_dir(segment.parent().unwrap_or(segment), at_ms), base);
+    let bytes = 0..tail.len() as u64;
+    salvage::copy(vfs, &SegmentFile::with_tail(file, 0, tail), bytes, &to)
 }
 
 /// Any log that has had records may have lost some. Truncating the journal removes the evidence.
@@ -67,7 +89,7 @@ pub(crate) struct Unapplied {
 
 pub(crate) fn unapplied(vfs: &dyn Vfs, dir: &Path) -> Result<Unapplied, LogError> {
     let (files, mut found) = (read_files(vfs, dir)?, Vec::new());
-    let Contents { segments, corrupt } = contents(vfs, dir, &files)?;
+    let Contents { segments, corrupt, .. } = contents(vfs, dir, &files)?;
     for (path, appends) in segments {
         let first_missing = || -> io::Result<Option<u64>> {
             let file = vfs.open_read_only(&path)?;
@@ -86,26 +108,33 @@ pub(crate) fn unapplied(vfs: &dyn Vfs, dir: &Path) -> Result<Unapplied, LogError
     Ok(Unapplied { segments: found, corrupt: corrupt.map(Path::to_owned) })
 }
 
-/// For each segment that ends before its appends in the journal: its length, and the bytes that follow.
-pub(crate) fn tails(
-    vfs: &dyn Vfs,
-    dir: &Path,
-) -> Result<BTreeMap<PathBuf, (u64, bytes::Bytes)>, LogError> {
-    let (files, mut tails) = (read_files(vfs, dir)?, BTreeMap::new());
-    for (path, appends) in contents(vfs, dir, &files)?.segments {
-        // The reader of the segment reports this error.
-        let Ok(len) = vfs.open_read_only(&path).and_then(|file| file.len()) else { continue };
-        let mut tail = Vec::new();
-        for Append { position, bytes, .. } in appends {
-            let Some(known) = (len + tail.len() as u64).checked_sub(position) else { break };
-            tail.extend_from_slice(bytes.get(known as usize..).unwrap_or_default());
-        }
-        // A segment that ends within a batch is torn, and is reported as such.
-        if crate::format::check_batch(&tail).is_ok() {
-            tails.insert(path, (len, tail.into()));
-        }
+/// The ends of segments that are only in the journal.
+#[derive(Default)]
+pub(crate) struct Tails {
+    pub(crate) segments: BTreeMap<PathBuf, (u64, Bytes)>,
+    pub(crate) is_corrupt: bool,
+}
+
+pub(crate) fn tails(vfs: &dyn Vfs, dir: &Path) -> Result<Tails, LogError> {
+    let files = read_files(vfs, dir)?;
+    let Contents { segments, corrupt, .. } = contents(vfs, dir, &files)?;
+    let segments = segments
+        .into_iter()
+        .filter_map(|(path, appends)| missing_tail(vfs, &path, &appends).map(|tail| (path, tail)));
+    Ok(Tails { segments: segments.collect(), is_corrupt: corrupt.is_some() })
+}
+
+/// If a segment ends before its appends do: its length, and the bytes that follow.
+fn missing_tail(vfs: &dyn Vfs, path: &Path, appends: &[Append<'_>]) -> Option<(u64, Bytes)> {
+    // The reader of the segment reports this error.
+    let len = vfs.open_read_only(path).and_then(|file| file.len()).ok()?;
+    let mut tail = Vec::new();
+    for Append { position, bytes, .. } in appends {
+        let Some(known) = (len + tail.len() as u64).checked_sub(*position) else { break };
+        tail.extend_from_slice(bytes.get(known as usize..).unwrap_or_default());
     }
-    Ok(tails)
+    // A segment that ends within a batch is torn, and is reported as such.
+    check_batch(&tail).is_ok().then(|| (len, tail.into()))
 }
 
 /// The contents of the journal's files, the older one first.
@@ -148,6 +177,8 @@ struct Contents<'a> {
     /// The appends to replay. Only the last segment of a log needs any: the others were synced when
     /// they were finished, and may have been compacted since.
     segments: Vec<(PathBuf, Vec<Append<'a>>)>,
+    /// The appends before the first corrupt frame.
+    skipped: Vec<(PathBuf, Vec<Append<'a>>)>,
     corrupt: Option<&'a Path>,
 }
 
@@ -157,6 +188,7 @@ fn contents<'a>(
     files: &'a [(PathBuf, Vec<u8>)],
 ) -> Result<Contents<'a>, LogError> {
     let (mut logs, mut expected) = (BTreeMap::<&str, Vec<Append<'_>>>::new(), None);
+    let mut skipped = None;
     let lacks_first = |bytes| first_frame(bytes).is_some_and(|(position, _)| position > 0);
     let mut corrupt =
         files.iter().find(|(_, bytes)| lacks_first(bytes)).map(|(path, _)| path.as_path());
@@ -164,7 +196,7 @@ fn contents<'a>(
     for (path, frame) in all {
         if expected.is_some_and(|expected| expected != frame.sequence) {
             // The missing frames may have cancelled any of the earlier records.
-            logs.clear();
+            skipped.get_or_insert(std::mem::take(&mut logs));
             corrupt = Some(path.as_path());
         }
         expected = Some(frame.sequence.wrapping_add(1));
@@ -175,6 +207,15 @@ fn contents<'a>(
             }
         }
     }
+    let skipped = by_last_segment(vfs, dir, skipped.unwrap_or_default())?;
+    Ok(Contents { segments: by_last_segment(vfs, dir, logs)?, skipped, corrupt })
+}
+
+fn by_last_segment<'a>(
+    vfs: &dyn Vfs,
+    dir: &Path,
+    logs: BTreeMap<&str, Vec<Append<'a>>>,
+) -> Result<Vec<(PathBuf, Vec<Append<'a>>)>, LogError> {
     let mut segments = Vec::new();
     for (name, mut appends) in logs {
         if !Path::new(name).components().all(|part| matches!(part, Component::Normal(_))) {
@@ -190,5 +231,5 @@ fn contents<'a>(
             segments.push((log_path(&log, first.segment), appends));
         }
     }
-    Ok(Contents { segments, corrupt })
+    Ok(segments)
 }

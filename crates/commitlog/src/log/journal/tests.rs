@@ -106,7 +106,7 @@ fn cached_records_are_readable_and_survive_a_kill() {
     assert!(!cache(&killed, "over the budget").expect("online"));
     assert_eq!(contents(&killed), ["a", "b", "c"]);
     assert_eq!((killed.scrub(0, 1 << 20).map(|it| it.next), killed.damage()), (Some(3), vec![]));
-    let tails = tails(&vfs, Path::new(DIR)).expect("reads");
+    let tails = tails(&vfs, Path::new(DIR)).expect("reads").segments;
     assert_eq!(tails[&log_path(&log_dir(0), 0)].1, killed.read(2, 3, 1).expect("reads"));
     vfs.close_all();
     assert_eq!(contents(&log(&open(&vfs, LARGE), 0)), ["a", "b", "c"]);
@@ -236,6 +236,22 @@ fn a_corrupt_frame_does_not_bring_truncated_records_back() {
     let journal = open(&vfs, LARGE);
     assert_eq!(contents(&log(&journal, 0)), [""; 0]);
     assert_eq!(contents(&log(&journal, 1)), ["later"]);
+}
+
+#[test]
+fn cached_records_before_a_corrupt_frame_are_set_aside() -> Result<(), Box<dyn std::error::Error>> {
+    let vfs = SimVfs::new();
+    let (journal, killed) = with_cached_record(&vfs);
+    let (cached, frame) = (killed.read(2, 3, 1)?, journal.state.lock().active.len());
+    assert!(write(&journal, &killed, "corrupt") && write(&journal, &killed, "later"));
+    vfs.corrupt(&Path::new(DIR).join("journal-0"), frame, 1)?;
+    vfs.close_all();
+    assert!(tails(&vfs, Path::new(DIR))?.is_corrupt);
+    assert_eq!(contents(&log(&open(&vfs, LARGE), 0)), ["a", "b"]);
+    let (dir, mut kept) = (crate::log::salvage::tail_dir(&log_dir(0), NOW - 1), Vec::new());
+    vfs.open(&log_path(&dir, 2))?.read_at(0, 1 << 20, &mut kept)?;
+    assert_eq!(kept, cached);
+    Ok(())
 }
 
 #[test]
