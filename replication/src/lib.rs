@@ -17,7 +17,8 @@
 //! # Following
 //!
 //! A follower keeps one stream to each node that leads a partition for it, shared by all of
-//! these partitions. It says where its log ends, and in which epoch. If the leader's log
+//! these partitions on one disk.
+//! It says where its log ends, and in which epoch. If the leader's log
 //! differs there, the answer names the end of the newest epoch that both have; the follower
 //! truncates to it and asks again. Then batches come as they are written, and it acknowledges
 //! what it has appended and what it has synced.

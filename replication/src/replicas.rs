@@ -59,6 +59,11 @@ pub use ticket::ProduceTicket;
 /// the number of very small requests, too.
 const MIN_REQUEST_BYTES: usize = 512;
 
+/// The spare memory is this fraction of the produce memory, and is divided into so many shares. A
+/// partition uses it only while all its writes in flight fit into one.
+const SPARE_MEMORY_PART: usize = 8;
+const SPARE_MEMORY_SHARES: usize = 64;
+
 /// `retry_after` of OVERLOADED, when the node's produce memory is full.
 const OVERLOAD_RETRY: Duration = Duration::from_millis(100);
 
@@ -72,6 +77,8 @@ pub struct Replicas {
     /// The task that starts partitions. It ends before they do.
     manager: TaskTracker,
     produce_memory: Arc<Budget>,
+    /// For partitions with little in flight, while a slow disk or a large batch holds the rest.
+    spare_memory: Arc<Budget>,
     /// Set when the node is about to stop: writes are refused.
     leaving: Arc<watch::Sender<bool>>,
     confirmations: Arc<Confirmations>,
@@ -84,6 +91,7 @@ impl Replicas {
     pub fn start(options: ReplicasOptions) -> Self {
         let on_disk = options.data_dirs.partitions();
         let produce_memory = Budget::new(produce_bytes(&options.limits));
+        let spare_memory = Budget::new(produce_memory.bytes() / SPARE_MEMORY_PART);
         let (clock, limits) = (Clock::start(), options.limits);
         let (catch_up, moving) =
             (limits.catch_up_bytes_per_second, limits.reassignment_bytes_per_second);
@@ -146,7 +154,7 @@ impl Replicas {
         }
         let leaving = Arc::new(watch::Sender::new(false));
         let confirmations = Arc::default();
-        Self { context, manager, produce_memory, leaving, confirmations }
+        Self { context, manager, produce_memory, spare_memory, leaving, confirmations }
     }
 
     /// Has retention leave records that these coordinators of share groups still need. What one
@@ -159,6 +167,7 @@ impl Replicas {
     /// connections only.
     pub fn set_limits(&self, limits: Limits) {
         self.produce_memory.resize(produce_bytes(&limits));
+        self.spare_memory.resize(produce_bytes(&limits) / SPARE_MEMORY_PART);
         self.limit_catch_up(limits.catch_up_bytes_per_second);
         self.limit_reassignment(limits.reassignment_bytes_per_second);
         self.context.limits.send_replace(limits);
@@ -207,11 +216,13 @@ impl Replicas {
         let ProduceOptions { acks, deadline, leader_epoch: epoch, trace_parent } = options;
         let bytes = batch.len().max(MIN_REQUEST_BYTES);
         tokio::task::coop::consume_budget().await;
-        let permit = match self.produce_memory.try_take(bytes).filter(|_| !*self.leaving.borrow()) {
+        let spare = || self.take_spare_memory(topic, partition, bytes);
+        let permit = self.produce_memory.try_take(bytes).or_else(spare);
+        let permit = match permit.filter(|_| !*self.leaving.borrow()) {
             Some(permit) => permit,
             None => Box::pin(self.reserve(bytes, (topic, partition), deadline)).await?,
         };
-        let (target, leader_epoch, entry) = self.enter(topic, partition, deadline).await?;
+        let (target, leader_epoch, entry) = self.enter(topic, partition, bytes, deadline).await?;
         // Nodes' own writes, such as those of group coordinators, may use more of the disk,
         // and may be as large as a batch can be.
         if epoch.is_none() {
@@ -226,6 +237,13 @@ impl Replicas {
             ProduceRequest { batch, trace_parent, acks, deadline, epoch, reply, admission };
         target.send(Message::Produce(request));
         Ok(ProduceTicket { answer, replicas: self.clone(), partition: target.id, leader_epoch })
+    }
+
+    fn take_spare_memory(&self, topic: &str, index: u32, bytes: usize) -> Option<Share> {
+        let topic = self.context.image().topic_by_name(topic)?.id;
+        let in_flight = self.context.partition(PartitionId { topic, index })?.writes.bytes();
+        let is_light = in_flight + bytes <= self.spare_memory.bytes() / SPARE_MEMORY_SHARES;
+        is_light.then(|| self.spare_memory.try_take(bytes))?
     }
 
     /// Reads committed records. Before it reads any, it waits for `room`, the caller's memory

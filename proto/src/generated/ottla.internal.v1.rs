@@ -2774,8 +2774,8 @@ pub mod replication_service_client {
     )]
     use tonic::codegen::*;
     use tonic::codegen::http::Uri;
-    /// Replication of partition data. One stream for each pair of a following node
-    /// and a leading node carries every partition they share.
+    /// Replication of partition data. One stream carries all partitions from a leader
+    /// to one data directory of a follower.
     ///
     /// The follower says where it stands in a partition (Follow); the leader
     /// answers with data from there on, or with where their logs diverge. Every
@@ -2957,8 +2957,8 @@ pub mod replication_service_server {
             tonic::Status,
         >;
     }
-    /// Replication of partition data. One stream for each pair of a following node
-    /// and a leading node carries every partition they share.
+    /// Replication of partition data. One stream carries all partitions from a leader
+    /// to one data directory of a follower.
     ///
     /// The follower says where it stands in a partition (Follow); the leader
     /// answers with data from there on, or with where their logs diverge. Every

@@ -1,7 +1,7 @@
 //! What to send to a follower next, and when: credit, turns and limits. A pure function of
 //! events: no clock, no lock, no I/O. [`crate::serve`] reads and sends accordingly.
 //!
-//! One stream for each pair of nodes carries all partitions that they share, under one credit.
+//! One stream carries all partitions from a leader to a follower's disk, under one credit.
 //! Without priorities, a record that a writer waits for would queue behind megabytes for a
 //! follower that catches up. Hence:
 //!
@@ -16,6 +16,7 @@
 //!   congestion window (`window`) bounds what the others use of the rest.
 //! - **Batches are cut into pieces** for a follower that catches up, which puts them together
 //!   again. So at most one piece is in front of a live record, whatever the size of the batch.
+//!   In-sync replicas get only batches above [`MAX_WHOLE_BYTES`] in pieces.
 //!   A follower of an older release does not announce that it takes pieces, and gets whole
 //!   batches.
 //! - **Order.** A follower drops a batch that does not continue its log, and asks again. So a
@@ -39,7 +40,7 @@ mod window;
 pub use bucket::{Bucket, Micros};
 #[cfg(test)]
 use schedule::Grant;
-pub(crate) use schedule::{CATCH_UP_TURN_BYTES, Schedule};
+pub(crate) use schedule::{CATCH_UP_TURN_BYTES, MAX_WHOLE_BYTES, Schedule};
 pub(crate) use window::PIECE_BYTES;
 
 /// Why a follower is sent something, most urgent first.
@@ -47,8 +48,8 @@ pub(crate) use window::PIECE_BYTES;
 pub(crate) enum Traffic {
     /// To a replica in or about to join the ISR, from the hot tail in memory.
     Live,
-    /// The same, but the next record is only on disk. Equally urgent, since it holds back the
-    /// high watermark, but live traffic must not wait for that disk read.
+    /// The same, but the next record is only on disk, or very large. Equally urgent, since it
+    /// holds back the high watermark, but live traffic must not wait for it.
     Lagging,
     /// To a follower outside the ISR.
     CatchUp,

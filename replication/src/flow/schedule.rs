@@ -25,6 +25,9 @@ pub(crate) const CATCH_UP_TURN_BYTES: usize = 128 * 1024;
 /// back. Under that load catch-up has at most a sixteenth of the traffic.
 pub(super) const LIVE_BYTES_PER_CATCH_UP: i64 = 16 * PIECE_BYTES as i64;
 
+/// A larger batch is sent in pieces even to an in-sync replica. Reassembly costs a copy.
+pub(crate) const MAX_WHOLE_BYTES: usize = 2 * 1024 * 1024;
+
 /// What may be read and sent next.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Grant<K> {
@@ -76,6 +79,8 @@ pub(crate) struct Schedule<K> {
     reserve: i64,
     /// Bytes sent to in-sync replicas since the last piece for the others.
     since_catch_up: i64,
+    /// Bytes of whole batches sent to in-sync replicas since the last piece for one of them.
+    since_piece: i64,
     /// The congestion window of the others.
     window: Window,
 }
@@ -97,6 +102,7 @@ impl<K: Copy + Eq + Hash> Schedule<K> {
             credit,
             reserve,
             since_catch_up: 0,
+            since_piece: 0,
             window: Window::new(reserve.unsigned_abs()),
         }
     }
@@ -114,17 +120,36 @@ impl<K: Copy + Eq + Hash> Schedule<K> {
     }
 
     /// Takes the credit for [deferred](Self::defer) bytes.
-    pub(crate) fn charge(&mut self, bytes: usize) {
+    pub(super) fn charge(&mut self, bytes: usize) {
         self.credit = self.credit.saturating_sub(clamp(bytes as u64));
     }
 
     /// Whether a piece for a follower outside the ISR may be sent now.
-    pub(crate) fn may_go(&self) -> bool {
+    pub(super) fn may_go(&self) -> bool {
         self.window.has_room() || self.since_catch_up >= LIVE_BYTES_PER_CATCH_UP
     }
 
-    /// Counts such a piece as sent.
-    pub(crate) fn goes(&mut self, bytes: usize, now: Micros) {
+    /// Takes the credit for a [deferred](Self::defer) piece, if it may be sent now.
+    ///
+    /// A piece for an in-sync replica leaves the reserve to other partitions, unless they have sent
+    /// as much since the previous piece.
+    pub(crate) fn try_send_piece(&mut self, traffic: Traffic, bytes: usize, now: Micros) -> bool {
+        if traffic.in_sync() {
+            if self.credit <= self.reserve && self.since_piece < clamp(bytes as u64) {
+                return false;
+            }
+            self.since_piece = 0;
+        } else if self.may_go() {
+            self.goes(bytes, now);
+        } else {
+            return false;
+        }
+        self.charge(bytes);
+        true
+    }
+
+    /// Counts a piece for a follower outside the ISR as sent.
+    pub(super) fn goes(&mut self, bytes: usize, now: Micros) {
         self.window.sent(bytes as u64, now);
         self.since_catch_up = 0;
     }
@@ -200,6 +225,7 @@ impl<K: Copy + Eq + Hash> Schedule<K> {
         place.balance -= bytes;
         if place.traffic.in_sync() {
             self.since_catch_up = self.since_catch_up.saturating_add(bytes);
+            self.since_piece = self.since_piece.saturating_add(bytes);
             self.window.sent_in_sync(sent);
         }
     }

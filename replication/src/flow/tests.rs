@@ -325,3 +325,20 @@ fn a_batch_in_pieces_leaves_credit_for_live_traffic() {
     schedule.charge(BATCH - PIECE_BYTES);
     assert!(!schedule.has(Traffic::Live), "no piece was acknowledged");
 }
+
+#[test]
+fn a_large_in_sync_batch_and_live_traffic_do_not_starve_each_other() {
+    let mut schedule = Schedule::new(8 << 20);
+    let pieces = |schedule: &mut Schedule<u8>| {
+        (0..).take_while(|_| schedule.try_send_piece(Traffic::Lagging, PIECE_BYTES, 0)).count()
+    };
+    assert_eq!(pieces(&mut schedule) * PIECE_BYTES, 4 << 20);
+    schedule.ready(0, Traffic::Live);
+    let mut sent = 0;
+    while schedule.next(Traffic::Live).is_some() {
+        schedule.pushed(0, PIECE_BYTES, true);
+        schedule.done(0, Traffic::Live);
+        sent += pieces(&mut schedule) * PIECE_BYTES;
+    }
+    assert_eq!(sent, 2 << 20, "half of the reserve");
+}

@@ -5,7 +5,7 @@
 use super::Replicas;
 use crate::local::quiesce;
 use crate::local::state::partition::{Entry, Partition};
-use futures::future::join_all;
+use futures::future::{join_all, try_join};
 use ottla_metadata::image::Image;
 use ottla_proto::v1::ErrorReason as R;
 use ottla_proto::{ApiError, LeaderEpoch, PartitionId};
@@ -23,7 +23,8 @@ impl Replicas {
     pub async fn drain_writes(&self, within: Duration) -> bool {
         self.leaving.send_replace(true);
         // `leaving` cannot stop a write that checked it earlier. Such a write gets no memory.
-        matches!(timeout(within, self.produce_memory.drain()).await, Ok(Ok(())))
+        let drained = try_join(self.produce_memory.drain(), self.spare_memory.drain());
+        matches!(timeout(within, drained).await, Ok(Ok(_)))
     }
 
     /// Waits until every in-sync replica has the whole log of each partition led here.
@@ -43,11 +44,12 @@ impl Replicas {
         &self,
         topic: &str,
         index: u32,
+        bytes: usize,
         deadline: Instant,
     ) -> Result<(Arc<Partition>, LeaderEpoch, Entry), ApiError> {
         loop {
             let (target, status) = self.leading(topic, index, deadline).await?;
-            if let Some(entry) = target.writes.enter() {
+            if let Some(entry) = target.writes.enter(bytes) {
                 return Ok((target, status.leader_epoch, entry));
             }
             if Box::pin(timeout_at(deadline, target.writes.opened())).await.is_err() {

@@ -93,7 +93,8 @@ impl Replicas {
         let id = PartitionId { topic, index };
         let partition = self.context.partition(id)?;
         let status = follows(&partition.state().borrow(), leader)?;
-        let connected = self.context.outboxes.connected(leader).filter(|now| *now.borrow())?;
+        let route = (leader, partition.directory()?);
+        let connected = self.context.outboxes.connected(route).filter(|now| *now.borrow())?;
         Some(Follower { node_id: self.context.node_id, partition, leader, status, connected })
     }
 }

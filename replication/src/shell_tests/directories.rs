@@ -237,3 +237,47 @@ async fn many_logs_are_recovered_with_progress() {
     assert_eq!(node.read_all("wide").await, ["one"]);
     node.stop().await;
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[expect(clippy::await_holding_lock, reason = "the lock is the hang")]
+async fn a_backlog_for_a_hung_disk_leaves_credit_and_memory_to_other_disks() {
+    const MEMORY: usize = 4 << 20;
+    let limits = Limits {
+        replica_lag_max: PATIENCE * 100,
+        replica_credit_bytes: MEMORY / 4,
+        produce_bytes: MEMORY,
+        ..Limits::default()
+    };
+    let three = Three::with_directories(limits, 2).await;
+    let mut topics = Vec::new();
+    for topic in ["a", "b", "c", "d", "e", "f"] {
+        let id = three.quorum.create_topic(topic, &[("segment.bytes", "4096")]);
+        three.node(three.quorum.leader(id)).produce(topic, "one").await.expect("acknowledged");
+        topics.push((topic, id));
+    }
+    let (topic, hung) = topics[0];
+    let (leader, follower) = (three.quorum.leader(hung), three.quorum.followers(hung)[0]);
+    let disk = directory(&three, follower, hung);
+    let is_healthy =
+        |id| three.quorum.leader(id) == leader && directory(&three, follower, id) != disk;
+    let (healthy, _) = topics.into_iter().find(|(_, id)| is_healthy(*id)).expect("both rotate");
+    let leader = three.node(leader);
+    // Each batch starts a segment, so the follower's appends wait for a sync.
+    let hang = three.machine(follower).vfs.hang_syncs(disk);
+    let hanging = hang.lock();
+    let (large, mut tickets) = ("x".repeat(MEMORY / 8 - 100), Vec::new());
+    for _ in 0..8 {
+        let options = ProduceOptions::new(Acks::All, Instant::now() + PATIENCE * 2);
+        tickets.push(leader.replicas.produce(topic, 0, batch(&[&large]), options).await);
+    }
+    three.node(three.quorum.followers(hung)[1]).until(hung, "a copy", |it| it.log_end == 9).await;
+    let small = "x".repeat(1_000);
+    let rejected = leader.produce_with(topic, &small, Acks::All, std::time::Duration::ZERO).await;
+    assert_eq!(rejected.expect_err("no memory").reason, ottla_proto::v1::ErrorReason::Overloaded);
+    leader.produce(healthy, &small).await.expect("acknowledged by all three");
+    drop(hanging);
+    for ticket in tickets {
+        ticket.expect("queued").wait().await.expect("acknowledged");
+    }
+    three.end().await;
+}

@@ -128,3 +128,20 @@ async fn those_in_sync_are_served_from_the_disk() {
     assert_eq!(sent, SentBytes { in_sync: twice, ..SentBytes::default() });
     three.end().await;
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn small_batches_do_not_overtake_one_that_is_sent_in_pieces() {
+    let three = Three::start(Limits { replica_credit_bytes: 1 << 20, ..Limits::default() }).await;
+    let id = three.quorum.create_topic("t", &[("max.message.bytes", "8000000")]);
+    three.until_isr(id, &[1, 2, 3].map(NodeId)).await;
+    let leader = three.node(three.quorum.leader(id));
+    let large = "x".repeat(crate::flow::MAX_WHOLE_BYTES);
+    let values = ["one", &large, "two", &large, &large, "three"];
+    futures::future::join_all(values.map(|value| produce(leader, "t", 0, value))).await;
+    let log = leader.partition(id).log().expect("open").size_bytes();
+    assert_eq!(leader.replicas.sent_bytes().in_sync, 2 * log, "nothing was sent again");
+    for follower in three.quorum.followers(id) {
+        assert_eq!(three.node(follower).partition(id).log().expect("open").size_bytes(), log);
+    }
+    three.end().await;
+}

@@ -154,7 +154,7 @@ dynamic_options! {
     /// How long after its start a node waits for absent replicas, before a partition without
     /// in-sync replicas elects a leader among those that are up.
     election_wait_ms: u64 = NodeValue::Number(0, YEAR_MS), NodeDefault::Number(5_000);
-    /// The size of the cache for the newest records. 0 disables it.
+    /// The size of the cache for the newest records, and of the write cache. 0 disables both.
     hot_tail_bytes: u64 = NodeValue::Number(0, MAX_NODE_MEMORY_BYTES),
         NodeDefault::Number(DEFAULT_HOT_TAIL_BYTES as u64);
     /// The interval between checks for logs to compact.

@@ -67,11 +67,12 @@ impl Actor {
             }
             Effect::Reconsider(follow) => self.on_message(Message::Follow(follow)),
             Effect::Follow { leader, of, log } => {
-                follow::outbox(&self.context, leader).follow(id, of, log);
+                follow::outbox(&self.context, (leader, self.directory())).follow(id, of, log);
             }
             Effect::Unfollow { leader } => self.context.outboxes.unfollow(leader, id),
             Effect::Acknowledge { leader, of, end, synced, start } => {
-                self.context.outboxes.acknowledge(leader, id, of, (end, synced, start));
+                let route = (leader, self.directory());
+                self.context.outboxes.acknowledge(route, id, of, (end, synced, start));
             }
             Effect::AnswerDeletion { id: request, result } => {
                 self.requests.answer_deletion(&self.context, id, request, result);

@@ -3,7 +3,7 @@
 use crate::core::{Event, FollowRefusal};
 use crate::local::Context;
 use crate::local::follow::pieces::Pieces;
-use crate::local::state::outbox::{Credit, Outbox};
+use crate::local::state::outbox::{Credit, Outbox, Route};
 use crate::local::state::partition::{Incoming, Message, ResetPoint};
 use crate::local::state::wire;
 use futures::{FutureExt as _, Stream, StreamExt as _, stream};
@@ -50,9 +50,9 @@ struct Link {
     outbox: Arc<Outbox>,
 }
 
-/// The outbox for `leader`. A task connects it while it has a partition to follow.
-pub(crate) fn outbox(context: &Arc<Context>, leader: NodeId) -> Arc<Outbox> {
-    context.outboxes.get_or_insert(leader, || {
+/// The outbox of a route. A task connects it while it has a partition to follow.
+pub(crate) fn outbox(context: &Arc<Context>, route @ (leader, _): Route) -> Arc<Outbox> {
+    context.outboxes.get_or_insert(route, || {
         let outbox = Arc::new(Outbox::new(context.limits().replica_credit_bytes));
         let (node, link) = (Arc::clone(context), Link { leader, outbox: Arc::clone(&outbox) });
         context.tasks.spawn(async move {
@@ -180,14 +180,15 @@ fn message_of(
     let (key, message) = match message {
         Response::Append(append) => {
             let bytes = append.record_batches.len();
+            let batches = pieces.complete(append.partition.as_ref(), append.record_batches);
             let incoming = Incoming {
                 of: wire::session_ref(append.session, append.leader_epoch),
                 base: append.base_offset,
                 watermark: append.high_watermark,
                 log_start: append.log_start_offset,
-                batches: detach(pieces.complete(append.partition.as_ref(), append.record_batches)),
                 trace_parents: append.trace_parents,
-                credit: Credit::new(&link.outbox, connection, bytes),
+                credit: Credit::new(&link.outbox, connection, bytes, batches.len() - bytes),
+                batches: detach(batches),
             };
             (append.partition, Message::Data(incoming))
         }

@@ -1,5 +1,5 @@
-//! The follower's end of replication: one connection to each node that leads a partition
-//! followed here, reopened whenever it breaks.
+//! The follower's end of replication: one connection for each leader and data directory,
+//! reopened whenever it breaks.
 
 mod connection;
 mod pieces;

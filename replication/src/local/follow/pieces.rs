@@ -2,19 +2,20 @@
 
 use bytes::Bytes;
 use bytes::BytesMut;
+use ottla_commitlog::format::BatchHeader;
 use ottla_proto::MAX_BATCH_BYTES;
 use ottla_proto::internal::v1::PartitionKey;
 use ottla_proto::internal::v1::Piece;
 
 use std::collections::HashMap;
 
-/// Two batches of the largest size; see [`Pieces`].
-const MAX_INCOMPLETE_BYTES: usize = 2 * MAX_BATCH_BYTES;
+/// Three batches of the largest size; see [`Pieces`].
+const MAX_INCOMPLETE_BYTES: usize = 3 * MAX_BATCH_BYTES;
 
 /// Incomplete batches of one connection.
 ///
-/// A leader always sends a batch to its end, and sends at most two in pieces at a time: one of
-/// catch-up traffic and one for a reassignment. So no more than two are here.
+/// A leader always sends a batch to its end, and sends at most three in pieces at a time: one for
+/// an in-sync replica, one of catch-up traffic and one for a reassignment.
 #[derive(Default)]
 pub(super) struct Pieces {
     begun: HashMap<PartitionKey, BytesMut>,
@@ -34,7 +35,11 @@ impl Pieces {
                 self.bytes
             ));
         }
-        let begun = self.begun.entry(partition.clone()).or_default();
+        let begun = self.begun.entry(partition.clone()).or_insert_with(|| {
+            // Growing the buffer would copy megabytes while other partitions wait.
+            let size = BatchHeader::parse(&piece.record_batches).map_or(0, |it| it.total_len());
+            BytesMut::with_capacity(size.min(MAX_BATCH_BYTES))
+        });
         begun.extend_from_slice(&piece.record_batches);
         Ok(())
     }

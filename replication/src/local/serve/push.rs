@@ -3,7 +3,7 @@
 //! They are read on a blocking thread, at most one turn ahead of the socket. Each kind of traffic has
 //! its own loop, so one that waits for its rate limit or for a slow disk does not delay the others.
 
-use crate::flow::{CATCH_UP_TURN_BYTES, PIECE_BYTES, Traffic};
+use crate::flow::{CATCH_UP_TURN_BYTES, MAX_WHOLE_BYTES, PIECE_BYTES, Traffic};
 use crate::local::serve::outgoing::{Queues, Responses, answer};
 use crate::local::serve::read;
 use crate::local::state::session::{Read, Session, Turn};
@@ -65,11 +65,12 @@ async fn from_disk(
         drop(admitted);
         let mut turns = Vec::with_capacity(reads.len());
         for (turn, read) in reads {
+            let is_whole = traffic.in_sync() && read.bytes() <= MAX_WHOLE_BYTES;
             let body = session.finish(&turn, read);
             turns.push(turn);
             let sent = match body {
-                Some(body) if traffic.in_sync() => responses.send(answer(body)).await.is_ok(),
-                Some(body) => send_in_pieces(session, responses, body).await,
+                Some(body) if is_whole => responses.send(answer(body)).await.is_ok(),
+                Some(body) => send_in_pieces(session, traffic, responses, body).await,
                 None => true,
             };
             if !sent {
@@ -83,20 +84,26 @@ async fn from_disk(
     }
 }
 
-/// Sends a large batch in pieces, each when the congestion window allows it. Returns false if
+/// Sends a large batch in pieces, each when the schedule allows it. Returns false if
 /// the connection has ended.
-async fn send_in_pieces(session: &Session, responses: &Responses, mut body: Body) -> bool {
+async fn send_in_pieces(
+    session: &Session,
+    traffic: Traffic,
+    responses: &Responses,
+    mut body: Body,
+) -> bool {
     if let Body::Append(append) = &mut body {
         session.defer(append.record_batches.len());
-        while session.takes_pieces() && append.record_batches.len() > PIECE_BYTES {
-            session.go(PIECE_BYTES).await;
-            let record_batches = append.record_batches.split_to(PIECE_BYTES);
+        let size = if traffic.in_sync() { TURN_BYTES } else { PIECE_BYTES };
+        while session.takes_pieces() && append.record_batches.len() > size {
+            session.go(traffic, size).await;
+            let record_batches = append.record_batches.split_to(size);
             let piece = Piece { partition: append.partition.clone(), record_batches };
             if responses.send(answer(Body::Piece(piece))).await.is_err() {
                 return false;
             }
         }
-        session.go(append.record_batches.len()).await;
+        session.go(traffic, append.record_batches.len()).await;
     }
     responses.send(answer(body)).await.is_ok()
 }
@@ -147,7 +154,7 @@ mod tests {
                 session.add_credit(size as u64);
             }
         };
-        let leader = send_in_pieces(&session, &responses, Body::Append(append));
+        let leader = send_in_pieces(&session, Traffic::CatchUp, &responses, Body::Append(append));
         let (sent, sizes) = tokio::join!(leader, follower);
         assert!(sent);
         sizes

@@ -1,5 +1,6 @@
 //! Reads records for a follower, or for a replica that repairs its log.
 
+use crate::flow::MAX_WHOLE_BYTES;
 use crate::local::Context;
 use crate::local::state::session::{Read, Turn};
 use crate::local::state::wire;
@@ -18,7 +19,10 @@ const JOINED_BYTES: usize = 60 * 1024;
 
 /// Does not wait for a disk.
 pub(super) fn from_memory(turn: &Turn) -> Read {
-    read(turn, |log, up_to| log.read_hot(turn.next, up_to, turn.max_bytes.min(JOINED_BYTES)))
+    read(turn, |log, up_to| {
+        let batches = log.read_hot(turn.next, up_to, turn.max_bytes.min(JOINED_BYTES))?;
+        Ok(batches.filter(|batches| batches.len() <= MAX_WHOLE_BYTES))
+    })
 }
 
 /// Call on a blocking thread: this may wait for the disk.
@@ -52,7 +56,7 @@ fn read(
     }
     let batches = match from_log(log, status.log_end) {
         Ok(Some(batches)) => batches,
-        Ok(None) => return Read::NotInMemory,
+        Ok(None) => return Read::Deferred,
         // Either retention deleted records that the follower needs, or the log was reset
         // during the read because the leadership has ended.
         Err(LogError::OutOfRange { start, .. }) => {

@@ -19,26 +19,33 @@ use tokio::sync::{Notify, watch};
 const CREDIT_PARTS: u64 = 8;
 const CREDIT_PART_BYTES: u64 = 64 * 1024;
 
-/// The outbox for each node that has led a partition followed here.
+/// An outbox for each leader and local data directory, so that a slow disk holds only its own
+/// credit.
+///
+/// A leader ignores a replica that goes back to an older connection. That cannot happen, because a
+/// replica changes its directory only by a restart or a removal, which starts a new leader epoch.
 #[derive(Default)]
-pub(crate) struct Outboxes(Mutex<BTreeMap<NodeId, Arc<Outbox>>>);
+pub(crate) struct Outboxes(Mutex<BTreeMap<Route, Arc<Outbox>>>);
+
+/// A leader, and the data directory of the replica that follows it.
+pub(crate) type Route = (NodeId, usize);
 
 impl Outboxes {
     pub(crate) fn get_or_insert(
         &self,
-        leader: NodeId,
+        route: Route,
         new: impl FnOnce() -> Arc<Outbox>,
     ) -> Arc<Outbox> {
-        Arc::clone(self.0.lock().entry(leader).or_insert_with(new))
+        Arc::clone(self.0.lock().entry(route).or_insert_with(new))
     }
 
-    /// Watches whether there is a connection to `leader`.
-    pub(crate) fn connected(&self, leader: NodeId) -> Option<watch::Receiver<bool>> {
-        self.0.lock().get(&leader).map(|outbox| outbox.connected.subscribe())
+    /// Watches whether there is a connection.
+    pub(crate) fn connected(&self, route: Route) -> Option<watch::Receiver<bool>> {
+        self.0.lock().get(&route).map(|outbox| outbox.connected.subscribe())
     }
 
     pub(crate) fn unfollow(&self, leader: NodeId, id: PartitionId) {
-        if let Some(outbox) = self.0.lock().get(&leader) {
+        for (_, outbox) in self.0.lock().range((leader, 0)..=(leader, usize::MAX)) {
             outbox.unfollow(id);
         }
     }
@@ -46,12 +53,12 @@ impl Outboxes {
     /// `at`: log end, synced end and log start.
     pub(crate) fn acknowledge(
         &self,
-        leader: NodeId,
+        route: Route,
         id: PartitionId,
         of: SessionRef,
         at: (Offset, Offset, Offset),
     ) {
-        if let Some(outbox) = self.0.lock().get(&leader) {
+        if let Some(outbox) = self.0.lock().get(&route) {
             outbox.acknowledge(id, of, at);
         }
     }
@@ -66,6 +73,8 @@ struct Content {
     progress: PartitionMap<Progress>,
     /// Bytes written or dropped whose credit is not yet returned.
     credit: u64,
+    /// Bytes of reassembled batches that wait for the disk, and whose credit was returned early.
+    overdraft: usize,
     /// Number of the current connection. Credit of an earlier one is void.
     connection: u64,
     /// The task that sends the current connection's requests.
@@ -80,12 +89,13 @@ impl Content {
     }
 }
 
-/// The outbox for all successive connections to the same leader.
+/// The outbox for all successive connections of a route.
 pub(crate) struct Outbox {
     content: Mutex<Content>,
     followed: Notify,
     connected: watch::Sender<bool>,
     credit_part: u64,
+    max_overdraft: usize,
 }
 
 impl Outbox {
@@ -96,6 +106,7 @@ impl Outbox {
             followed: Notify::new(),
             connected: watch::Sender::new(false),
             credit_part,
+            max_overdraft: credit_bytes,
         }
     }
 
@@ -165,7 +176,7 @@ impl Outbox {
         }
         bodies.extend(std::mem::take(&mut content.follows).into_values().map(Body::Follow));
         bodies.extend(content.progress.drain().map(|(_, progress)| Body::Progress(progress)));
-        if content.credit >= self.credit_part {
+        if content.credit >= self.credit_part && content.overdraft <= self.max_overdraft {
             let bytes = std::mem::take(&mut content.credit);
             bodies.push(Body::AddCredit(AddCredit { bytes }));
         }
@@ -208,16 +219,51 @@ pub(crate) struct Credit {
     outbox: Arc<Outbox>,
     connection: u64,
     bytes: usize,
+    overdraft: usize,
 }
 
 impl Credit {
-    pub(crate) fn new(outbox: &Arc<Outbox>, connection: u64, bytes: usize) -> Self {
-        Self { outbox: Arc::clone(outbox), connection, bytes }
+    /// `overdraft`: further bytes, which came in earlier pieces.
+    pub(crate) fn new(
+        outbox: &Arc<Outbox>,
+        connection: u64,
+        bytes: usize,
+        overdraft: usize,
+    ) -> Self {
+        if overdraft > 0 {
+            outbox.content.lock().overdraft += overdraft;
+        }
+        Self { outbox: Arc::clone(outbox), connection, bytes, overdraft }
     }
 }
 
 impl Drop for Credit {
     fn drop(&mut self) {
+        if self.overdraft > 0 {
+            let mut content = self.outbox.content.lock();
+            content.overdraft -= self.overdraft;
+            content.wake();
+        }
         self.outbox.give_back(self.connection, self.bytes);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn reassembled_batches_that_wait_for_the_disk_stop_the_leader() {
+        let outbox = Arc::new(Outbox::new(800));
+        let take = || outbox.poll_take(0, &Context::from_waker(Waker::noop()));
+        let credit = |bytes| Poll::Ready(Some(vec![Body::AddCredit(AddCredit { bytes })]));
+        let first = Credit::new(&outbox, 0, 1, 500);
+        outbox.give_back(0, 100);
+        assert_eq!(take(), credit(100));
+        let _second = Credit::new(&outbox, 0, 1, 500);
+        outbox.give_back(0, 100);
+        assert_eq!(take(), Poll::Pending);
+        drop(first);
+        assert_eq!(take(), credit(101));
     }
 }

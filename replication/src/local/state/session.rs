@@ -56,7 +56,7 @@ struct Served {
     next: Offset,
     /// Highest high watermark and log start offset sent.
     told: Option<(Offset, Offset)>,
-    /// The next records were not in memory at the last read.
+    /// The next records could not be sent as live traffic at the last read.
     cold: bool,
     /// Whether it is in `State::late`.
     is_late: bool,
@@ -67,7 +67,7 @@ struct State {
     served: PartitionMap<Served>,
     /// The task that sends live traffic.
     sender: Option<Waker>,
-    /// Whether a piece waits for the congestion window.
+    /// Whether a piece waits for credit or the congestion window.
     awaits_room: bool,
     /// Refusals and divergences, which are sent instead of records.
     answers: BTreeMap<PartitionId, Body>,
@@ -85,7 +85,7 @@ pub(crate) struct Session {
     state: Mutex<State>,
     /// One for each kind of traffic.
     changed: [Notify; Traffic::ALL.len()],
-    /// Signals that the congestion window allows another piece.
+    /// Signals that a waiting piece should try again.
     room: Notify,
     allows_late_watermarks: AtomicBool,
     /// Signals the first entry of `State::late`.
@@ -264,8 +264,7 @@ impl Session {
                 self.changed[traffic.index()].notify_one();
             }
         }
-        if state.awaits_room && state.schedule.may_go() {
-            state.awaits_room = false;
+        if std::mem::take(&mut state.awaits_room) {
             self.room.notify_waiters();
         }
     }
@@ -277,18 +276,17 @@ impl Session {
         self.tell(&mut state);
     }
 
-    /// Waits until the congestion window allows `bytes` outside live traffic, and counts them
-    /// as sent. They must have been [deferred](Self::defer).
-    pub(crate) async fn go(&self, bytes: usize) {
+    /// Waits until a piece may be sent, and counts it as sent. Its bytes
+    /// must have been [deferred](Self::defer).
+    pub(crate) async fn go(&self, traffic: Traffic, bytes: usize) {
         loop {
             let room = self.room.notified();
             tokio::pin!(room);
             room.as_mut().enable();
             {
                 let State { schedule, awaits_room, .. } = &mut *self.state.lock();
-                if schedule.may_go() {
-                    schedule.charge(bytes);
-                    return schedule.goes(bytes, self.clock.micros());
+                if schedule.try_send_piece(traffic, bytes, self.clock.micros()) {
+                    return;
                 }
                 *awaits_room = true;
             }
@@ -360,7 +358,7 @@ impl Session {
                 schedule.pushed(turn.id, batches.len(), more);
                 return body(turn, batches, next, watermark, log_start);
             }
-            Read::NotInMemory => {
+            Read::Deferred => {
                 place.cold = true;
                 schedule.pushed(turn.id, 0, true);
                 return None;
@@ -428,8 +426,8 @@ fn body(
 pub(crate) enum Read {
     /// Records up to `next`, possibly none.
     Records { batches: Bytes, next: Offset, watermark: Offset, log_start: Offset, more: bool },
-    /// The records are only on the disk.
-    NotInMemory,
+    /// The records are only on the disk, or too large to be sent whole.
+    Deferred,
     /// The leadership ended, so the partition is no longer served.
     Ended,
     /// The records that the follower needs next were deleted. The log starts above them.

@@ -7,9 +7,9 @@
 use std::sync::Arc;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
-/// Limit for writes inside at once. It is more than the node's produce memory has room for, so
+/// Limit for bytes inside at once. It is more than the node's produce memory has room for, so
 /// no write ever waits for it.
-const ROOM: u32 = 1 << 20;
+const ROOM: u32 = 500 << 20;
 
 /// Open unless a [`Closed`] exists.
 pub(crate) struct Gate {
@@ -34,9 +34,14 @@ impl Default for Gate {
 
 impl Gate {
     /// An entry; `None` while the gate is closed or closing.
-    pub(crate) fn enter(&self) -> Option<Entry> {
-        let place = Arc::clone(&self.room).try_acquire_owned().ok()?;
+    pub(crate) fn enter(&self, bytes: usize) -> Option<Entry> {
+        let place = Arc::clone(&self.room).try_acquire_many_owned(bytes.try_into().ok()?).ok()?;
         Some(Entry { _place: place })
+    }
+
+    /// The size of the writes in progress. A closed gate counts as full.
+    pub(crate) fn bytes(&self) -> usize {
+        ROOM as usize - self.room.available_permits()
     }
 
     /// Waits until the gate is open.
@@ -62,21 +67,21 @@ mod tests {
     #[test]
     fn who_is_inside_is_waited_for_and_nobody_comes_after() {
         let gate = Gate::default();
-        let inside = gate.enter().expect("it is open");
+        let inside = gate.enter(1).expect("it is open");
         {
             let mut closing = Box::pin(gate.close());
             assert!(closing.as_mut().now_or_never().is_none(), "somebody is inside");
-            assert!(gate.enter().is_none(), "somebody waits to close it");
+            assert!(gate.enter(1).is_none(), "somebody waits to close it");
             drop(inside);
             let closed = closing.now_or_never().expect("nobody is inside");
-            assert!(gate.enter().is_none() && gate.opened().now_or_never().is_none());
+            assert!(gate.enter(1).is_none() && gate.opened().now_or_never().is_none());
             drop(closed);
         }
         assert!(gate.opened().now_or_never().is_some());
-        let inside = gate.enter().expect("it is open");
+        let inside = gate.enter(1).expect("it is open");
         // The close was cancelled, so the gate is open again.
         assert!(gate.close().now_or_never().is_none());
-        assert!(gate.enter().is_some());
+        assert!(gate.enter(1).is_some());
         drop(inside);
     }
 }
