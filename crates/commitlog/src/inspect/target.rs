@@ -3,6 +3,7 @@
 
 use super::files::FileKind;
 use crate::checkpoint;
+use crate::data_dir::partition_of;
 use crate::inspect::verification::Owner;
 use crate::vfs::RealVfs;
 use std::fs::{self, File, TryLockError};
@@ -62,7 +63,11 @@ impl Target {
         let mut found = Vec::new();
         for dir in subdirs(&path).map_err(io(&path))? {
             let dir = Some(dir.join("data")).filter(|data| is_data_dir(data)).unwrap_or(dir);
-            if !dir.ends_with("lost+found") {
+            let is_partition = dir
+                .file_name()
+                .and_then(|name| partition_of(name.to_str()?.split('.').next()?))
+                .is_some();
+            if is_partition || is_data_dir(&dir) {
                 found.extend(Self::of_dir(&dir)?);
             }
         }

@@ -30,6 +30,7 @@ fn paths_are_what_they_hold() {
     data_dir(&second);
     let at = |path: &Path| Target::at(path).expect("is something");
     assert_eq!(at(&log), [Target::Log(log.clone())]);
+    assert_eq!(at(&first.join("partitions")), at(&log));
     assert_eq!(at(&first), [Target::DataDir(first.clone())]);
     assert_eq!(at(&root), [Target::DataDir(first.clone()), Target::DataDir(second)]);
     let segment = log.join(format!("{:020}.log", 0));

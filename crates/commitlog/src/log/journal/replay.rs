@@ -56,9 +56,14 @@ fn set_aside(
     appends: &[Append<'_>],
     at_ms: i64,
 ) -> Result<(), LogError> {
-    let Some((_, tail)) = missing_tail(vfs, segment, appends) else { return Ok(()) };
-    let file = vfs.open_read_only(segment).map_err(|error| LogError::io("open", segment, error))?;
-    let base = BatchHeader::parse(&tail).map_or(0, |header| header.base_offset);
+    let opened = vfs.open_read_only(segment).and_then(|file| Ok((file.len()?, file)));
+    let (len, file) = opened.map_err(|error| LogError::io("open", segment, error))?;
+    let missing =
+        appends.iter().filter(|it| it.position.saturating_add(it.bytes.len() as u64) > len);
+    let tail: Bytes = missing.flat_map(|it| it.bytes).copied().collect();
+    let Ok(BatchHeader { base_offset: base, .. }) = BatchHeader::parse(&tail) else {
+        return Ok(());
+    };
     let to = log_path(&salvage::tail_dir(segment.parent().unwrap_or(segment), at_ms), base);
     let bytes = 0..tail.len() as u64;
     salvage::copy(vfs, &SegmentFile::with_tail(file, 0, tail), bytes, &to)
@@ -177,7 +182,7 @@ struct Contents<'a> {
     /// The appends to replay. Only the last segment of a log needs any: the others were synced when
     /// they were finished, and may have been compacted since.
     segments: Vec<(PathBuf, Vec<Append<'a>>)>,
-    /// The appends before the first corrupt frame.
+    /// The appends before a corrupt frame.
     skipped: Vec<(PathBuf, Vec<Append<'a>>)>,
     corrupt: Option<&'a Path>,
 }
@@ -188,7 +193,7 @@ fn contents<'a>(
     files: &'a [(PathBuf, Vec<u8>)],
 ) -> Result<Contents<'a>, LogError> {
     let (mut logs, mut expected) = (BTreeMap::<&str, Vec<Append<'_>>>::new(), None);
-    let mut skipped = None;
+    let mut skipped = BTreeMap::<_, Vec<_>>::new();
     let lacks_first = |bytes| first_frame(bytes).is_some_and(|(position, _)| position > 0);
     let mut corrupt =
         files.iter().find(|(_, bytes)| lacks_first(bytes)).map(|(path, _)| path.as_path());
@@ -196,7 +201,9 @@ fn contents<'a>(
     for (path, frame) in all {
         if expected.is_some_and(|expected| expected != frame.sequence) {
             // The missing frames may have cancelled any of the earlier records.
-            skipped.get_or_insert(std::mem::take(&mut logs));
+            for (log, appends) in std::mem::take(&mut logs) {
+                skipped.entry(log).or_default().extend(appends);
+            }
             corrupt = Some(path.as_path());
         }
         expected = Some(frame.sequence.wrapping_add(1));
@@ -207,7 +214,7 @@ fn contents<'a>(
             }
         }
     }
-    let skipped = by_last_segment(vfs, dir, skipped.unwrap_or_default())?;
+    let skipped = by_last_segment(vfs, dir, skipped)?;
     Ok(Contents { segments: by_last_segment(vfs, dir, logs)?, skipped, corrupt })
 }
 

@@ -246,6 +246,8 @@ fn cached_records_before_a_corrupt_frame_are_set_aside() -> Result<(), Box<dyn s
     assert!(write(&journal, &killed, "corrupt") && write(&journal, &killed, "later"));
     vfs.corrupt(&Path::new(DIR).join("journal-0"), frame, 1)?;
     vfs.close_all();
+    let torn = vfs.open(&log_path(&log_dir(0), 0))?;
+    torn.write_all_at(torn.len()?, &[&cached[..10]])?;
     assert!(tails(&vfs, Path::new(DIR))?.is_corrupt);
     assert_eq!(contents(&log(&open(&vfs, LARGE), 0)), ["a", "b"]);
     let (dir, mut kept) = (crate::log::salvage::tail_dir(&log_dir(0), NOW - 1), Vec::new());
