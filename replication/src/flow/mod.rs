@@ -40,7 +40,7 @@ mod window;
 pub use bucket::{Bucket, Micros};
 #[cfg(test)]
 use schedule::Grant;
-pub(crate) use schedule::{CATCH_UP_TURN_BYTES, MAX_WHOLE_BYTES, Schedule};
+pub(crate) use schedule::{CATCH_UP_TURN_BYTES, MAX_WHOLE_BYTES, Schedule, is_whole};
 pub(crate) use window::PIECE_BYTES;
 
 /// Why a follower is sent something, most urgent first.

@@ -28,6 +28,11 @@ pub(super) const LIVE_BYTES_PER_CATCH_UP: i64 = 16 * PIECE_BYTES as i64;
 /// A larger batch is sent in pieces even to an in-sync replica. Reassembly costs a copy.
 pub(crate) const MAX_WHOLE_BYTES: usize = 2 * 1024 * 1024;
 
+/// Whether a read is sent immediately, in one message. Others are [deferred](Schedule::defer).
+pub(crate) fn is_whole(traffic: Traffic, bytes: usize) -> bool {
+    traffic.in_sync() && bytes <= MAX_WHOLE_BYTES
+}
+
 /// What may be read and sent next.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Grant<K> {
@@ -139,6 +144,7 @@ impl<K: Copy + Eq + Hash> Schedule<K> {
                 return false;
             }
             self.since_piece = 0;
+            self.count_in_sync(bytes as u64);
         } else if self.may_go() {
             self.goes(bytes, now);
         } else {
@@ -218,16 +224,20 @@ impl<K: Copy + Eq + Hash> Schedule<K> {
     pub(crate) fn pushed(&mut self, key: K, bytes: usize, more: bool) {
         let Some(place) = self.places.get_mut(&key) else { return };
         let State::Busy { granted, again } = &mut place.state else { return };
-        let sent = bytes as u64;
+        let (is_live, sent) = (is_whole(place.traffic, bytes), bytes as u64);
         let bytes = clamp(sent);
         self.credit = self.credit.saturating_add(std::mem::take(granted) - bytes);
         *again |= more;
         place.balance -= bytes;
-        if place.traffic.in_sync() {
-            self.since_catch_up = self.since_catch_up.saturating_add(bytes);
+        if is_live {
             self.since_piece = self.since_piece.saturating_add(bytes);
-            self.window.sent_in_sync(sent);
+            self.count_in_sync(sent);
         }
+    }
+
+    fn count_in_sync(&mut self, bytes: u64) {
+        self.since_catch_up = self.since_catch_up.saturating_add(clamp(bytes));
+        self.window.sent_in_sync(bytes);
     }
 
     /// Ends a grant. The partition queues again, as `traffic`, if it has more or became ready

@@ -342,3 +342,16 @@ fn a_large_in_sync_batch_and_live_traffic_do_not_starve_each_other() {
     }
     assert_eq!(sent, 2 << 20, "half of the reserve");
 }
+
+#[test]
+fn unsent_pieces_do_not_fill_the_congestion_window() {
+    let mut schedule = Schedule::new(8 << 20);
+    schedule.ready(0_u8, Traffic::Lagging);
+    schedule.next(Traffic::Lagging).expect("its turn");
+    schedule.pushed(0, 64 << 20, false);
+    schedule.defer(64 << 20);
+    for _ in 0..100 {
+        assert!(schedule.try_send_piece(Traffic::CatchUp, PIECE_BYTES, 0));
+        schedule.add_credit(PIECE_BYTES as u64, 0);
+    }
+}

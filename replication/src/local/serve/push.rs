@@ -3,7 +3,7 @@
 //! They are read on a blocking thread, at most one turn ahead of the socket. Each kind of traffic has
 //! its own loop, so one that waits for its rate limit or for a slow disk does not delay the others.
 
-use crate::flow::{CATCH_UP_TURN_BYTES, MAX_WHOLE_BYTES, PIECE_BYTES, Traffic};
+use crate::flow::{CATCH_UP_TURN_BYTES, PIECE_BYTES, Traffic, is_whole};
 use crate::local::serve::outgoing::{Queues, Responses, answer};
 use crate::local::serve::read;
 use crate::local::state::session::{Read, Session, Turn};
@@ -63,11 +63,17 @@ async fn from_disk(
             throttle.take(bytes);
         }
         drop(admitted);
-        let mut turns = Vec::with_capacity(reads.len());
-        for (turn, read) in reads {
-            let is_whole = traffic.in_sync() && read.bytes() <= MAX_WHOLE_BYTES;
+        // Returns the unused credit of all turns before any waits: the other loops may need it.
+        let finish = |(turn, read): (Turn, Read)| {
+            let is_whole = is_whole(traffic, read.bytes());
             let body = session.finish(&turn, read);
-            turns.push(turn);
+            if let (Some(Body::Append(append)), false) = (&body, is_whole) {
+                session.defer(append.record_batches.len());
+            }
+            (turn, (body, is_whole))
+        };
+        let (turns, bodies): (Vec<_>, Vec<_>) = reads.into_iter().map(finish).unzip();
+        for (body, is_whole) in bodies {
             let sent = match body {
                 Some(body) if is_whole => responses.send(answer(body)).await.is_ok(),
                 Some(body) => send_in_pieces(session, traffic, responses, body).await,
@@ -93,7 +99,6 @@ async fn send_in_pieces(
     mut body: Body,
 ) -> bool {
     if let Body::Append(append) = &mut body {
-        session.defer(append.record_batches.len());
         let size = if traffic.in_sync() { TURN_BYTES } else { PIECE_BYTES };
         while session.takes_pieces() && append.record_batches.len() > size {
             session.go(traffic, size).await;
