@@ -5,11 +5,13 @@ use super::{
     DEFAULT_TIMEOUT, Handler, deadline, epoch_number, expected_epoch, isolation, offset_number,
     partition_index,
 };
+use futures::future::join_all;
 use ottla_broker::log::{self, EndOfEpoch, Isolation, ListOffset, OffsetPosition};
 use ottla_kafka::ErrorCode;
 use ottla_kafka::messages::*;
 use ottla_proto::v1::ErrorReason as R;
 use ottla_proto::{ApiError, LeaderEpoch, v1};
+use tokio::sync::Mutex;
 use tokio::time::Instant;
 
 /// Kafka's special timestamps.
@@ -26,26 +28,60 @@ const ALL_RECORDS: i64 = -1;
 /// The default for a request without a timeout.
 const DELETE_TIMEOUT_MS: i32 = 30_000;
 
+/// Limits the memory for one request's lookups.
+const CONCURRENT_LOOKUPS: usize = 64;
+
+/// Looks partitions up concurrently, so that they share a confirmation of their leadership. Each would
+/// otherwise cost a round trip to the metadata quorum.
+async fn per_partition<'a, P, F: Future>(
+    topics: &'a [(String, Vec<P>)],
+    look_up: impl Fn(&'a str, &'a P) -> F,
+) -> Vec<(String, Vec<F::Output>)> {
+    let (mut results, mut pending) = (Vec::new(), Vec::new());
+    for (topic, partitions) in topics {
+        for partition in partitions {
+            pending.push(look_up(topic, partition));
+            if pending.len() == CONCURRENT_LOOKUPS {
+                results.extend(join_all(std::mem::take(&mut pending)).await);
+            }
+        }
+    }
+    results.extend(join_all(pending).await);
+    let mut results = results.into_iter();
+    topics
+        .iter()
+        .map(|(topic, partitions)| {
+            (topic.clone(), results.by_ref().take(partitions.len()).collect())
+        })
+        .collect()
+}
+
 impl Handler {
     pub(super) async fn list_offsets(&self, request: ListOffsetsRequest) -> ListOffsetsResponse {
         // Clients send their whole timeout, and need time to retry at another leader.
         let latest = Instant::now() + DEFAULT_TIMEOUT;
         let deadline =
             if request.timeout_ms > 0 { deadline(request.timeout_ms).min(latest) } else { latest };
-        let mut topics = Vec::new();
-        for topic in request.topics {
-            let mut partitions = Vec::new();
-            for requested in topic.partitions {
-                let isolation = isolation(request.isolation_level);
-                let listed = self.list_offset(&topic.name, &requested, isolation, deadline).await;
-                partitions.push(listed.unwrap_or_else(|error| ListedOffset {
-                    index: requested.index,
-                    error_code: code(&error),
-                    ..ListedOffset::default()
-                }));
-            }
-            topics.push(ListedOffsetsTopic { name: topic.name, partitions });
-        }
+        let (isolation, searching) = (isolation(request.isolation_level), &Mutex::new(()));
+        let topics = Vec::from_iter(request.topics.into_iter().map(|it| (it.name, it.partitions)));
+        let listed = per_partition(&topics, |topic, requested| async move {
+            // A search by time reads batches, so only one runs at a time.
+            let _turn = match requested.timestamp {
+                LATEST | EARLIEST => None,
+                _ => Some(searching.lock().await),
+            };
+            let listed = self.list_offset(topic, requested, isolation, deadline).await;
+            listed.unwrap_or_else(|error| ListedOffset {
+                index: requested.index,
+                error_code: code(&error),
+                ..ListedOffset::default()
+            })
+        })
+        .await;
+        let topics = listed
+            .into_iter()
+            .map(|(name, partitions)| ListedOffsetsTopic { name, partitions })
+            .collect();
         ListOffsetsResponse { throttle_time_ms: 0, topics }
     }
 
@@ -109,19 +145,18 @@ impl Handler {
         request: OffsetForLeaderEpochRequest,
     ) -> OffsetForLeaderEpochResponse {
         let deadline = Instant::now() + DEFAULT_TIMEOUT;
-        let mut topics = Vec::new();
-        for topic in request.topics {
-            let mut partitions = Vec::new();
-            for requested in topic.partitions {
-                let end = self.end_of_epoch(&topic.name, &requested, deadline).await;
-                partitions.push(end.unwrap_or_else(|error| EpochEnd {
-                    error_code: code(&error),
-                    index: requested.index,
-                    ..EpochEnd::default()
-                }));
-            }
-            topics.push(EpochEndTopic { name: topic.name, partitions });
-        }
+        let topics = Vec::from_iter(request.topics.into_iter().map(|it| (it.name, it.partitions)));
+        let ends = per_partition(&topics, |topic, requested| async move {
+            let end = self.end_of_epoch(topic, requested, deadline).await;
+            end.unwrap_or_else(|error| EpochEnd {
+                error_code: code(&error),
+                index: requested.index,
+                ..EpochEnd::default()
+            })
+        })
+        .await;
+        let topics =
+            ends.into_iter().map(|(name, partitions)| EpochEndTopic { name, partitions }).collect();
         OffsetForLeaderEpochResponse { throttle_time_ms: 0, topics }
     }
 
@@ -184,5 +219,27 @@ impl Handler {
             topics.push(DeletedRecordsTopic { name: topic.name, partitions });
         }
         DeleteRecordsResponse { throttle_time_ms: 0, topics }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use std::cell::Cell;
+
+    #[tokio::test]
+    async fn lookups_overlap_across_topics_and_keep_their_order() {
+        let topics = Vec::from_iter((0..20).map(|size| (format!("t{size}"), (0..size).collect())));
+        let (running, peak) = (&Cell::new(0), &Cell::new(0));
+        let found = per_partition(&topics, |_, index: &u32| async move {
+            running.set(running.get() + 1);
+            peak.set(peak.get().max(running.get()));
+            for _ in 0..100 - index {
+                tokio::task::yield_now().await;
+            }
+            running.set(running.get() - 1);
+            *index
+        });
+        assert_eq!((found.await, peak.get()), (topics.clone(), CONCURRENT_LOOKUPS));
     }
 }
