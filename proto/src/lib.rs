@@ -29,9 +29,11 @@ pub use error::{ApiError, ERROR_DOMAIN, Leader, reason_name};
 pub use ids::*;
 pub use partitioning::partition_for_key;
 pub use racks::nearby_follower;
+#[cfg(feature = "grpc")]
+pub use topics::uncovered_partition;
 pub use topics::{
     AUDIT_TOPIC, CHECK_PREFIX, COORDINATOR_TOPICS, GROUPS_TOPIC, SHARES_TOPIC, TRANSACTIONS_TOPIC,
-    check_started_at, coordinator_partition, is_internal_topic, uncovered_partition,
+    check_started_at, coordinator_partition, is_internal_topic,
 };
 
 /// The public protocol, for clients.

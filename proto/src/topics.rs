@@ -1,5 +1,6 @@
 //! The topics that belong to the nodes.
 
+#[cfg(feature = "grpc")]
 use crate::v1::Coverage;
 
 /// The topic that stores consumer groups. Nodes have it created when it is first needed. It cannot
@@ -48,6 +49,7 @@ pub fn coordinator_partition(key: &str, partitions: u32) -> u32 {
 
 /// Returns a partition that none of the nodes' listings covers. Older releases report no coverage, and
 /// their listings are assumed to be complete.
+#[cfg(feature = "grpc")]
 pub fn uncovered_partition<'a>(
     listings: impl IntoIterator<Item = Option<&'a Coverage>>,
 ) -> Option<u32> {
@@ -57,6 +59,7 @@ pub fn uncovered_partition<'a>(
 }
 
 #[cfg(test)]
+#[cfg(feature = "grpc")]
 mod tests {
     use super::*;
 
