@@ -59,9 +59,10 @@ pub use ticket::ProduceTicket;
 /// the number of very small requests, too.
 const MIN_REQUEST_BYTES: usize = 512;
 
-/// The spare memory is this fraction of the produce memory, and is divided into so many shares. A
-/// partition uses it only while all its writes in flight fit into one.
+/// The ratio of produce memory to spare memory.
 const SPARE_MEMORY_PART: usize = 8;
+
+/// A partition may use spare memory only while its writes in flight fit into one share of it.
 const SPARE_MEMORY_SHARES: usize = 64;
 
 /// `retry_after` of OVERLOADED, when the node's produce memory is full.
