@@ -24,12 +24,12 @@ impl Replicas {
         for partition in self.context.partitions.read().values() {
             partition.add_lag(&mut lag);
         }
-        let memory = &self.produce_memory;
+
         ReplicationFigures {
             sent: self.sent_bytes(),
             lag,
-            produce_bytes: memory.held(),
-            produce_bytes_limit: memory.bytes(),
+            produce_bytes: self.produce_memory.held() + self.spare_memory.held(),
+            produce_bytes_limit: self.produce_memory.bytes(),
         }
     }
 
