@@ -10,6 +10,39 @@ use std::fmt;
 #[derive(serde::Deserialize)]
 pub(crate) struct Text<'a>(#[serde(borrow)] pub(crate) Cow<'a, str>);
 
+/// Calls `read` with the JSON object in a record's value. `read` returns `None` for invalid JSON.
+pub(crate) fn read_object<T>(value: &[u8], mut read: impl FnMut(&str) -> Option<T>) -> Option<T> {
+    // Confluent's framing is a version byte, and the id or GUID of a schema.
+    let payload = match value {
+        [0, framed @ ..] => framed.get(4..)?,
+        [1, framed @ ..] => framed.get(16..)?,
+        _ => value,
+    };
+    let text = str::from_utf8(payload).ok()?.trim_start_matches('\u{feff}').trim_ascii_start();
+    text.starts_with('{').then(|| read(text).or_else(|| read(&replace_non_finite(text)?)))?
+}
+
+/// Replaces the non-finite numbers that Python writes with `null`. Returns `None` if there are none.
+fn replace_non_finite(text: &str) -> Option<String> {
+    let (mut replaced, mut copied, mut in_string) = (String::new(), 0, false);
+    let mut bytes = text.bytes().enumerate();
+    while let Some((at, byte)) = bytes.next() {
+        match byte {
+            b'"' => in_string = !in_string,
+            b'\\' => _ = bytes.next(),
+            b'N' | b'I' | b'-' if !in_string && at >= copied => {
+                let tokens = ["NaN", "Infinity", "-Infinity"];
+                if let Some(token) = tokens.iter().find(|token| text[at..].starts_with(**token)) {
+                    replaced.extend([&text[copied..at], "null"]);
+                    copied = at + token.len();
+                }
+            }
+            _ => {}
+        }
+    }
+    (copied > 0).then(|| replaced + &text[copied..])
+}
+
 /// Calls `visit` with each field of an object, or with each element of an array and an empty name.
 /// Returns `None` if the text is neither.
 pub(crate) fn for_each<'a>(text: &'a str, visit: impl FnMut(&str, &'a str)) -> Option<()> {

@@ -1,7 +1,7 @@
 //! SNS filter policies. Every field must match, and a field matches if any of its rules does.
 
 use crate::Message;
-use crate::json::{Strict, for_each};
+use crate::json::{Strict, for_each, read_object};
 use crate::rule::{Invalid, Rule, Scalar, invalid};
 use serde_json::Value;
 
@@ -53,8 +53,7 @@ impl Policy {
 
     /// Returns `None` if the value is not a JSON object.
     pub(crate) fn matches_json(&self, value: &[u8]) -> Option<bool> {
-        let text = str::from_utf8(value).ok()?.trim_start_matches('\u{feff}').trim_ascii_start();
-        text.starts_with('{').then(|| self.matches_object(text))?
+        read_object(value, |text| self.matches_object(text))
     }
 
     fn matches_object(&self, text: &str) -> Option<bool> {

@@ -97,6 +97,21 @@ fn values_match_by_type_and_through_arrays() {
 }
 
 #[test]
+fn values_may_have_schema_framing_and_non_finite_numbers() {
+    let filter = Filter::parse(&on_value(r#"{"a": ["\"NaN"]}"#)).expect("valid");
+    for (frame, other, expected) in [
+        ("\0\0\0é", "1", Match::Yes),
+        ("\u{1}0123456789abcdef", "NaN", Match::Yes),
+        ("", r#"["\\", NaN, -1, Infinity, {"é": -Infinity}]"#, Match::Yes),
+        ("\0\0", "1", Match::Unparsable),
+        ("", "1NaN", Match::Unparsable),
+    ] {
+        let value = format!(r#"{frame}{{"other": {other}, "a": "\"NaN"}}"#);
+        assert_eq!(filter.matches(&record("", &[], &value)), expected, "{value}");
+    }
+}
+
+#[test]
 fn errors_have_a_position_and_a_reason() {
     let deep = format!("{}[1]{}", r#"{"a":"#.repeat(9), "}".repeat(9));
     for (filter, expected) in [
@@ -139,6 +154,13 @@ fn reference(pattern: &[&str], key: &[&str]) -> bool {
 }
 
 proptest! {
+    #[test]
+    fn a_number_equals_itself_and_not_its_neighbor(number in -1e3..1e3_f64) {
+        let json = |number| format!(r#"{{"n": [{number}]}}"#);
+        let equals = |other| matches(&on_value(&json(number)), &record("", &[], &json(other)));
+        prop_assert!(equals(number) && !equals(number.next_up()));
+    }
+
     #[test]
     fn the_automaton_equals_the_definition(
         words in prop::collection::vec(prop::sample::select(vec!["a", "b", "*", "#"]), 0..7),
