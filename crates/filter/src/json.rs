@@ -6,6 +6,9 @@ use serde_json::value::RawValue;
 use std::borrow::Cow;
 use std::fmt;
 
+/// Each level of nested arrays is parsed again, so deeper elements are ignored.
+const MAX_ARRAY_DEPTH: usize = 8;
+
 /// A string that borrows from the text unless it has escapes.
 #[derive(serde::Deserialize)]
 pub(crate) struct Text<'a>(#[serde(borrow)] pub(crate) Cow<'a, str>);
@@ -48,6 +51,48 @@ fn replace_non_finite(text: &str) -> Option<String> {
 pub(crate) fn for_each<'a>(text: &'a str, visit: impl FnMut(&str, &'a str)) -> Option<()> {
     let mut deserializer = serde_json::Deserializer::from_str(text);
     deserializer.deserialize_any(Children(visit)).and_then(|()| deserializer.end()).ok()
+}
+
+/// Visits a value or, if it is an array, each element. Nested arrays are flattened.
+pub(crate) fn for_each_element(text: &str, visit: &mut dyn FnMut(&str)) {
+    fn flatten(text: &str, depth: usize, visit: &mut dyn FnMut(&str)) {
+        if !text.starts_with('[') {
+            visit(text);
+        } else if depth < MAX_ARRAY_DEPTH {
+            for_each(text, |_, element| flatten(element, depth + 1, visit));
+        }
+    }
+    flatten(text, 0, visit);
+}
+
+/// Visits each field of an object, or of the objects in an array.
+pub(crate) fn for_each_field(text: &str, visit: &mut dyn FnMut(&str, &str)) {
+    for_each_element(text, &mut |element| {
+        if element.starts_with('{') {
+            for_each(element, &mut *visit);
+        }
+    });
+}
+
+/// Visits the values that the field `name` has at a dotted path. If a dotted name continues beyond
+/// the path, `visit` also receives the rest of the name. Recurses once for each dot in the path.
+pub(crate) fn resolve(
+    path: &str,
+    name: &str,
+    value: &str,
+    visit: &mut dyn FnMut(Option<&str>, &str),
+) {
+    if name == path {
+        visit(None, value);
+    } else if let Some(rest) = strip_parent(name, path) {
+        visit(Some(rest), value);
+    } else if let Some(rest) = strip_parent(path, name) {
+        for_each_field(value, &mut |name, value| resolve(rest, name, value, visit));
+    }
+}
+
+fn strip_parent<'a>(path: &'a str, parent: &str) -> Option<&'a str> {
+    path.get(parent.len()..)?.strip_prefix('.').filter(|_| path.starts_with(parent))
 }
 
 struct Children<F>(F);

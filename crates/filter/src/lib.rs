@@ -8,8 +8,10 @@ mod json;
 mod pattern;
 mod policy;
 mod rule;
+mod scalar;
 #[cfg(test)]
 mod tests;
+mod wildcard;
 
 pub use bindings::Bindings;
 
@@ -119,6 +121,12 @@ impl Filter {
     #[must_use]
     pub fn reads_values(&self) -> bool {
         self.value.is_some()
+    }
+
+    /// Whether the filter uses `cidr` or `wildcard`, which nodes below feature level 6 reject.
+    #[must_use]
+    pub fn needs_level_6(&self) -> bool {
+        self.headers.iter().chain(&self.value).any(Policy::needs_level_6)
     }
 
     #[must_use]

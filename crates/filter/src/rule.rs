@@ -1,8 +1,10 @@
 //! The rules of a filter policy: the values and operators that one field can match.
 
-use crate::json::Text;
+use crate::scalar::{Number, Scalar};
+use crate::wildcard::Wildcard;
+use core::net::IpAddr;
+use ipnet::IpNet;
 use serde_json::Value;
-use std::borrow::Cow;
 use std::cmp::Ordering;
 
 /// A position in a policy, and what is wrong there.
@@ -12,69 +14,6 @@ pub(crate) fn invalid<T>(path: &str, reason: &str) -> Result<T, Invalid> {
     Err((path.to_owned(), reason.to_owned()))
 }
 
-/// The value of a field.
-pub(crate) enum Scalar<'a> {
-    /// A header has no type: it can match a string, a number or a boolean.
-    Untyped(&'a [u8]),
-    String(Cow<'a, str>),
-    Number(Number),
-    Bool(bool),
-    Null,
-}
-
-impl<'a> Scalar<'a> {
-    /// Parses valid JSON. Returns `None` for an object or an array.
-    pub(crate) fn of_json(text: &'a str) -> Option<Self> {
-        Some(match text.as_bytes().first()? {
-            b'"' => Self::String(serde_json::from_str::<Text<'a>>(text).ok()?.0),
-            b't' | b'f' => Self::Bool(text == "true"),
-            b'n' => Self::Null,
-            _ => Self::Number(Number::parse(text)?),
-        })
-    }
-
-    fn bytes(&self) -> Option<&[u8]> {
-        match self {
-            Self::Untyped(bytes) => Some(bytes),
-            Self::String(text) => Some(text.as_bytes()),
-            _ => None,
-        }
-    }
-
-    fn number(&self) -> Option<Number> {
-        match self {
-            Self::Untyped(bytes) => Number::parse(str::from_utf8(bytes).ok()?),
-            Self::Number(number) => Some(*number),
-            _ => None,
-        }
-    }
-}
-
-/// Integers compare exactly, because 64-bit ids do not fit a float.
-#[derive(Clone, Copy, Debug, PartialEq)]
-pub(crate) struct Number {
-    integer: Option<i128>,
-    float: f64,
-}
-
-impl Number {
-    fn parse(text: &str) -> Option<Self> {
-        let float = text.parse().ok().filter(|float: &f64| float.is_finite())?;
-        Some(Self { integer: text.parse().ok(), float })
-    }
-
-    fn of(value: &Value) -> Option<Self> {
-        Self::parse(&value.as_number()?.to_string())
-    }
-
-    fn compare(self, other: Self) -> Ordering {
-        match self.integer.zip(other.integer) {
-            Some((one, other)) => one.cmp(&other),
-            None => self.float.partial_cmp(&other.float).unwrap_or(Ordering::Equal),
-        }
-    }
-}
-
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) enum Rule {
     String(String),
@@ -82,6 +21,8 @@ pub(crate) enum Rule {
     Null,
     Prefix(String),
     Suffix(String),
+    Wildcard(Wildcard),
+    Cidr(IpNet),
     /// In lowercase.
     IgnoringCase(String),
     /// Bounds, each with the orderings that satisfy it.
@@ -110,7 +51,16 @@ impl Rule {
             ("equals-ignore-case", Value::String(text)) => {
                 Ok(Self::IgnoringCase(text.to_lowercase()))
             }
-            ("prefix" | "suffix" | "equals-ignore-case", _) => invalid(path, "expected a string"),
+            ("wildcard", Value::String(text)) => {
+                Wildcard::parse(text).map(Self::Wildcard).or_else(|reason| invalid(path, reason))
+            }
+            ("cidr", Value::String(text)) => match text.parse() {
+                Ok(network) => Ok(Self::Cidr(network)),
+                Err(_) => invalid(path, "expected an address range, as in 10.0.0.0/24"),
+            },
+            ("prefix" | "suffix" | "equals-ignore-case" | "wildcard" | "cidr", _) => {
+                invalid(path, "expected a string")
+            }
             ("exists", Value::Bool(exists)) => Ok(Self::Exists(*exists)),
             ("exists", _) => invalid(path, "expected true or false"),
             ("numeric", _) => Self::numeric(operand.as_array().map_or(&[], Vec::as_slice), path),
@@ -118,7 +68,7 @@ impl Rule {
             _ => invalid(
                 path,
                 "unknown operator; expected prefix, suffix, equals-ignore-case, anything-but, \
-                 numeric or exists",
+                 wildcard, cidr, numeric or exists",
             ),
         }
     }
@@ -154,16 +104,26 @@ impl Rule {
     fn anything_but(operand: &Value, path: &str) -> Result<Self, Invalid> {
         let excluded = operand.as_array().map_or(std::slice::from_ref(operand), Vec::as_slice);
         let is_supported = |value: &Value| match value.as_object() {
-            Some(_) => {
-                ["prefix", "suffix", "equals-ignore-case"].iter().any(|it| value.get(it).is_some())
-            }
+            Some(_) => ["prefix", "suffix", "equals-ignore-case", "wildcard"]
+                .iter()
+                .any(|it| value.get(it).is_some()),
             None => !value.is_array(),
         };
         if excluded.is_empty() || !excluded.iter().all(is_supported) {
-            return invalid(path, "expected values, prefix, suffix or equals-ignore-case");
+            return invalid(
+                path,
+                "expected values, prefix, suffix, equals-ignore-case or wildcard",
+            );
         }
         let rules = excluded.iter().map(|value| Self::parse(value, path));
         rules.collect::<Result<_, _>>().map(Self::AnythingBut)
+    }
+
+    pub(crate) fn needs_level_6(&self) -> bool {
+        match self {
+            Self::AnythingBut(excluded) => excluded.iter().any(Self::needs_level_6),
+            _ => matches!(self, Self::Wildcard(_) | Self::Cidr(_)),
+        }
     }
 
     /// Matches a field that exists.
@@ -172,6 +132,11 @@ impl Rule {
             Self::String(text) => value.bytes() == Some(text.as_bytes()),
             Self::Prefix(text) => value.bytes().is_some_and(|it| it.starts_with(text.as_bytes())),
             Self::Suffix(text) => value.bytes().is_some_and(|it| it.ends_with(text.as_bytes())),
+            Self::Wildcard(wildcard) => value.bytes().is_some_and(|it| wildcard.matches(it)),
+            Self::Cidr(network) => {
+                let address = value.bytes().and_then(|it| str::from_utf8(it).ok()?.parse().ok());
+                address.is_some_and(|address: IpAddr| network.contains(&address))
+            }
             Self::IgnoringCase(text) => {
                 // Lowercasing shrinks UTF-8 to a third at most, so a long value need not be copied.
                 let bytes = value.bytes().filter(|bytes| bytes.len() <= 3 * text.len());

@@ -112,13 +112,91 @@ fn values_may_have_schema_framing_and_non_finite_numbers() {
 }
 
 #[test]
+fn rules_apply_to_each_element_in_headers_and_values() {
+    for (rule, array, expected) in [
+        (r#""b""#, r#" ["a", "\u0062"]"#, true),
+        (r#""1""#, "[1]", false),
+        (r#"{"numeric": [">", 1]}"#, "[true, 2]", true),
+        ("null", "[null]", true),
+        ("null", "[]", false),
+        (r#"{"exists": true}"#, "[]", false),
+        (r#"{"anything-but": ["a"]}"#, r#"["a"]"#, false),
+        (r#"{"anything-but": ["a"]}"#, r#"["a", "b"]"#, true),
+        (r#"{"anything-but": ["a"]}"#, "[null]", true),
+        (r#"{"anything-but": ["a"]}"#, "[]", false),
+        (r#"{"anything-but": {"wildcard": "*a"}}"#, r#"["a", "ba"]"#, false),
+        (r#"{"anything-but": {"wildcard": "*a"}}"#, r#"["ab"]"#, true),
+        (r#"{"wildcard": "a*b*c"}"#, r#"["acbbc"]"#, true),
+        (r#"{"wildcard": "a*a*a"}"#, r#"["a", "aa", "aba", "baaa"]"#, false),
+        (r#"{"wildcard": "a\\*"}"#, r#"["ab", "aa*"]"#, false),
+        (r#"{"wildcard": "\\**\\\\"}"#, r#"["*é\\"]"#, true),
+        (r#"{"cidr": "192.0.2.9/25"}"#, r#"["192.0.2.127"]"#, true),
+        (r#"{"cidr": "192.0.2.0/25"}"#, r#"["192.0.2.128", "192.0.2.256", "::1", 1]"#, false),
+        (r#"{"cidr": "2001:db8::/32"}"#, r#"["2001:0DB8:0:0:0:0:0:1"]"#, true),
+    ] {
+        let record = record("", &[("a", array)], &format!(r#"{{"b": {{"a": {array}}}}}"#));
+        let policy = format!(r#"{{"a": [{rule}]}}"#);
+        for filter in [on_headers(&policy), on_value(&format!(r#"{{"b": {policy}}}"#))] {
+            assert_eq!(matches(&filter, &record), expected, "{rule} on {array}");
+            let needs_level_6 = Filter::parse(&filter).expect("valid").needs_level_6();
+            assert_eq!(needs_level_6, rule.contains("cidr") || rule.contains("wildcard"));
+        }
+    }
+}
+
+#[test]
+fn headers_in_brackets_can_match_as_text() {
+    let record = record("", &[("a", "[1]"), ("b", "[1] x"), ("c", "[{}]")], "");
+    let policy = r#"{"a": ["[1]"], "b": [{"suffix": "x"}], "c": [{"exists": true}]}"#;
+    assert!(matches(&on_headers(policy), &record));
+    assert!(!matches(&on_headers(r#"{"b": [1]}"#), &record));
+}
+
+#[test]
+fn dotted_and_nested_names_match_each_other() {
+    let check = |policy: &str, value: &str, expected| {
+        assert_eq!(
+            matches(&on_value(policy), &record("", &[], value)),
+            expected,
+            "{policy} {value}"
+        );
+    };
+    let spellings = [
+        r#"{"a.b.c": [1]}"#,
+        r#"{"a.b": {"c": [1]}}"#,
+        r#"{"a": {"b.c": [1]}}"#,
+        r#"{"a": {"b": {"c": [1]}}}"#,
+    ];
+    for policy in spellings {
+        for value in spellings.into_iter().chain([r#"{"a": [[{"b": [{"c": 1}]}]], "a.b.c": 3}"#]) {
+            check(policy, value, true);
+            check(&policy.replace('1', "2"), value, false);
+            check(&policy.replace('1', r#"{"exists": false}"#), value, false);
+        }
+        check(policy, r#"{"a.b": 1, "a.b.c.d": 1, "a.bc": 1, "ab": {"c": 1}, "é": 1}"#, false);
+    }
+    check(r#"{"a": {"b": [1], "c": [2]}}"#, r#"{"a": [{"b": 1}], "a.c": 2}"#, true);
+    check(r#"{"a.b": [1], "a.c": [2]}"#, r#"{"a": [{"b": 1}, {"c": 2}]}"#, true);
+    for (names, expected) in [(16, true), (5_000, false)] {
+        let policy = format!(r#"{{"{}a": [1]}}"#, "a.".repeat(names - 1));
+        let deep = format!("{}1{}", r#"{"a":[[[[[[[["#.repeat(names), "]]]]]]]]}".repeat(names));
+        check(&policy, &policy, true);
+        check(&policy, &deep, expected);
+    }
+}
+
+#[test]
 fn errors_have_a_position_and_a_reason() {
     let deep = format!("{}[1]{}", r#"{"a":"#.repeat(9), "}".repeat(9));
     for (filter, expected) in [
         (on_headers("{\n\"a\": [1,]}"), "header policy at line 2 column 9: trailing comma"),
         (on_headers(r#"{"a": [1], "a": [2]}"#), r#"column 14: duplicate name "a""#),
         (on_headers(r#"{"a": {"b": [1]}}"#), "at $.a: expected a list"),
-        (on_value(r#"{"a": {"b": [1, {"cidr": "x"}]}}"#), "$.a.b[1].cidr: unknown operator"),
+        (on_value(r#"{"a": {"b": [1, {"cidr": "x"}]}}"#), "$.a.b[1].cidr: expected an address"),
+        (on_value(r#"{"a": [{"regex": "x"}]}"#), "$.a[0].regex: unknown operator"),
+        (on_value(r#"{"a": [{"wildcard": "a**"}]}"#), "consecutive wildcards"),
+        (on_value(r#"{"a": [{"wildcard": "a\\"}]}"#), "a backslash must escape"),
+        (on_value(r#"{"a": [{"anything-but": {"cidr": "::/0"}}]}"#), "expected values"),
         (on_value(r#"{"$or": [{"a": [{"numeric": [">", "1"]}]}]}"#), "$.$or[0].a[0].numeric[1]: "),
         (on_value(r#"{"a": [{"numeric": [">", 5, "<", 1]}]}"#), "greater upper bound"),
         (on_value(r#"{"a": []}"#), "$.a: an empty list"),
