@@ -32,12 +32,17 @@ NUMBERS = [-1_000_000_000, -5, -0.5, 0, 1, 1.00001, 2.5, 5, 5.0, 100, 1_000_000_
 
 # Each field has one type. Headers have no types in Ottla, so "5" would match the number 5. In
 # values, moto raises an exception if an operator meets another type.
-HEADER_FIELDS: Json = {"region": "string", "Region": "string", "price": "number", "a.b": "number"}
+HEADER_FIELDS: Json = {
+    "region": "string",
+    "Region": "string",
+    "price": "number",
+    "a.b": "number",
+    "tags": "strings",
+    "sizes": "numbers",
+}
 VALUE_FIELDS: Json = {
     **HEADER_FIELDS,
     "paid": "boolean",
-    "tags": "strings",
-    "sizes": "numbers",
     "id": "string or number",
     "customer": {"tier": "string", "age": "number", "address": {"city": "string"}},
     "items": [{"name": "string", "count": "number"}],
@@ -145,17 +150,19 @@ def matches_value(policy: Json, value: str) -> bool:
     )
 
 
+def attribute(value: Any) -> dict[str, str]:
+    if isinstance(value, str):
+        return {"Type": "String", "Value": value}
+    kind = "String.Array" if isinstance(value, list) else "Number"
+    return {"Type": kind, "Value": json.dumps(value)}
+
+
 def test_header_policies_match_moto(ottla: Ottla, random: Random) -> None:
     messages = [random_message(random, HEADER_FIELDS) for _ in range(MESSAGES)]
+    attributes = [{name: attribute(value) for name, value in one.items()} for one in messages]
+    headers = [{name: value["Value"] for name, value in one.items()} for one in attributes]
     ottla.create_topic("headers")
-    ottla.produce("headers", [record({k: str(v) for k, v in one.items()}) for one in messages])
-    attributes = [
-        {
-            name: {"Type": "String" if isinstance(value, str) else "Number", "Value": str(value)}
-            for name, value in message.items()
-        }
-        for message in messages
-    ]
+    ottla.produce("headers", [record(one) for one in headers])
     tally = Tally()
     for _ in range(POLICIES):
         policy = random_policy(random, HEADER_FIELDS)
