@@ -1,6 +1,7 @@
 //! The filters that select a queue's jobs in one topic, by offset.
 
-use crate::{Filter, FilterError, Match, Message};
+use crate::query::{Query, Source};
+use crate::{Filter, FilterError, Match, Message, RecordIndex};
 use ottla_proto::headers::REPLAYED_FOR;
 use ottla_proto::{Offset, v1};
 
@@ -10,6 +11,7 @@ pub struct Bindings {
     /// Oldest first, each with the offset at which it ends in each partition.
     earlier: Vec<(Vec<Offset>, Vec<Filter>)>,
     current: Vec<Filter>,
+    query: Query,
 }
 
 impl Bindings {
@@ -17,11 +19,26 @@ impl Bindings {
     /// A filter is invalid.
     pub fn parse(bindings: &v1::TopicBindings) -> Result<Self, FilterError> {
         let parse = |filters: &[v1::RecordFilter]| {
-            filters.iter().map(Filter::parse).collect::<Result<_, _>>()
+            filters.iter().map(Filter::parse).collect::<Result<Vec<_>, _>>()
         };
         let earlier =
             bindings.earlier.iter().map(|one| Ok((one.until.clone(), parse(&one.filters)?)));
-        Ok(Self { earlier: earlier.collect::<Result<_, _>>()?, current: parse(&bindings.filters)? })
+        let earlier = earlier.collect::<Result<Vec<_>, _>>()?;
+        let current = parse(&bindings.filters)?;
+        let filters = earlier.iter().flat_map(|(_, filters)| filters).chain(&current);
+        // Every query needs this column, so it is built before others use up the index's budget.
+        let replayed = Query::Lookup(Source::Replayed, Vec::new());
+        let query = Query::any(std::iter::once(replayed).chain(filters.map(Filter::query)));
+        Ok(Self { earlier, current, query })
+    }
+
+    /// Returns ascending, distinct positions in `records`, such that [`Self::matches`] returns
+    /// [`Match::No`] for every other record. `None` means that all records must be matched.
+    ///
+    /// All calls with the same index must pass the same records.
+    #[must_use]
+    pub fn candidates<M: Message>(&self, index: &RecordIndex, records: &[M]) -> Option<Vec<u32>> {
+        index.candidates(&self.query, records)
     }
 
     /// See [`Filter::reads_values`].

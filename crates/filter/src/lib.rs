@@ -4,9 +4,12 @@
 //! linear in the size of the record.
 
 mod bindings;
+mod column;
+mod index;
 mod json;
 mod pattern;
 mod policy;
+mod query;
 mod rule;
 mod scalar;
 #[cfg(test)]
@@ -14,12 +17,14 @@ mod tests;
 mod wildcard;
 
 pub use bindings::Bindings;
+pub use index::RecordIndex;
 
 use ottla_commitlog::format::Record;
 use ottla_proto::headers::ROUTING_KEY;
 use ottla_proto::{ApiError, v1};
 use pattern::Pattern;
 use policy::Policy;
+use query::{Query, Source};
 
 /// The longest routing key or pattern in a filter, as in AMQP.
 const MAX_KEY_BYTES: usize = 255;
@@ -54,6 +59,10 @@ macro_rules! message {
 }
 
 message!(v1::ConsumedRecord, Record);
+
+fn routing_key(record: &impl Message) -> &[u8] {
+    record.header(ROUTING_KEY).flatten().or(record.key()).unwrap_or(&[])
+}
 
 /// The result of matching a record. Of several filters, the greatest result counts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -129,11 +138,20 @@ impl Filter {
         self.headers.iter().chain(&self.value).any(Policy::needs_level_6)
     }
 
+    fn query(&self) -> Query {
+        let parts = [
+            self.key.as_ref().map(|key| Query::equal(Source::RoutingKey, key)),
+            self.pattern.as_ref().map(Pattern::query),
+            self.headers.as_ref().map(|policy| policy.query(Source::Header)),
+            self.value.as_ref().map(|policy| policy.query(Source::Value)),
+        ];
+        Query::all(parts.into_iter().flatten())
+    }
+
     #[must_use]
     pub fn matches(&self, record: &impl Message) -> Match {
-        let routing_key = || record.header(ROUTING_KEY).flatten().or(record.key()).unwrap_or(&[]);
-        let is_routed = self.key.as_ref().is_none_or(|key| key.as_bytes() == routing_key())
-            && self.pattern.as_ref().is_none_or(|pattern| pattern.matches(routing_key()))
+        let is_routed = self.key.as_ref().is_none_or(|key| key.as_bytes() == routing_key(record))
+            && self.pattern.as_ref().is_none_or(|pattern| pattern.matches(routing_key(record)))
             && self.headers.as_ref().is_none_or(|policy| policy.matches_headers(record));
         if !is_routed {
             return Match::No;

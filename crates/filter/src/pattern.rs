@@ -1,6 +1,7 @@
 //! The patterns of AMQP topic exchanges, matched by an automaton whose states are a bit set.
 
 use crate::FilterError;
+use crate::query::{Query, Source};
 
 /// One bit per word, and one for the end of the pattern.
 const MAX_WORDS: usize = u128::BITS as usize - 1;
@@ -28,6 +29,15 @@ impl Pattern {
         };
         let (stars, hashes) = (positions("*"), positions("#"));
         Ok(Self { words: words.into_iter().map(str::to_owned).collect(), stars, hashes })
+    }
+
+    pub(crate) fn query(&self) -> Query {
+        if self.stars | self.hashes == 0 {
+            return Query::equal(Source::RoutingKey, &self.words.join("."));
+        }
+        // Later words tend to be more specific, and the search ends at a word that no record has.
+        let literals = self.words.iter().rev().filter(|word| !matches!(word.as_str(), "*" | "#"));
+        Query::all(literals.map(|word| Query::equal(Source::RoutingWords, word)))
     }
 
     /// As in RabbitMQ, an empty key has no words, and `a.` has two.

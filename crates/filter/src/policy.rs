@@ -2,6 +2,7 @@
 
 use crate::Message;
 use crate::json::{Strict, for_each, for_each_element, for_each_field, read_object, resolve};
+use crate::query::{Query, Source};
 use crate::rule::{Invalid, Rule, invalid};
 use crate::scalar::{Scalar, for_each_in_header, for_each_in_json};
 use serde_json::Value;
@@ -75,6 +76,11 @@ impl Policy {
         })
     }
 
+    /// `source` returns the column for a path.
+    pub(crate) fn query(&self, source: fn(String) -> Source) -> Query {
+        self.condition.query(&|index| self.fields[index].query(source))
+    }
+
     pub(crate) fn matches_headers(&self, record: &impl Message) -> bool {
         self.condition.holds(&|index| {
             let field = &self.fields[index];
@@ -119,6 +125,17 @@ impl Policy {
 }
 
 impl Field {
+    fn query(&self, source: fn(String) -> Source) -> Query {
+        let Some(path) = &self.path else { return Query::Unrestricted };
+        match &self.predicate {
+            Predicate::Rules(rules) => match rules.iter().map(Rule::term_range).collect() {
+                Some(ranges) => Query::Lookup(source(path.clone()), ranges),
+                None => Query::Unrestricted,
+            },
+            Predicate::Nested(policy) => policy.query(source),
+        }
+    }
+
     fn match_alias(&self, name: &str, value: &str, state: &mut FieldState<'_>) {
         if self.path.is_none() {
             return;
@@ -165,6 +182,14 @@ fn matches_absence(rules: &[Rule]) -> bool {
 }
 
 impl Condition {
+    fn query(&self, field: &impl Fn(usize) -> Query) -> Query {
+        match self {
+            Self::All(conditions) => Query::all(conditions.iter().map(|one| one.query(field))),
+            Self::Any(conditions) => Query::any(conditions.iter().map(|one| one.query(field))),
+            Self::Field(index) => field(*index),
+        }
+    }
+
     fn holds(&self, field: &impl Fn(usize) -> bool) -> bool {
         match self {
             Self::All(conditions) => conditions.iter().all(|one| one.holds(field)),

@@ -1,5 +1,6 @@
 //! The rules of a filter policy: the values and operators that one field can match.
 
+use crate::query::{TermRange, number_term, text_term};
 use crate::scalar::{Number, Scalar};
 use crate::wildcard::Wildcard;
 use core::net::IpAddr;
@@ -123,6 +124,24 @@ impl Rule {
         match self {
             Self::AnythingBut(excluded) => excluded.iter().any(Self::needs_level_6),
             _ => matches!(self, Self::Wildcard(_) | Self::Cidr(_)),
+        }
+    }
+
+    /// A range that contains every matching value, or `None` if the rule cannot use an index.
+    pub(crate) fn term_range(&self) -> Option<TermRange> {
+        match self {
+            Self::String(text) => Some(TermRange::Equal(text_term(text))),
+            Self::Prefix(text) => Some(TermRange::Between(text_term(text), text_term(text))),
+            Self::Numeric(bounds) => {
+                // Strict bounds are included, because different integers can round to one float.
+                let limit = |excluded, default| {
+                    let bound = bounds.iter().find(|(orderings, _)| !orderings.contains(&excluded));
+                    number_term(bound.map_or(default, |(_, bound)| bound.float))
+                };
+                let low = limit(Ordering::Less, f64::MIN);
+                Some(TermRange::Between(low, limit(Ordering::Greater, f64::MAX)))
+            }
+            _ => None,
         }
     }
 

@@ -47,7 +47,7 @@ impl<'a> Scalar<'a> {
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(crate) struct Number {
     integer: Option<i128>,
-    float: f64,
+    pub(crate) float: f64,
 }
 
 impl Number {

@@ -1,7 +1,7 @@
 use super::*;
 use proptest::prelude::*;
 
-fn record(key: &str, headers: &[(&str, &str)], value: &str) -> v1::ConsumedRecord {
+pub(crate) fn record(key: &str, headers: &[(&str, &str)], value: &str) -> v1::ConsumedRecord {
     let header = |(name, value): &(&str, &str)| v1::Header {
         name: name.to_string().into(),
         value: Some(value.to_string().into()),
@@ -14,15 +14,15 @@ fn record(key: &str, headers: &[(&str, &str)], value: &str) -> v1::ConsumedRecor
     }
 }
 
-fn pattern(text: &str) -> v1::RecordFilter {
+pub(crate) fn pattern(text: &str) -> v1::RecordFilter {
     v1::RecordFilter { pattern: Some(text.into()), ..Default::default() }
 }
 
-fn on_headers(policy: &str) -> v1::RecordFilter {
+pub(crate) fn on_headers(policy: &str) -> v1::RecordFilter {
     v1::RecordFilter { headers: policy.into(), ..Default::default() }
 }
 
-fn on_value(policy: &str) -> v1::RecordFilter {
+pub(crate) fn on_value(policy: &str) -> v1::RecordFilter {
     v1::RecordFilter { value: policy.into(), ..Default::default() }
 }
 
