@@ -306,10 +306,16 @@ impl Network for SimNetwork {
             let listener = TcpListener::bind(address).await?;
             let address = listener.local_addr()?;
             let (accepted, queue) = mpsc::channel(BACKLOG);
-            // Ends with the host that it runs on.
-            tokio::spawn(
-                async move { while accepted.send(listener.accept().await).await.is_ok() {} },
-            );
+            // Releases the port with the listener: a node whose start failed binds it again.
+            tokio::spawn(async move {
+                loop {
+                    tokio::select! {
+                        biased;
+                        () = accepted.closed() => return,
+                        connection = listener.accept() => drop(accepted.send(connection).await),
+                    }
+                }
+            });
             Ok(Listener::new(address, Accepted(queue)))
         }
         .boxed()
