@@ -131,6 +131,22 @@ impl Admin {
         self.alter_shares(v1::AlterShareGroupRequest { group, topics, ..Default::default() }).await
     }
 
+    /// Removes topics from a share group, with their bindings and unfinished jobs.
+    ///
+    /// # Errors
+    ///
+    /// Fails with `GROUP_NOT_EMPTY` if the group has workers.
+    pub async fn unsubscribe_share_group(
+        &self,
+        group: &str,
+        topics: impl IntoIterator<Item = impl Into<String>>,
+    ) -> Result<(), ClientError> {
+        let (group, remove_topics) =
+            (group.to_owned(), topics.into_iter().map(Into::into).collect());
+        self.alter_shares(v1::AlterShareGroupRequest { group, remove_topics, ..Default::default() })
+            .await
+    }
+
     async fn alter_shares(&self, request: v1::AlterShareGroupRequest) -> Result<(), ClientError> {
         let call = fenced_call!(alter_share_group(v1::AlterShareGroupRequest));
         self.ask("changing the share group", Asked::ToChange, request, call).await.map(drop)

@@ -16,8 +16,8 @@ use axum::routing::get;
 use axum::serve::IncomingStream;
 use ottla_access::{ANONYMOUS, Operation, Resource};
 use ottla_broker::BrokerRuntime;
-use ottla_broker::auth::{Authorizer, Permission, Session};
-use ottla_broker::connection::{ClientStream, ConnectionLimits, LimitedListener};
+use ottla_broker::auth::{Authorizer, Permission};
+use ottla_broker::connection::{ClientStream, Connection, ConnectionLimits, LimitedListener};
 use ottla_proto::ApiError;
 use ottla_proto::v1::ErrorReason;
 use std::fmt;
@@ -100,8 +100,8 @@ pub(crate) async fn serve(
         .route("/readyz", get(readyz))
         .route("/startupz", get(move || startupz()))
         .merge(figures)
-        .merge(console.layer(middleware::map_request(add_session)))
-        .into_make_service_with_connect_info::<HttpSession>();
+        .merge(console.layer(middleware::map_request(add_connection)))
+        .into_make_service_with_connect_info::<HttpConnection>();
     axum::serve(Served(listener), router).with_graceful_shutdown(stop.cancelled_owned()).await
 }
 
@@ -112,33 +112,34 @@ pub(crate) async fn serve_rest(
     stop: CancellationToken,
 ) -> std::io::Result<()> {
     let router = api
-        .layer(middleware::map_request(add_session))
-        .into_make_service_with_connect_info::<HttpSession>();
+        .layer(middleware::map_request(add_connection))
+        .into_make_service_with_connect_info::<HttpConnection>();
     axum::serve(Served(listener), router).with_graceful_shutdown(stop.cancelled_owned()).await
 }
 
 /// The connection of a request.
 #[derive(Clone)]
-struct HttpSession(Arc<Session>);
+struct HttpConnection(Arc<Connection>);
 
-async fn add_session(
-    ConnectInfo(session): ConnectInfo<HttpSession>,
+async fn add_connection(
+    ConnectInfo(HttpConnection(connection)): ConnectInfo<HttpConnection>,
     mut request: Request,
 ) -> Request {
-    request.extensions_mut().insert(session.0);
+    request.extensions_mut().insert(Arc::clone(connection.session()));
+    request.extensions_mut().insert(connection);
     request
 }
 
-impl Connected<IncomingStream<'_, Served>> for HttpSession {
+impl Connected<IncomingStream<'_, Served>> for HttpConnection {
     fn connect_info(stream: IncomingStream<'_, Served>) -> Self {
-        Self(Arc::clone(stream.io().connection().session()))
+        Self(Arc::clone(stream.io().connection()))
     }
 }
 
 /// Metrics are for `metrics_users` and those who may describe the cluster. Probes are for everybody.
 async fn check_reader(
     State((authorizer, users)): State<(Arc<Authorizer>, Vec<String>)>,
-    ConnectInfo(HttpSession(session)): ConnectInfo<HttpSession>,
+    ConnectInfo(HttpConnection(connection)): ConnectInfo<HttpConnection>,
     request: Request,
     next: Next,
 ) -> Response {
@@ -148,7 +149,7 @@ async fn check_reader(
     }
     let header = request.headers().get(header::AUTHORIZATION);
     let header = header.map(|header| header.as_bytes().to_vec());
-    let who = authorizer.identify(&session, header.as_deref()).await;
+    let who = authorizer.identify(connection.session(), header.as_deref()).await;
     let allowed = who.and_then(|who| {
         if is_listed(who.name()) {
             return Ok(());

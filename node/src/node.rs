@@ -187,7 +187,7 @@ impl Node {
             groups: broker::group_options(&config),
             transactions: TransactionOptions { max_timeout_ms, ..TransactionOptions::default() },
             max_lag_partitions: config.max_lag_partitions as usize,
-            fetch_session_bytes: config.side_budget_bytes(),
+            fetch_session_bytes: config.fetch_session_bytes(),
         }));
         let broker = Arc::clone(&runtime.broker);
         let egress =

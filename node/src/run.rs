@@ -202,7 +202,6 @@ impl Node {
             let api = ottla_http_api::rest::router(
                 Arc::clone(broker),
                 requires_certificate,
-                self.config.side_budget_bytes(),
                 stop.clone(),
             );
             tokio::spawn(http::serve_rest(limited(port), api, clients.clone()));

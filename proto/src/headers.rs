@@ -19,10 +19,36 @@ pub const JOB_ID: &str = "ottla-job-id";
 /// the record again.
 pub const REPLAYED_FOR: &str = "ottla-replayed-for";
 
+/// The topic in which [`REPLAYED_FOR`] applies. Earlier releases do not write it.
+pub const REPLAYED_IN: &str = "ottla-replayed-in";
+
+/// The headers that control a job, each with its name in a dead letter, where it has no effect.
+pub const CONTROL: [(&str, &str); 4] = [
+    (DELIVER_AT, "ottla-original-deliver-at"),
+    (EXPIRES_AT, "ottla-original-expires-at"),
+    (PRIORITY, "ottla-original-priority"),
+    (JOB_ID, "ottla-original-job-id"),
+];
+
+/// The name that a control header of a dead letter gets back when the letter is replayed.
+#[must_use]
+pub fn restored_name(name: &[u8]) -> Option<&'static str> {
+    CONTROL.iter().find(|(_, inert)| inert.as_bytes() == name).map(|(active, _)| *active)
+}
+
+/// The group that a record of `topic` was replayed for. A copy in another topic is for all groups.
+pub fn replayed_for<'a>(
+    topic: &str,
+    header: impl Fn(&str) -> Option<&'a [u8]>,
+) -> Option<&'a [u8]> {
+    header(REPLAYED_FOR).filter(|_| header(REPLAYED_IN).is_none_or(|it| it == topic.as_bytes()))
+}
+
 /// Whether a header describes an earlier failure or replay. A copy of the record drops it.
 #[must_use]
 pub fn is_failure_history(name: &[u8]) -> bool {
-    name.starts_with(failure::PREFIX.as_bytes()) || name == REPLAYED_FOR.as_bytes()
+    name.starts_with(failure::PREFIX.as_bytes())
+        || [REPLAYED_FOR, REPLAYED_IN].iter().any(|it| it.as_bytes() == name)
 }
 
 /// Headers of a record that could not be processed, with what happened.
@@ -47,4 +73,6 @@ pub mod failure {
     pub const GROUP: &str = "ottla-failure-group";
     /// How often it was tried, if a share group did so.
     pub const DELIVERIES: &str = "ottla-failure-deliveries";
+    /// The number of consecutive share groups that gave it up without a delivery, if any did.
+    pub const UNDELIVERED: &str = "ottla-failure-undelivered";
 }

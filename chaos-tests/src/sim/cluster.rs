@@ -41,6 +41,10 @@ use turmoil::Sim;
 /// Ports of every node, each of which has a host of its own.
 pub(super) const GRPC_PORT: u16 = 7401;
 const HTTP_PORT: u16 = 7501;
+pub(super) const REST_PORT: u16 = 7601;
+
+/// The port of the clients' host to which nodes may push jobs.
+pub(super) const RECEIVER_PORT: u16 = 8080;
 
 /// The directory of the TLS files: the working directory, by a path that is the same in each run.
 pub(super) const TLS_DIR: &str = "/proc/self/cwd";
@@ -75,7 +79,7 @@ const METADATA_LOG: LogLimits = LogLimits { snapshot_every: 20, kept: 10, ..LogL
 const LONGEST: Duration = Duration::from_secs(24 * 3600);
 
 /// The host that most clients run on.
-const CLIENT: &str = "client";
+pub(super) const CLIENT: &str = "client";
 
 /// Most nodes: placement and quorum behave as with five.
 pub(super) const MOST_NODES: u64 = 5;
@@ -212,6 +216,9 @@ fn config(
         ("listen", format!("0.0.0.0:{GRPC_PORT}")),
         ("http_listen", format!("0.0.0.0:{HTTP_PORT}")),
         ("kafka_listen", format!("0.0.0.0:{KAFKA_PORT}")),
+        ("rest_listen", format!("0.0.0.0:{REST_PORT}")),
+        // The addresses of the simulated network.
+        ("push_allow", format!("http://*:{RECEIVER_PORT},192.168.0.0/16")),
         ("advertise", format!("{}:{GRPC_PORT}", name(node))),
         ("voters", voters.join(",")),
         ("replica_lag_max_ms", timeouts.lag_ms.to_string()),

@@ -8,6 +8,7 @@ mod http;
 mod limits;
 mod quotas;
 pub(crate) mod redrive;
+mod rest;
 mod routing;
 mod topics;
 pub(crate) mod workers;
@@ -226,7 +227,11 @@ async fn the_next_job_comes_with_what_became_of_the_last() -> anyhow::Result<()>
                     ..Default::default()
                 };
                 let settlements = vec![done];
-                requests.send(v1::WorkRequest { start: None, add_credit: 1, settlements })?;
+                requests.send(v1::WorkRequest {
+                    add_credit: 1,
+                    settlements,
+                    ..Default::default()
+                })?;
             }
         }
         assert_eq!((&offsets, &settled), (&(0..JOBS).collect(), &offsets));

@@ -11,7 +11,7 @@ use bytes::Bytes;
 use ottla_proto::headers::failure::{
     CAUSE, GROUP, NOT_BEFORE, OFFSET, PARTITION, ROUNDS, TIMESTAMP, TOPIC,
 };
-use ottla_proto::headers::{REPLAYED_FOR, is_failure_history};
+use ottla_proto::headers::{self, REPLAYED_FOR, is_failure_history};
 use ottla_proto::v1::ErrorReason;
 use std::str::FromStr;
 use std::time::Duration;
@@ -180,8 +180,10 @@ pub fn replayed_for(record: &Record) -> Option<String> {
 }
 
 /// Whether the record was replayed for another group than this one.
-pub(super) fn is_for_others(record: &Record, group: Option<&str>) -> bool {
-    replayed_for(record).is_some_and(|meant| group != Some(&meant))
+pub(super) fn is_for_others(record: &ConsumedRecord, group: Option<&str>) -> bool {
+    let header = |name: &str| record.headers.iter().rfind(|it| it.name == name)?.value.as_deref();
+    headers::replayed_for(&record.partition.topic, header)
+        .is_some_and(|meant| group.map(str::as_bytes) != Some(meant))
 }
 
 /// The record without our headers, with no timestamp.

@@ -6,14 +6,15 @@ use crate::{
     Client, ClientError, ConsumerError, PartitionReader, Producer, ProducerRecord, ReaderOptions,
     Record, StartPosition, TopicPartition, TopicProducer,
 };
-use ottla_proto::headers::REPLAYED_FOR;
 use ottla_proto::headers::failure::GROUP;
+use ottla_proto::headers::{REPLAYED_FOR, REPLAYED_IN, restored_name};
 use ottla_proto::redrive::{Progress, check_filter, destination, progress_group, replay_timestamp};
 use ottla_proto::v1::{self, ErrorReason};
 use std::collections::BTreeMap;
 
 /// A topic that dead letters return to.
 struct Origin {
+    name: String,
     topic: TopicProducer,
     /// Its `retention.ms`; `None` if it never deletes by age.
     kept_ms: Option<u64>,
@@ -29,15 +30,23 @@ impl Origin {
         let deletes = value("cleanup.policy").is_none_or(|policy| policy.contains("delete"));
         // -1 means for ever, and is not parsed.
         let kept_ms = value("retention.ms").and_then(|ms| ms.parse().ok()).filter(|_| deletes);
-        Ok(Self { topic, kept_ms })
+        Ok(Self { name: name.to_owned(), topic, kept_ms })
     }
 
     /// The record as it was before it failed.
     fn replayed(&self, record: &Record, failure: &Failure) -> ProducerRecord {
         let timestamp_ms = replay_timestamp(failure.timestamp_ms, self.kept_ms, now_ms());
         let mut replayed = ProducerRecord { timestamp_ms, ..without_failure(record) };
-        let group = text(record, GROUP).map(|group| header(REPLAYED_FOR, group));
-        replayed.headers.extend(group);
+        for header in &mut replayed.headers {
+            if let Some(name) = restored_name(&header.name) {
+                header.name = name.into();
+            }
+        }
+        if let Some(group) = text(record, GROUP) {
+            replayed
+                .headers
+                .extend([header(REPLAYED_FOR, group), header(REPLAYED_IN, self.name.clone())]);
+        }
         replayed
     }
 }

@@ -70,6 +70,16 @@ struct Open {
 }
 
 impl Open {
+    /// Ends the stream, so that the jobs that are on their way lose no delivery.
+    async fn close(self) {
+        self.send(v1::WorkRequest { close: true, ..Default::default() });
+        let Self { requests, mut answers, .. } = self;
+        drop(requests);
+        let _ =
+            timeout(QUESTION_TIMEOUT, async { while let Ok(Some(_)) = answers.message().await {} })
+                .await;
+    }
+
     /// False: the node does not read what it is sent.
     fn send(&self, request: v1::WorkRequest) -> bool {
         self.requests.try_send(request).is_ok()
@@ -204,7 +214,7 @@ impl Link {
         });
         let settlements = again.collect();
         let add_credit = self.credit(self.at_once.saturating_sub(self.held.len()), jobs);
-        let first = v1::WorkRequest { add_credit, settlements, start: None };
+        let first = v1::WorkRequest { add_credit, settlements, ..Default::default() };
         let full = |stream: &Open| Ended::Broken(lost(&stream.endpoint, "it reads nothing"));
         if !stream.send(first) {
             return full(&stream);
@@ -215,6 +225,7 @@ impl Link {
         let mut fenced = std::pin::pin!(client.metadata().until_fenced(&endpoint));
         loop {
             if jobs.is_closed() && self.held.is_empty() && self.unanswered.is_empty() {
+                stream.close().await;
                 return Ended::ForGood;
             }
             tokio::select! {
@@ -234,7 +245,7 @@ impl Link {
                 count = self.asks.recv_many(&mut asked, self.at_once) => {
                     let settlements = asked.drain(..).map(|ask| self.settle(ask)).collect();
                     let add_credit = self.credit(count, jobs);
-                    if !stream.send(v1::WorkRequest { add_credit, settlements, start: None }) {
+                    if !stream.send(v1::WorkRequest { add_credit, settlements, ..Default::default() }) {
                         return full(&stream);
                     }
                 }

@@ -63,6 +63,8 @@ impl Client {
 
     /// Creates a worker for an existing queue. It takes jobs from whichever topics the queue has,
     /// including those bound later. A queue without topics uses the topic with its name.
+    ///
+    /// If neither exists, the worker fails with `UNKNOWN_GROUP`, unless `auto_create_topics` is set.
     #[must_use]
     pub fn queue(&self, name: impl Into<String>) -> WorkQueue {
         let start = v1::WorkStart { group: name.into(), ..Default::default() };
@@ -110,6 +112,14 @@ impl WorkQueue {
     #[must_use]
     pub fn at_once(mut self, jobs: usize) -> Self {
         self.at_once = jobs.max(1);
+        self
+    }
+
+    /// Sets how long this worker's leases last without a renewal, from a second to a day. Defaults to
+    /// the queue's lease. Requires feature level 6.
+    #[must_use]
+    pub fn lease(mut self, duration: std::time::Duration) -> Self {
+        self.start.lease_ms = Some(u32::try_from(duration.as_millis()).unwrap_or(u32::MAX));
         self
     }
 
@@ -203,6 +213,13 @@ impl Jobs {
             return Ok(());
         }
         self.next().await.and(Err(ClientError::Closed))
+    }
+
+    /// Stops receiving jobs, and returns those that `next` has not returned yet to the queue. Jobs in
+    /// progress keep their leases until they are settled.
+    pub fn stop(&mut self) {
+        self.jobs.close();
+        while self.jobs.try_recv().is_ok() {}
     }
 
     /// Returns the jobs that `next` has not returned yet, and waits a few seconds for pending

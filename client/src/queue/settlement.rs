@@ -38,8 +38,7 @@ impl Key {
             deliveries: self.deliveries,
             lease_id: self.lease_id,
             verdict: verdict.into(),
-            pause_ms: None,
-            cause: String::new(),
+            ..Default::default()
         }
     }
 }

@@ -48,6 +48,14 @@ impl Remote for ShareCoordinator {
         };
 }
 
+/// A call to a node that has died fails with `INTERNAL`, but can be retried at its successor.
+pub(crate) fn connection_lost(error: ApiError) -> ApiError {
+    match error.reason {
+        R::Internal => ApiError::new(R::LeadershipLost, error.message),
+        _ => error,
+    }
+}
+
 /// Whether a partition has been taken from a leader.
 pub(crate) fn leader_changed(image: &Image, id: PartitionId, from: &Leader) -> bool {
     let now = image.partitions.get(&id);
@@ -83,16 +91,17 @@ impl<C: Remote> Router<C> {
         request: Q,
         deadline: Instant,
     ) -> Result<Q::Response, ApiError> {
-        self.send_tracked(key, request, deadline, &mut false).await
+        self.send_tracked(key, request, deadline, |_| true).await
     }
 
-    /// Like [`send`](Self::send), and sets `in_doubt` if a failed attempt may have taken effect.
+    /// Like [`send`](Self::send). After a failed attempt that may have taken effect, `in_doubt`
+    /// can change the request, and returns whether to retry it.
     pub(crate) async fn send_tracked<Q: Request<Coordinator = C>>(
         &self,
         key: &Arc<str>,
-        request: Q,
+        mut request: Q,
         deadline: Instant,
-        in_doubt: &mut bool,
+        mut in_doubt: impl FnMut(&mut Q) -> bool,
     ) -> Result<Q::Response, ApiError> {
         internal_topics::ensure(&self.metadata, C::TOPIC, deadline).await?;
         loop {
@@ -110,12 +119,14 @@ impl<C: Remote> Router<C> {
                 Err(error) => error,
             };
             // After a stale fencing token, only the client knows whether it still wants the change.
-            let is_retriable = error.is_retriable() && error.fencing_token().is_none();
+            let is_retriable = error.is_retriable()
+                && error.fencing_token().is_none()
+                && (!error.is_indefinite() || in_doubt(&mut request));
             if !is_retriable || Instant::now() + RETRY_BACKOFF >= deadline {
                 return Err(error);
             }
             tracing::debug!(%key, topic = C::TOPIC, %error, "retrying a coordinator request");
-            *in_doubt |= error.is_indefinite();
+
             sleep(RETRY_BACKOFF).await;
         }
     }
@@ -142,9 +153,6 @@ impl<C: Remote> Router<C> {
             response = C::SEND(&*self.peers, node, request, deadline - Instant::now()) => response,
             () = replaced => Err(ApiError::new(R::LeadershipLost, "the coordinator was replaced")),
         };
-        response.map_err(|error| match error.reason {
-            R::Internal => ApiError::new(R::LeadershipLost, error.message),
-            _ => error,
-        })
+        response.map_err(connection_lost)
     }
 }

@@ -180,6 +180,7 @@ policies! { op =>
     v1::WorkStart: P::group(Read, &op.group)
         .and_topics(Read, op.topics.iter().chain(op.temporary.iter().map(|one| &one.topic))),
         not_audited;
+    ClaimKey: P::topic(Write, &op.topic), not_audited;
     CheckShareGroup: P::group(Read, &op.0), not_audited;
     JoinShareGroup: P::group(Read, &op.0.group).and_topics(Describe, &op.1), not_audited;
     LeaveShareGroup: P::group(Read, &op.0.group), not_audited;

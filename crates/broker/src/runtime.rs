@@ -116,6 +116,7 @@ impl BrokerRuntime {
                 records,
                 redrives: Default::default(),
                 full: Default::default(),
+                followed: Default::default(),
             },
             mirrors,
             tier: options.tier,

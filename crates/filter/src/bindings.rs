@@ -2,12 +2,13 @@
 
 use crate::query::{Query, Source};
 use crate::{Filter, FilterError, Match, Message, RecordIndex};
-use ottla_proto::headers::REPLAYED_FOR;
+use ottla_proto::headers::replayed_for;
 use ottla_proto::{Offset, v1};
 
 /// Compiled [`v1::TopicBindings`].
 #[derive(Debug)]
 pub struct Bindings {
+    topic: String,
     /// Oldest first, each with the offset at which it ends in each partition.
     earlier: Vec<(Vec<Offset>, Vec<Filter>)>,
     current: Vec<Filter>,
@@ -29,7 +30,7 @@ impl Bindings {
         // Every query needs this column, so it is built before others use up the index's budget.
         let replayed = Query::Lookup(Source::Replayed, Vec::new());
         let query = Query::any(std::iter::once(replayed).chain(filters.map(Filter::query)));
-        Ok(Self { earlier, current, query })
+        Ok(Self { topic: bindings.topic.clone(), earlier, current, query })
     }
 
     /// Returns ascending, distinct positions in `records`, such that [`Self::matches`] returns
@@ -62,6 +63,10 @@ impl Bindings {
                 return result;
             }
         }
-        if record.header(REPLAYED_FOR).is_some() { Match::Yes } else { result }
+        if replayed_for(&self.topic, |name| record.header(name).flatten()).is_some() {
+            Match::Yes
+        } else {
+            result
+        }
     }
 }

@@ -6,17 +6,19 @@
 use crate::deadline::DEFAULT_TIMEOUT;
 use crate::service::{Api, ResponseSender, ResponseStream, shutting_down};
 use futures::FutureExt as _;
-use ottla_broker::connection::LARGE_MESSAGE_BYTES;
-use ottla_broker::quotas::Quota;
+
+use futures::future::OptionFuture;
 use ottla_broker::share::{Settled, Worker};
 use ottla_broker::{Broker, RequestContext};
 use ottla_proto::{ApiError, v1};
 use prost::Message as _;
+use std::collections::VecDeque;
 use std::pin::pin;
 use std::sync::Arc;
+use std::time::Duration;
 use tokio::sync::mpsc;
 use tokio::task::{JoinError, JoinSet};
-use tokio::time::Instant;
+use tokio::time::{Instant, timeout};
 use tonic::{Status, Streaming};
 
 /// Messages that may wait for the worker to read them.
@@ -24,6 +26,12 @@ const RESPONSE_QUEUE: usize = 16;
 
 /// Maximum bytes of jobs per message, unless a single job is larger.
 const MESSAGE_BYTES: usize = 1024 * 1024;
+
+/// How long jobs wait for a worker that does not read, before they go to other workers.
+const SEND_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// How long a node that stops tries to return the jobs that it has not sent.
+const LEAVE_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Maximum credit of a worker, in jobs.
 const MAX_CREDIT: usize = 10_000;
@@ -55,6 +63,7 @@ pub(crate) fn serve(
             Stream { broker: &broker, context: &context, worker: &worker, responses: &responses };
         let ended = tokio::select! {
             ended = stream.run(first, requests) => ended,
+            error = worker.keep_alive() => Err(context.redirect(error).into()),
             () = stop.cancelled() => Err(shutting_down()),
             () = responses.closed() => Ok(()),
         };
@@ -72,8 +81,9 @@ pub(crate) fn serve(
         };
         // If this node stops or the token expired, the worker keeps its jobs for its next stream.
         let leave = async {
-            if !stop.is_cancelled() {
-                worker.leave(expired.is_some()).await;
+            match stop.is_cancelled() {
+                true => _ = timeout(LEAVE_TIMEOUT, Box::pin(worker.leave(true))).await,
+                false => worker.leave(expired.is_some()).await,
             }
         };
         // A client that does not read must not delay the release of its jobs.
@@ -104,7 +114,7 @@ impl Stream<'_> {
         let topics = self.worker.topics();
         let hello =
             v1::WorkResponse { header, lease_ms, coordinator, topics, ..Default::default() };
-        if !self.send_one(hello).await {
+        if !self.send(hello).await {
             return Ok(());
         }
         let mut credit = 0;
@@ -115,14 +125,22 @@ impl Stream<'_> {
         let mut next = Some(first);
         // A worker that has closed its side still receives its last outcomes.
         let mut open = true;
+        let mut is_closing = false;
+        // Jobs enter only an empty response queue, because they cannot be taken back from it. Until
+        // then they wait in the outbox, and no more are taken.
+        let (mut outbox, mut is_blocked, mut patience) = (VecDeque::new(), false, None);
         let mut revoked = pin!(self.worker.revoked());
         loop {
             if let Some(request) = next.take() {
                 credit = MAX_CREDIT.min(credit + request.add_credit as usize);
+                if request.close {
+                    (open, is_closing, credit) = (false, true, 0);
+                }
                 if !request.settlements.is_empty() {
                     let may_take = taking.is_empty()
                         && !settling_takes
-                        && self.context.throttle(Quota::ConsumerBytes).ms() == 0;
+                        && !is_blocked
+                        && self.worker.can_take_now();
                     let take = if may_take { credit } else { 0 };
                     settling_takes |= take > 0;
                     let worker = Arc::clone(self.worker);
@@ -132,16 +150,28 @@ impl Stream<'_> {
                 }
             }
             if !open && settling.is_empty() {
+                if is_closing {
+                    taking.shutdown().await;
+                    self.worker.recall();
+                }
                 return Ok(());
             }
-            if taking.is_empty() && !settling_takes && credit > 0 && open {
+            if taking.is_empty() && !settling_takes && !is_blocked && credit > 0 && open {
                 let worker = Arc::clone(self.worker);
                 taking.spawn(async move { worker.take(credit).await }.boxed());
             }
             let (mut response, mut outcomes) = (v1::WorkResponse::default(), Vec::new());
             tokio::select! {
                 error = &mut revoked => return self.reject(error, taking, settling, outcomes).await,
-                Some(taken) = taking.join_next() => response.jobs = ended(taken).map_err(failed)?,
+                Some(taken) = taking.join_next() => outbox.extend(ended(taken).map_err(failed)?),
+                drained = self.responses.reserve_many(RESPONSE_QUEUE), if is_blocked => match drained {
+                    Ok(_) => is_blocked = false,
+                    Err(_) => return Ok(()),
+                },
+                Some(_) = OptionFuture::from(patience.as_mut()) => {
+                    outbox.clear();
+                    Box::pin(self.worker.return_undelivered(0)).await;
+                }
                 Some(settled) = settling.join_next() => outcomes.push(ended(settled)),
                 request = requests.message(), if open && settling.len() < MAX_SETTLING => {
                     next = request?;
@@ -166,18 +196,23 @@ impl Stream<'_> {
                 let mut reading = async move { worker.read_jobs(taken).await }.boxed();
                 // The records are usually cached, and can then be sent with the outcomes.
                 match reading.as_mut().now_or_never() {
-                    Some(jobs) => response.jobs.extend(jobs.map_err(failed)?),
+                    Some(jobs) => outbox.extend(jobs.map_err(failed)?),
                     None => _ = taking.spawn(reading),
                 }
             }
-            if !response.jobs.is_empty() {
-                self.worker.mark_delivered(&response.jobs);
-            }
-            credit = credit.saturating_sub(response.jobs.len());
+
             if lease_ms != self.worker.lease_ms() {
                 lease_ms = self.worker.lease_ms();
                 response.lease_ms = lease_ms;
             }
+            if self.responses.capacity() == RESPONSE_QUEUE {
+                response.jobs = next_message(&mut outbox);
+                self.worker.mark_delivered(&response.jobs);
+                credit = credit.saturating_sub(response.jobs.len());
+            }
+            is_blocked |= !outbox.is_empty();
+            let renewals = || Box::pin(timeout(SEND_TIMEOUT, self.worker.renew_undelivered()));
+            patience = (!outbox.is_empty()).then(|| patience.unwrap_or_else(renewals));
             if !self.send(response).await {
                 return Ok(());
             }
@@ -200,32 +235,20 @@ impl Stream<'_> {
     }
 
     /// Returns false if the worker has disconnected.
-    async fn send_one(&self, response: v1::WorkResponse) -> bool {
-        let is_large = response.encoded_len() > LARGE_MESSAGE_BYTES;
-        if self.responses.send(Ok(response)).await.is_err() {
-            return false;
-        }
-        // Wait until the queue is empty, so that it holds at most one large job.
-        !is_large || self.responses.reserve_many(RESPONSE_QUEUE).await.is_ok()
+    async fn send(&self, response: v1::WorkResponse) -> bool {
+        response == v1::WorkResponse::default() || self.responses.send(Ok(response)).await.is_ok()
     }
+}
 
-    /// Sends a response, split up if its jobs are large. Returns false if the worker has
-    /// disconnected.
-    async fn send(&self, mut response: v1::WorkResponse) -> bool {
-        let (all, mut bytes) = (std::mem::take(&mut response.jobs), 0);
-        for job in all {
-            let size = job.encoded_len();
-            if bytes + size > MESSAGE_BYTES && !response.jobs.is_empty() {
-                bytes = 0;
-                if !self.send_one(std::mem::take(&mut response)).await {
-                    return false;
-                }
-            }
-            bytes += size;
-            response.jobs.push(job);
-        }
-        response == v1::WorkResponse::default() || self.send_one(response).await
+fn next_message(outbox: &mut VecDeque<v1::SharedJob>) -> Vec<v1::SharedJob> {
+    let (mut jobs, mut bytes) = (Vec::new(), 0);
+    while let Some(job) = outbox.pop_front_if(|job| {
+        bytes += job.encoded_len();
+        bytes <= MESSAGE_BYTES || jobs.is_empty()
+    }) {
+        jobs.push(job);
     }
+    jobs
 }
 
 fn ended<T>(task: Result<T, JoinError>) -> T {

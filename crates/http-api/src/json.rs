@@ -34,6 +34,22 @@ pub(crate) fn job(job: &v1::SharedJob) -> Value {
     })
 }
 
+/// The records of a queue that no worker accepted, by reason.
+#[must_use]
+pub fn totals(queue: &v1::ListedShareGroup) -> [(&'static str, u64); 9] {
+    [
+        ("dead_letters", queue.dead_letters),
+        ("expired", queue.expired),
+        ("overflowed", queue.overflowed),
+        ("duplicates", queue.duplicates),
+        ("cancelled", queue.cancelled),
+        ("redriven_for_others", queue.redriven_for_others),
+        ("skipped", queue.skipped),
+        ("unparsable", queue.unparsable),
+        ("lost", queue.lost),
+    ]
+}
+
 /// A string or `{"base64": …}`.
 pub(crate) struct Data(pub(crate) Bytes);
 

@@ -80,6 +80,9 @@ impl FeatureLevel {
     /// positions, and queues pass unreadable records.
     pub const DISASTER_RECOVERY: Self = Self(6);
 
+    /// From this level on a queue stores lease durations, push headers, and the timing of jobs.
+    pub const JOB_TIMING: Self = Self(6);
+
     /// The newest level that this release supports.
     #[expect(clippy::cast_possible_truncation, reason = "a handful")]
     pub const NEWEST: Self = Self(NEWEST_VERSIONS.len() as u16);

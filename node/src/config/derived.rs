@@ -43,8 +43,8 @@ impl NodeConfig {
         (self.memory_limit_bytes / 8).min(512 * MIB) as usize
     }
 
-    /// The budget for fetch sessions, and for each direction of the REST API.
-    pub(crate) fn side_budget_bytes(&self) -> u32 {
+    /// The budget for fetch sessions.
+    pub(crate) fn fetch_session_bytes(&self) -> u32 {
         (self.memory_limit_bytes.min(FULL_CACHES_BYTES) / 32) as u32
     }
 

@@ -40,6 +40,20 @@ pub(super) fn encode(to: &mut Encoder<'_>, groups: &[v1::ListedShareGroup]) -> f
     to.counters(("share_group_unparsable", help, None), by_group(|group| group.unparsable))?;
     let help = "Offsets that were deleted from the log before they were done";
     to.counters(("share_group_lost", help, None), by_group(|group| group.lost))?;
+    let undelivered = groups.iter().flat_map(|group| {
+        let reasons = [
+            ("expired", group.expired),
+            ("overflowed", group.overflowed),
+            ("duplicate", group.duplicates),
+            ("cancelled", group.cancelled),
+            ("redriven_for_others", group.redriven_for_others),
+        ];
+        reasons.map(|(reason, count)| ([("group", &*group.group), ("reason", reason)], count))
+    });
+    to.counters(
+        ("share_group_removed", "Jobs that no worker settled, by reason", None),
+        undelivered,
+    )?;
     let dead = by_group(|group| group.dead_letters);
     to.counters(("share_group_dead_letters", "Jobs that became dead letters", None), dead)
 }

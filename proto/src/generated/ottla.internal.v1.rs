@@ -3230,6 +3230,17 @@ pub struct ShareQueueValue {
     /// From feature level 6. Unread records below `end`.
     #[prost(message, repeated, tag = "10")]
     pub gaps: ::prost::alloc::vec::Vec<super::super::v1::OffsetRange>,
+    /// From feature level 6. See ottla.v1.ListedShareGroup.
+    #[prost(uint64, tag = "11")]
+    pub expired: u64,
+    #[prost(uint64, tag = "12")]
+    pub overflowed: u64,
+    #[prost(uint64, tag = "13")]
+    pub duplicates: u64,
+    #[prost(uint64, tag = "14")]
+    pub cancelled: u64,
+    #[prost(uint64, tag = "15")]
+    pub redriven_for_others: u64,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ShareBindingsValue {
@@ -3293,8 +3304,17 @@ pub struct OpenJob {
     /// With OPEN_JOB_STATE_DEAD, from feature level 5.
     #[prost(enumeration = "DeathReason", tag = "9")]
     pub reason: i32,
+    /// From feature level 6, in any state.
     #[prost(string, tag = "10")]
     pub error: ::prost::alloc::string::String,
+    /// From feature level 6, instead of `rank` and `expires_ms`.
+    #[prost(message, optional, tag = "11")]
+    pub timing: ::core::option::Option<super::super::v1::JobTiming>,
+    /// From feature level 6: the duration and the end of a lease whose worker has set them.
+    #[prost(uint32, tag = "12")]
+    pub lease_ms: u32,
+    #[prost(uint64, tag = "13")]
+    pub leased_until_ms: u64,
 }
 /// The id of a job, to know one that is sent again.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -3393,9 +3413,9 @@ pub struct ShareRequest {
     /// With `leave`: the member's leases stay valid.
     #[prost(bool, tag = "11")]
     pub keeps_leases: bool,
-    /// With `leave`: the id of the last leases that the member received, or 0.
-    #[prost(uint32, optional, tag = "20")]
-    pub received_lease_id: ::core::option::Option<u32>,
+    /// With `describe`: partitions whose unread jobs the coordinator starts to count.
+    #[prost(message, repeated, tag = "21")]
+    pub count: ::prost::alloc::vec::Vec<PartitionList>,
     /// With `alter`, `cancel` and `delete`: see ottla.v1.AlterShareGroupRequest.
     #[prost(fixed64, optional, tag = "12")]
     pub fencing_token: ::core::option::Option<u64>,
@@ -3404,7 +3424,7 @@ pub struct ShareRequest {
     pub user: ::core::option::Option<ShareUser>,
     #[prost(
         oneof = "share_request::Request",
-        tags = "2, 3, 4, 5, 6, 7, 8, 9, 10, 13, 14, 15, 16, 17, 18"
+        tags = "2, 3, 4, 5, 6, 7, 8, 9, 10, 13, 14, 15, 16, 17, 18, 22"
     )]
     pub request: ::core::option::Option<share_request::Request>,
 }
@@ -3443,7 +3463,15 @@ pub mod share_request {
         ListJobs(super::ShareListJobs),
         #[prost(message, tag = "18")]
         Restore(super::super::super::v1::RestoreShareGroupRequest),
+        #[prost(message, tag = "22")]
+        Claim(super::ShareClaim),
     }
+}
+/// Ties an idempotency key to the records of its first request. `group` is a hash of the key.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ShareClaim {
+    #[prost(fixed64, repeated, tag = "1")]
+    pub digests: ::prost::alloc::vec::Vec<u64>,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ShareBind {
@@ -3476,7 +3504,7 @@ pub struct HoldRequest {
     pub full: ::core::option::Option<FullTopics>,
 }
 /// The topics of a node's queues that have reached their length limit.
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct FullTopics {
     #[prost(uint64, tag = "1")]
     pub node_id: u64,
@@ -3485,6 +3513,19 @@ pub struct FullTopics {
     pub sequence: u64,
     #[prost(bytes = "bytes", repeated, tag = "3")]
     pub topic_ids: ::prost::alloc::vec::Vec<::prost::bytes::Bytes>,
+    /// Earlier releases send none. All writes to a topic without any are rejected.
+    #[prost(message, repeated, tag = "4")]
+    pub queues: ::prost::alloc::vec::Vec<FullQueue>,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct FullQueue {
+    #[prost(string, tag = "1")]
+    pub group: ::prost::alloc::string::String,
+    #[prost(bytes = "bytes", tag = "2")]
+    pub topic_id: ::prost::bytes::Bytes,
+    /// Empty: all records.
+    #[prost(message, repeated, tag = "3")]
+    pub filters: ::prost::alloc::vec::Vec<super::super::v1::RecordFilter>,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct HeldByCoordinator {
@@ -3532,6 +3573,11 @@ pub struct ShareJoin {
     /// The member must join again when the group's topics change.
     #[prost(bool, tag = "6")]
     pub follows_topics: bool,
+    #[prost(uint32, optional, tag = "7")]
+    pub lease_ms: ::core::option::Option<u32>,
+    /// With `follows_topics`, in a take: the member joins only if the group has exactly these topics.
+    #[prost(string, repeated, tag = "8")]
+    pub topics: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ShareTake {
@@ -3551,6 +3597,12 @@ pub struct ShareTake {
     /// Version of the metadata in which the sender leads `partitions`; 0: unknown.
     #[prost(uint64, tag = "6")]
     pub metadata_offset: u64,
+    /// The id of the new leases. 0: the coordinator chooses it.
+    #[prost(fixed32, tag = "7")]
+    pub lease_id: u32,
+    /// Joins the group until the take has jobs.
+    #[prost(message, optional, tag = "8")]
+    pub join: ::core::option::Option<ShareJoin>,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ShareSettle {
@@ -3561,6 +3613,15 @@ pub struct ShareSettle {
     /// How many jobs the member takes if they are ready, without waiting for them.
     #[prost(uint32, tag = "3")]
     pub take: u32,
+    /// The id of their leases. 0: the coordinator chooses it.
+    #[prost(fixed32, tag = "4")]
+    pub lease_id: u32,
+    /// The id of leases that the member has not received. Their delivery does not count.
+    #[prost(fixed32, optional, tag = "5")]
+    pub unreceived: ::core::option::Option<u32>,
+    /// As in ShareTake.
+    #[prost(message, optional, tag = "6")]
+    pub join: ::core::option::Option<ShareJoin>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ShareSettlement {
@@ -3585,6 +3646,8 @@ pub struct ShareSettlement {
     /// With VERDICT_ACCEPT: the job's record is no longer in the log.
     #[prost(bool, tag = "9")]
     pub is_lost: bool,
+    #[prost(uint32, optional, tag = "10")]
+    pub lease_ms: ::core::option::Option<u32>,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ShareSubscribe {
@@ -3634,7 +3697,7 @@ pub struct ShareCancel {
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ShareResponse {
-    #[prost(oneof = "share_response::Answer", tags = "1, 2, 3, 4, 5, 6, 7, 8")]
+    #[prost(oneof = "share_response::Answer", tags = "1, 2, 3, 4, 5, 6, 7, 8, 9")]
     pub answer: ::core::option::Option<share_response::Answer>,
 }
 /// Nested message and enum types in `ShareResponse`.
@@ -3659,6 +3722,9 @@ pub mod share_response {
         Bound(super::super::super::v1::BindShareGroupResponse),
         #[prost(message, tag = "8")]
         Jobs(super::super::super::v1::ListJobsResponse),
+        /// False: the key belongs to other records.
+        #[prost(bool, tag = "9")]
+        Claimed(bool),
     }
 }
 #[derive(Clone, PartialEq, ::prost::Message)]

@@ -1415,6 +1415,10 @@ pub struct WorkRequest {
     pub add_credit: u32,
     #[prost(message, repeated, tag = "3")]
     pub settlements: ::prost::alloc::vec::Vec<Settlement>,
+    /// The worker has settled every job that it received. The node ends the stream, and returns the
+    /// jobs that were still in flight without counting their delivery.
+    #[prost(bool, tag = "4")]
+    pub close: bool,
 }
 #[derive(Eq, Hash)]
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -1422,12 +1426,17 @@ pub struct WorkStart {
     #[prost(string, tag = "1")]
     pub group: ::prost::alloc::string::String,
     /// The topics need not exist yet. Empty: the group's topics, or else the topic with its name.
+    /// If neither exists, the stream fails with `UNKNOWN_GROUP`, unless `auto_create_topics` is set.
     #[prost(string, repeated, tag = "2")]
     pub topics: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
     /// Creates the group as a temporary queue with these bindings, unless it already is one. It starts
     /// at the end of its topics, keeps no dead letters, and is deleted after a minute without workers.
     #[prost(message, repeated, tag = "3")]
     pub temporary: ::prost::alloc::vec::Vec<TopicBindings>,
+    /// The duration of this stream's leases, from a second to a day. Default: the group's `lease_ms`.
+    /// From feature level 6.
+    #[prost(uint32, optional, tag = "4")]
+    pub lease_ms: ::core::option::Option<u32>,
 }
 /// The records of a topic that are jobs.
 #[derive(Eq, Hash)]
@@ -1479,6 +1488,10 @@ pub struct Settlement {
     /// lease with these `deliveries`.
     #[prost(fixed32, tag = "9")]
     pub lease_id: u32,
+    /// With `VERDICT_EXTEND`: the new duration of this lease and its renewals, at most a day. 0
+    /// releases the job immediately. From feature level 6.
+    #[prost(uint32, optional, tag = "10")]
+    pub lease_ms: ::core::option::Option<u32>,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct WorkResponse {
@@ -1591,7 +1604,7 @@ pub struct ListedShareGroup {
     pub group: ::prost::alloc::string::String,
     #[prost(uint32, tag = "2")]
     pub workers: u32,
-    /// Jobs read so far that are waiting for a worker or for an earlier job with the same key.
+    /// Jobs that are waiting for a worker or for an earlier job with the same key.
     #[prost(uint64, tag = "3")]
     pub ready: u64,
     /// Jobs leased to workers.
@@ -1603,7 +1616,7 @@ pub struct ListedShareGroup {
     /// Jobs whose dead letters have yet to be written.
     #[prost(uint64, tag = "6")]
     pub dead: u64,
-    /// Records not yet read. Bindings may exclude some of them.
+    /// Records that are not counted above yet. Some may be delayed, or match no binding.
     #[prost(uint64, tag = "7")]
     pub unread: u64,
     /// When the next job was sent, in milliseconds since the Unix epoch. Absent if none is waiting.
@@ -1630,6 +1643,20 @@ pub struct ListedShareGroup {
     /// Partitions whose leaders did not respond. `unread` and `oldest_ms` do not include them.
     #[prost(uint32, tag = "15")]
     pub unmeasured_partitions: u32,
+    /// Total dead letters that expired, and that exceeded `max_length`.
+    #[prost(uint64, tag = "16")]
+    pub expired: u64,
+    #[prost(uint64, tag = "17")]
+    pub overflowed: u64,
+    /// Total records that repeated the id of another within `repeat_window_ms`.
+    #[prost(uint64, tag = "18")]
+    pub duplicates: u64,
+    /// Total jobs that were cancelled or purged. A purge counts every unread offset.
+    #[prost(uint64, tag = "19")]
+    pub cancelled: u64,
+    /// Total records that were redriven for another group.
+    #[prost(uint64, tag = "20")]
+    pub redriven_for_others: u64,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct DescribeShareGroupRequest {
@@ -1683,9 +1710,15 @@ pub struct SharePartition {
     /// Offset of the next job to deliver, if one is waiting.
     #[prost(uint64, optional, tag = "10")]
     pub first_ready: ::core::option::Option<u64>,
-    /// Cancelled jobs that are not read yet. They are not counted in `unread`.
+    /// Cancelled jobs that are neither read nor counted yet. They are not part of `unread`.
     #[prost(uint64, tag = "11")]
     pub cancelled: u64,
+    /// `ready` and `later` include the jobs from `next` up to this offset.
+    #[prost(uint64, tag = "12")]
+    pub counted_until: u64,
+    /// The coordinator is counting further records.
+    #[prost(bool, tag = "13")]
+    pub counting: bool,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ShareWorker {
@@ -1718,6 +1751,10 @@ pub struct AlterShareGroupRequest {
     /// error's metadata, as often as the error occurs. Absent: the call is not fenced.
     #[prost(fixed64, optional, tag = "5")]
     pub fencing_token: ::core::option::Option<u64>,
+    /// Removes these topics with their bindings and jobs. Needs Delete on the group, which must have no
+    /// workers.
+    #[prost(string, repeated, tag = "6")]
+    pub remove_topics: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct AlterShareGroupResponse {
@@ -1769,6 +1806,10 @@ pub struct Push {
     /// The CAs of the receiver, in PEM. Default: those of the system.
     #[prost(string, optional, tag = "5")]
     pub ca: ::core::option::Option<::prost::alloc::string::String>,
+    /// Further request headers, one `Name: value` per line. Responses have only the names. They must be
+    /// set again when `url` or `ca` changes. From feature level 6.
+    #[prost(string, optional, tag = "6")]
+    pub headers: ::core::option::Option<::prost::alloc::string::String>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct AlterPushRequest {
@@ -1856,6 +1897,22 @@ pub struct ListedJob {
     /// Jobs with a lower rank are delivered first.
     #[prost(uint64, tag = "8")]
     pub rank: u64,
+    /// If set, a restore derives `rank` and `expires_ms` from it.
+    #[prost(message, optional, tag = "9")]
+    pub timing: ::core::option::Option<JobTiming>,
+}
+/// What a job's rank and expiry follow from, given the options of its group.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct JobTiming {
+    /// When the job was sent or, if later, is due. 0: unknown.
+    #[prost(uint64, tag = "1")]
+    pub since_ms: u64,
+    /// 0 to 9. A greater value stands for a malformed header.
+    #[prost(uint32, tag = "2")]
+    pub priority: u32,
+    /// From its header. 0: none. 2^48 - 1: not even `ttl_ms` applies.
+    #[prost(uint64, tag = "3")]
+    pub expires_ms: u64,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ListedJobId {
@@ -2021,7 +2078,7 @@ impl Verdict {
 pub enum Overflow {
     /// Defaults to `OVERFLOW_REJECT`.
     Unspecified = 0,
-    /// All writes to the group's topics fail with `OVERLOADED`. Needs Alter on these topics.
+    /// Writes that contain a job of the group fail with `OVERLOADED`. Needs Alter on its topics.
     Reject = 1,
     /// The oldest waiting jobs become dead letters.
     DeadLetter = 2,

@@ -1,7 +1,11 @@
 //! Work queues through faults, in random combinations with filters, transactions, compaction,
-//! retention, added partitions, topic re-creation, redrives, tiering and a tiny size limit.
+//! retention, added partitions, topic re-creation, redrives, tiering and a tiny size limit. Beside
+//! them, two queues have slow, stalled and failing workers and receivers.
 
+mod accounts;
+mod isolation;
 mod ledger;
+mod participants;
 mod workload;
 
 use super::application;
@@ -32,6 +36,8 @@ struct Plan {
     /// Workers start only after the last fault, so the jobs must survive as a backlog.
     has_backlog: bool,
     max_message_bytes: usize,
+    /// The run starts at a feature level that stores all counters.
+    checks_isolation: bool,
 }
 
 pub(super) fn simulate(seed: u64, options: Options, dir: TempDir) -> anyhow::Result<Run> {
@@ -40,6 +46,7 @@ pub(super) fn simulate(seed: u64, options: Options, dir: TempDir) -> anyhow::Res
         nodes: options.nodes.unwrap_or(5),
         replicas: if options.nodes.unwrap_or(5) == 5 && seed % 5 < 2 { 5 } else { 3 },
         cleanup: [Cleanup::Never, Cleanup::Compaction, Cleanup::Retention][(seed % 3) as usize],
+        checks_isolation: options.level >= ottla_metadata::records::FeatureLevel::JOB_TIMING,
         is_ordered: rng.random(),
         is_compressed: rng.random(),
         has_backlog: rng.random_ratio(1, 4),

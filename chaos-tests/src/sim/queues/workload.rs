@@ -1,7 +1,7 @@
 //! The producer, the workers and the operator of two queues.
 
 use super::ledger::{self, ALL, EVEN, JobId, Kind, Ledger, QUEUES};
-use super::{Cleanup, Plan};
+use super::{Cleanup, Plan, isolation};
 use crate::sim::application::{POLL_INTERVAL, prepare, retry};
 use crate::sim::load::{created, created_with};
 use crate::sim::shared::Shared;
@@ -10,7 +10,7 @@ use crate::tiering;
 use crate::transfers::commit;
 use anyhow::{Context as _, ensure};
 use futures::FutureExt as _;
-use futures::future::try_join_all;
+use futures::future::{OptionFuture, try_join, try_join_all};
 use ottla_client::processing::{Failure, redrive, replayed_for};
 use ottla_client::v1::{self, ErrorReason};
 use ottla_client::{
@@ -55,6 +55,12 @@ pub(super) async fn run(shared: &Shared, plan: Plan, rng: StdRng) -> anyhow::Res
     let client = prepare(1..=plan.nodes, plan.replicas).boxed_local().await?;
     let run = Workload { shared, plan, client, ledger: RefCell::default(), rng: rng.into() };
     run.create().boxed_local().await?;
+    let mut isolation = None;
+    if plan.checks_isolation {
+        isolation::create(&run.client, plan).boxed_local().await?;
+        isolation = Some(isolation::run(shared, &run.client, plan).boxed_local());
+    }
+    let isolation = OptionFuture::from(isolation).map(Option::transpose);
     shared.begun.store(true, Relaxed);
     let queues = || QUEUES.into_iter().chain(QUEUES);
     let workers = try_join_all(queues().map(|queue| run.work(queue).boxed_local()));
@@ -75,7 +81,7 @@ pub(super) async fn run(shared: &Shared, plan: Plan, rng: StdRng) -> anyhow::Res
         biased;
         failed = workers => failed.and(Err(anyhow::anyhow!("the workers ended"))),
         failed = redrives => failed.and(Err(anyhow::anyhow!("the redrives ended"))),
-        summary = operator.boxed_local() => summary,
+        ended = try_join(operator.boxed_local(), isolation) => Ok(ended?.0),
     }
 }
 

@@ -3,10 +3,14 @@
 use super::client;
 use super::failures::{letters, state};
 use crate::plain::{ottla, succeeded};
-use crate::queue_edges::{JOBS, next, one_node, send, until_dead_letters};
-use ottla_chaos::process::Cluster;
+use crate::queue_edges::{JOBS, PATIENCE, next, one_node, send, until_dead_letters};
+use anyhow::Context as _;
+use nix::sys::signal::{Signal, kill};
+use nix::unistd::Pid;
+use ottla_chaos::process::{Cluster, binary, wait_until};
 use ottla_client::{Producer, ProducerOptions, ProducerRecord};
 use std::time::Duration;
+use tokio::io::AsyncReadExt as _;
 
 #[tokio::test]
 async fn the_exit_status_of_a_command_settles_its_job() -> anyhow::Result<()> {
@@ -92,5 +96,53 @@ async fn a_restored_queue_has_exactly_its_unfinished_jobs() -> anyhow::Result<()
     }
     let queue = state(&client).await?;
     assert_eq!((queue.later, queue.ready, queue.leased, queue.unread), (1, 0, 0, 0));
+    Ok(())
+}
+
+/// Its child keeps standard output open for as long as it lives.
+const HANGS: [&str; 4] = ["--", "sh", "-c", "echo; sleep 100 & wait"];
+
+#[tokio::test]
+async fn a_stopping_worker_keeps_no_new_job_and_leaves_no_process() -> anyhow::Result<()> {
+    let (cluster, client) = one_node().await?;
+    send(&client, ProducerRecord::value("hangs")).await?;
+    let mut worker = tokio::process::Command::new(binary()?)
+        .args(["queue", "work", JOBS, "--concurrency", "8"])
+        .args(HANGS)
+        .env("OTTLA_BOOTSTRAP", cluster.bootstrap().join(","))
+        .stdout(std::process::Stdio::piped())
+        .kill_on_drop(true)
+        .spawn()?;
+    let pid = Pid::from_raw(worker.id().context("it runs")?.try_into()?);
+    let mut output = worker.stdout.take().context("a pipe")?;
+    output.read_u8().await?;
+    kill(pid, Signal::SIGTERM)?;
+    super::send(&client, JOBS, 0..7).await?;
+    wait_until("the new jobs are free", async || {
+        let queue = state(&client).await?;
+        anyhow::ensure!((queue.ready, queue.leased) == (7, 1), "{queue:?}");
+        Ok(())
+    })
+    .await?;
+    let mut jobs = client.queue(JOBS).open();
+    for _ in 0..7 {
+        let job = next(&mut jobs).await?;
+        assert_eq!(job.deliveries, 1);
+        job.accept().await?;
+    }
+    kill(pid, Signal::SIGTERM)?;
+    tokio::time::timeout(PATIENCE, output.read_to_end(&mut Vec::new())).await??;
+    Ok(())
+}
+
+#[tokio::test]
+async fn a_command_that_exceeds_its_time_limit_fails_its_job() -> anyhow::Result<()> {
+    let (cluster, client) = one_node().await?;
+    cluster.ottla(&["queue", "set", JOBS, "--max-deliveries", "1"])?;
+    send(&client, ProducerRecord::value("hangs")).await?;
+    let work = ["queue", "work", JOBS, "--max", "1", "--job-timeout", "200ms"];
+    succeeded(ottla(&cluster, &[&work[..], &HANGS].concat(), b"")?)?;
+    assert_eq!(letters(&client, 1).await?[0].1, "the command exceeded its time limit");
+    assert!(!ottla(&cluster, &["queue", "work", "jbos", "--", "true"], b"")?.status.success());
     Ok(())
 }

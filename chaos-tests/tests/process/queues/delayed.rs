@@ -89,6 +89,8 @@ async fn a_delayed_fetch_or_leave_does_not_release_the_jobs_of_a_share_session()
 
     // What a former leader forwards for the first fetch of an earlier session.
     let take = wire::ShareTake {
+        join: None,
+        lease_id: 0,
         member_id: ShareSession::MEMBER.to_owned(),
         most: 1,
         wait_ms: 100,

@@ -220,3 +220,32 @@ async fn workers_do_not_wait_for_a_frozen_coordinator() -> anyhow::Result<()> {
     }
     Ok(())
 }
+
+#[tokio::test]
+async fn control_headers_do_not_travel_with_copies() -> anyhow::Result<()> {
+    let (cluster, client) = one_node().await?;
+    cluster.create_topic("next", 1, &[]).await?;
+    let mut jobs = client.work_queue(JOBS).open();
+    send(&client, ProducerRecord::value("expired").with_header(EXPIRES_AT, "1000000000000"))
+        .await?;
+    until_dead_letters(&client, 1).await?;
+    send(&client, ProducerRecord::value("malformed").with_header(DELIVER_AT, "soon")).await?;
+    let mut dead = client.work_queue("jobs-dead").open();
+    for value in ["expired", "malformed"] {
+        let letter = next(&mut dead).await?;
+        assert_eq!(letter.value_str(), value);
+        letter.accept().await?;
+    }
+    send(&client, ProducerRecord::value("rejected").with_header(PRIORITY, "7")).await?;
+    next(&mut jobs).await?.reject("later").await?;
+    until_dead_letters(&client, 3).await?;
+    cluster.ottla(&["queue", "redrive", JOBS, "--cause", "later"])?;
+    let headers = next(&mut jobs).await?.headers.clone();
+    assert!(headers.iter().any(|header| header.name == PRIORITY));
+    client
+        .producer()
+        .send_and_wait("next", ProducerRecord { headers, ..ProducerRecord::value("forwarded") })
+        .await?;
+    assert_eq!(next(&mut client.work_queue("next").open()).await?.value_str(), "forwarded");
+    Ok(())
+}

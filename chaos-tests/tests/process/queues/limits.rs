@@ -138,6 +138,18 @@ async fn a_length_limit_sheds_the_oldest_jobs_or_rejects_writes() -> anyhow::Res
     })
     .await?;
     assert!(state(&client).await?.full);
+    assert!(write().await?.is_some_and(|error| error.message.contains("queue `jobs`")));
+
+    // Records that are not its jobs pass.
+    cluster.ottla(&["queue", "bind", JOBS, JOBS, "--routing-key", ""])?;
+    send(&client, ProducerRecord::keyed("other", "")).await?;
+    assert!(write().await?.is_some());
+    cluster.ottla(&["queue", "unbind", JOBS, JOBS, "--all"])?;
+    send(&client, ProducerRecord::value("unbound")).await?;
+    assert!(state(&client).await?.full);
+    cluster.ottla(&["queue", "set", JOBS, "--remove-topic", JOBS])?;
+    assert!(!state(&client).await?.full);
+    cluster.ottla(&["queue", "set", JOBS, "--topic", JOBS])?;
     client.admin().cancel_jobs(JOBS, JOBS, None).await?;
     send(&client, ProducerRecord::value("after")).await
 }

@@ -111,3 +111,20 @@ async fn a_temporary_queue_starts_at_the_end_and_is_deleted_when_idle() -> anyho
     })
     .await
 }
+
+#[tokio::test]
+#[ignore = "more than a minute: .ci/long faults"]
+async fn a_subscriber_that_asks_for_no_jobs_keeps_its_queue() -> anyhow::Result<()> {
+    let (mut cluster, client) = one_node().await?;
+    let start = Some(v1::WorkStart { group: JOBS.to_owned(), ..Default::default() });
+    let requests = tokio_stream::once(v1::WorkRequest { start, ..Default::default() });
+    let mut service = super::ShareGroupServiceClient::new(cluster.node(1).channel()?);
+    let mut stream =
+        service.work(futures::StreamExt::chain(requests, tokio_stream::pending())).await?;
+    stream.get_mut().message().await?;
+    cluster.ottla(&["queue", "set", JOBS, "--idle-timeout", "1s"])?;
+    // A coordinator forgets a silent worker after a minute.
+    timeout(3 * PATIENCE, stream.get_mut().message()).await.expect_err("the stream stays open");
+    assert_eq!(state(&client).await?.workers, 1);
+    Ok(())
+}

@@ -2,7 +2,7 @@
 
 use super::decompression::Decompression;
 use super::payload;
-use crate::forward::leader_changed;
+use crate::forward::{connection_lost, leader_changed};
 use crate::{PeerResponse, Peers};
 use ottla_commitlog::AbortedTxn;
 use ottla_commitlog::format::{BatchOptions, Compression, ProducerSequence};
@@ -90,7 +90,7 @@ pub(crate) struct Partitions {
     pub(crate) node_id: NodeId,
     pub(super) replicas: Replicas,
     pub(super) peers: Arc<dyn Peers>,
-    pub(super) decompression: Decompression,
+    pub(crate) decompression: Decompression,
 }
 
 impl Partitions {
@@ -209,7 +209,7 @@ impl Partitions {
         };
         tokio::select! {
             biased;
-            response = response => response,
+            response = response => response.map_err(connection_lost),
             () = replaced => Err(ApiError::new(R::LeadershipLost, "the leader was replaced")),
         }
     }

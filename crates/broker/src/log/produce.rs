@@ -93,7 +93,9 @@ impl Operation for Produce {
         let queued = async {
             broker.check_not_stale()?;
             check_size(broker, &topic, &batch)?;
-            broker.shares.full.check(&broker.replicas, &topic)?;
+            if broker.shares.full.has_any() {
+                Box::pin(broker.shares.full.check(broker, context, &topic, &batch)).await?;
+            }
             if broker.replicas.images().borrow().check_writable(&topic).is_err() {
                 Box::pin(await_promotion(broker, &topic, deadline)).await?;
             }

@@ -1,15 +1,18 @@
 //! Lists, describes, alters, purges and deletes share groups.
 
+use super::backlog::measure;
 use super::partition_of;
 use crate::auth::Permission;
 use crate::group::check_group;
 use crate::listing::list_partitions;
 use crate::operation::{Call, Operation};
 use crate::{Broker, RequestContext};
-use futures::future::{join_all, try_join_all};
+use futures::future::try_join_all;
 use ottla_access::Operation::{self as Acl, Read};
 use ottla_access::Resource;
-use ottla_coordinator::share::{Alter, Cancel, Delete, Describe, ShareCoordinator, Subscribe};
+use ottla_coordinator::share::{
+    Alter, Cancel, Delete, Describe, ShareCoordinator, Subscribe, Unsubscribe,
+};
 use ottla_coordinator::{Coordinator as _, Request};
 use ottla_metadata::controller::check_topic_name;
 use ottla_proto::internal::v1::{self as internal, ShareUser};
@@ -17,11 +20,6 @@ use ottla_proto::v1::{self, ErrorReason as R};
 use ottla_proto::{ApiError, Offset, PartitionId, url_origin};
 use std::collections::BTreeSet;
 use std::ops::Range;
-use std::time::Duration;
-use tokio::time::Instant;
-
-/// How long leaders may take to report a backlog.
-const MEASURE_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Lists the share groups that this node coordinates.
 pub struct ListShareGroups {
@@ -48,7 +46,7 @@ impl Operation for ListShareGroups {
             one.group.as_ref().is_some_and(|it| call.context.can_list_group(&it.group))
         });
         if self.measure {
-            join_all(all.iter_mut().map(|one| measure(broker, one))).await;
+            measure(broker, &mut all).await;
         }
         all.iter_mut().for_each(|one| _ = hide_topics(call.context, one));
         Ok((all, coverage))
@@ -58,7 +56,7 @@ impl Operation for ListShareGroups {
 /// The groups for the metrics, in which a missing one has no series.
 pub(crate) async fn backlog(broker: &Broker) -> Vec<v1::DescribeShareGroupResponse> {
     let mut all = broker.shares.router.coordinator.list_available().await;
-    join_all(all.iter_mut().map(|one| measure(broker, one))).await;
+    measure(broker, &mut all).await;
     all
 }
 
@@ -78,7 +76,7 @@ impl Operation for DescribeShareGroup {
 
     async fn execute(self, call: Call<'_>) -> Result<Self::Response, ApiError> {
         let mut found = send(call, &self.0, Describe).await?;
-        measure(call.broker, &mut found).await;
+        measure(call.broker, std::slice::from_mut(&mut found)).await;
         let catalog = call.broker.catalog();
         let coordinator =
             ShareCoordinator::partition_of(&catalog.0, &self.0).and_then(|id| catalog.leader(id));
@@ -123,8 +121,20 @@ impl Operation for v1::AlterShareGroupRequest {
     type Response = v1::AlterShareGroupResponse;
 
     async fn execute(self, call: Call<'_>) -> Result<Self::Response, ApiError> {
+        if !self.remove_topics.is_empty() {
+            call.context.authorize(
+                &Permission::group(Acl::Delete, &self.group).and_topics(Read, &self.remove_topics),
+            )?;
+            let before = send(call, &self.group, Describe).await?;
+            if !before.workers.is_empty() {
+                return Err(ApiError::new(
+                    R::GroupNotEmpty,
+                    "stop the queue's workers and push before you remove a topic",
+                ));
+            }
+        }
         let user = check_change(call, &self).await?;
-        let Self { group, options, replace, topics, fencing_token } = self;
+        let Self { group, options, replace, topics, fencing_token, remove_topics } = self;
         let mut partitions = Vec::new();
         for topic in BTreeSet::from_iter(topics) {
             partitions.extend(offset_ranges(call, &topic).await?);
@@ -138,6 +148,9 @@ impl Operation for v1::AlterShareGroupRequest {
         .await?;
         if !partitions.is_empty() {
             send(call, &group, Subscribe { partitions }).await?;
+        }
+        if !remove_topics.is_empty() {
+            send(call, &group, Unsubscribe { topics: remove_topics }).await?;
         }
         Ok(v1::AlterShareGroupResponse { header: call.broker.header() })
     }
@@ -296,34 +309,6 @@ pub(super) async fn offset_ranges(
         Ok((id, position.next..position.high_watermark))
     });
     try_join_all(ranges).await
-}
-
-/// Adds what only the partition leaders know: the unread records, and the age of the next job.
-async fn measure(broker: &Broker, described: &mut v1::DescribeShareGroupResponse) {
-    let (image, deadline) = (&broker.metadata.image(), Instant::now() + MEASURE_TIMEOUT);
-    let backlogs = described.partitions.iter().map(|queue| async move {
-        let id = partition_of(image, &queue.topic, queue.partition).ok()?;
-        let unread = broker.partitions.position(image, id, queue.next, deadline).await.ok()?;
-        let oldest_ms = match queue.first_ready {
-            Some(ready) => {
-                broker.partitions.position(image, id, ready, deadline).await.ok()?.timestamp_ms
-            }
-            None => unread.timestamp_ms,
-        };
-        let count = (queue.unread + unread.remaining()).saturating_sub(queue.cancelled);
-        Some((count, oldest_ms.filter(|_| count + queue.ready > 0)))
-    });
-    let backlogs = join_all(backlogs).await;
-    let group = described.group.get_or_insert_default();
-    for (queue, backlog) in described.partitions.iter_mut().zip(backlogs) {
-        let Some((unread, oldest_ms)) = backlog else {
-            group.unmeasured_partitions += u32::from(image.topic_by_name(&queue.topic).is_some());
-            continue;
-        };
-        queue.unread = unread;
-        group.unread += unread;
-        group.oldest_ms = [group.oldest_ms, oldest_ms].into_iter().flatten().min();
-    }
 }
 
 /// Dead letters copy the group's jobs to a topic, and the first one creates it.

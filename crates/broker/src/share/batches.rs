@@ -5,12 +5,13 @@ use super::members::{PartitionErrors, acknowledge, authorize_read, join};
 use super::unreadable::is_unreadable;
 use super::{Acknowledgement, AcquiredRecord, Leased, MemberKey, Verdict, acknowledgement};
 use crate::auth::Permission;
+use crate::group::check_group;
 use crate::log::{self, FetchParams, Isolation, ReadFrom};
 use crate::operation::{Call, Operation};
 use crate::quotas::Quota;
 use bytes::Bytes;
 use ottla_access::Operation::Read;
-use ottla_coordinator::share::Take;
+use ottla_coordinator::share::{self, Acknowledge, Take};
 use ottla_metadata::image::Image;
 use ottla_proto::v1::ErrorReason as R;
 use ottla_proto::{ApiError, MAX_FETCH_BYTES, Offset, PartitionId};
@@ -84,16 +85,28 @@ impl Operation for AcquireBatches {
             has_none_of: &led - &self.served,
             only: Some(led.clone()),
             metadata_offset: image.offset.0,
+            lease_id: share::lease_id(),
+            ..Take::default()
         };
-        let mut acquired = send(call, &key.group, take.clone()).await;
+        check_group(&key.group)?;
+        let attempt =
+            || broker.shares.router.send_tracked(&key.group, take.clone(), deadline, |_| false);
+        let mut acquired = attempt().await;
         if acquired.as_ref().is_err_and(|error| error.reason == R::UnknownMember) {
             // The member's heartbeats have not reached the coordinator yet.
             join(step(), key, led.clone()).await?;
-            acquired = send(call, &key.group, take).await;
+            acquired = attempt().await;
         }
         let acquired = match acquired {
             // The client fetches again.
-            Err(error) if error.is_retriable() || error.is_indefinite() => return Ok(result),
+            Err(error) if error.is_indefinite() => {
+                let unreceived =
+                    Acknowledge { unreceived: Some(take.lease_id), ..Acknowledge::default() };
+                // If this fails, the leases expire.
+                let _ = send(step(), &key.group, unreceived).await;
+                return Ok(result);
+            }
+            Err(error) if error.is_retriable() => return Ok(result),
             acquired => acquired?,
         };
         (result.served, result.lease_ms) = (Some(led), acquired.lease_ms);

@@ -10,7 +10,7 @@ use ottla_coordinator::share::{
 };
 use ottla_metadata::controller::{check_topic_name, inherit_redundancy};
 use ottla_metadata::records::FeatureLevel;
-use ottla_proto::headers::{failure, is_failure_history};
+use ottla_proto::headers::{CONTROL, failure, is_failure_history};
 use ottla_proto::v1::{self, ErrorReason as R};
 use ottla_proto::{ApiError, MAX_BATCH_BYTES, STANDARD_BATCH_BYTES};
 use prost::Message as _;
@@ -173,8 +173,15 @@ fn dead_letter(
     write: &DeadLetterWrite,
     topic: &str,
 ) -> v1::Record {
-    let rounds = header_text(&record, failure::ROUNDS).and_then(|text| text.parse().ok());
-    let rounds: u32 = rounds.unwrap_or(0);
+    let incremented = |name| {
+        header_text(&record, name)
+            .and_then(|text| text.parse().ok())
+            .unwrap_or(0_u32)
+            .saturating_add(1)
+            .to_string()
+    };
+    let undelivered =
+        (letter.deliveries == 0).then(|| (failure::UNDELIVERED, incremented(failure::UNDELIVERED)));
     // The origin never comes from the record's headers: its producer could name any topic there.
     let failure_headers = [
         (failure::TOPIC, topic.to_owned()),
@@ -182,18 +189,26 @@ fn dead_letter(
         (failure::OFFSET, record.offset.to_string()),
         (failure::TIMESTAMP, record.timestamp_ms.to_string()),
         (failure::CAUSE, letter.cause.clone()),
-        (failure::ROUNDS, rounds.saturating_add(1).to_string()),
+        (failure::ROUNDS, incremented(failure::ROUNDS)),
         (failure::NOT_BEFORE, "0".to_owned()),
         (failure::GROUP, write.group.to_string()),
         (failure::DELIVERIES, letter.deliveries.to_string()),
     ];
-    let failure_headers = failure_headers.map(|(name, value)| v1::Header {
-        name: name.as_bytes().into(),
-        value: Some(value.into()),
+    let failure_headers = failure_headers.into_iter().chain(undelivered).map(|(name, value)| {
+        v1::Header { name: name.as_bytes().into(), value: Some(value.into()) }
     });
-    let user_headers =
-        record.headers.into_iter().filter(|header| !is_failure_history(&header.name));
-    let headers = user_headers.chain(failure_headers).collect();
+    let mut headers = record.headers;
+    headers.retain(|header| !is_failure_history(&header.name));
+    for (active, inert) in CONTROL {
+        if headers.iter().any(|header| header.name == active) {
+            headers.retain(|header| header.name != inert);
+            headers
+                .iter_mut()
+                .filter(|header| header.name == active)
+                .for_each(|header| header.name = inert.into());
+        }
+    }
+    headers.extend(failure_headers);
     // Retention uses the timestamp, so the dead letter gets the current time.
     v1::Record { key: record.key, value: record.value, headers, timestamp_ms: None }
 }

@@ -2,7 +2,7 @@
 //! lease even if the client does not send lease ids.
 
 use ottla_coordinator::share::{Acknowledgement, AcquiredRecord, Leased, Verdict};
-use ottla_proto::{Offset, PartitionId, v1};
+use ottla_proto::Offset;
 use std::collections::BTreeMap;
 
 /// Bounds the leases that expire without an acknowledgement: 3 MB with the longest topic names.
@@ -15,12 +15,9 @@ type Key = (Offset, u32, u32, String);
 pub(super) struct KnownLeases(BTreeMap<Key, AcquiredRecord>);
 
 impl KnownLeases {
-    pub(super) fn add(&mut self, partition: PartitionId, job: &v1::SharedJob) {
-        let offset = job.record.as_ref().map_or(0, |record| record.offset);
-        let deliveries = u16::try_from(job.deliveries).unwrap_or(u16::MAX);
-        let record =
-            AcquiredRecord { partition, lease: Leased { offset, deliveries, id: job.lease_id } };
-        self.insert((offset, job.partition, job.deliveries, job.topic.clone()), record);
+    pub(super) fn add(&mut self, topic: &str, record: AcquiredRecord) {
+        let Leased { offset, deliveries, .. } = record.lease;
+        self.insert((offset, record.partition.index, deliveries.into(), topic.to_owned()), record);
     }
 
     /// Removes all, and returns them.

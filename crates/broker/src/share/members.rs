@@ -71,12 +71,7 @@ impl Operation for LeaveShareGroup {
     type Response = ();
 
     async fn execute(self, call: Call<'_>) -> Result<(), ApiError> {
-        send(
-            call,
-            &self.0.group,
-            Leave { member: self.0.member, keep_leases: true, received: None },
-        )
-        .await
+        send(call, &self.0.group, Leave { member: self.0.member, keep_leases: true }).await
     }
 }
 
@@ -121,6 +116,7 @@ pub(super) async fn join(
         user: call.context.acl_user(),
         partitions,
         follows_topics: false,
+        lease_ms: None,
     };
     send(call, &key.group, Join { member_id: Arc::clone(&key.member), member }).await.map(drop)
 }
@@ -134,7 +130,8 @@ pub(super) async fn acknowledge(
         return PartitionErrors::new();
     }
     let partitions: Vec<_> = acknowledgements.iter().map(|one| one.record.partition).collect();
-    let request = Acknowledge { member: Arc::clone(&key.member), acknowledgements, take: 0 };
+    let request =
+        Acknowledge { member: Arc::clone(&key.member), acknowledgements, ..Acknowledge::default() };
     match send(call, &key.group, request).await {
         Ok(response) => {
             let lost = partitions.into_iter().zip(response.held).filter(|(_, held)| !held);

@@ -1,8 +1,11 @@
 //! Operations on share groups: workers, their jobs, and the administration of queues.
 
 mod admin;
+mod backlog;
 mod batches;
+mod claim;
 mod dead_letter;
+mod feed;
 pub(crate) mod full;
 mod leases;
 mod members;
@@ -18,12 +21,13 @@ mod worker;
 
 pub use admin::{DescribeShareGroup, ListShareGroups};
 pub use batches::{AcquireBatches, AcquiredBatches, Acquisition};
+pub use claim::ClaimKey;
 pub use members::{
     AcknowledgeJobs, CheckShareGroup, JoinShareGroup, LeaveShareGroup, MemberKey, ReleaseJobs,
 };
 pub use offsets::{AlterShareOffsets, DeleteShareOffsets};
 pub use ottla_coordinator::share::{
-    Acknowledgement, AcquiredRecord, Leased, QueueOptions, Verdict,
+    Acknowledgement, AcquiredRecord, Leased, QueueOptions, Selection, Verdict,
 };
 pub use routing::{PushCheck, PushTarget, PushTargets};
 pub use worker::{Leases, Settled, Worker};
@@ -35,7 +39,8 @@ use crate::forward::Router;
 use crate::log::partition_of;
 use ottla_coordinator::share::ShareCoordinator;
 use ottla_metadata::image::Image;
-use ottla_proto::PartitionId;
+use ottla_metadata::records::FeatureLevel;
+use ottla_proto::{ApiError, PartitionId, v1};
 use std::collections::BTreeSet;
 
 pub(crate) struct Shares {
@@ -43,12 +48,21 @@ pub(crate) struct Shares {
     pub(crate) records: JobRecords,
     pub(crate) redrives: redrive::RedriveLocks,
     pub(crate) full: full::FullTopics,
+    pub(crate) followed: subscription::FollowedTopics,
 }
 
 /// An acknowledgement without a cause.
 #[must_use]
 pub fn acknowledgement(record: AcquiredRecord, verdict: Verdict) -> Acknowledgement {
-    Acknowledgement { record, verdict, cause: String::new() }
+    Acknowledgement { record, verdict, cause: String::new(), lease_ms: None }
+}
+
+fn require_level_6(image: &Image, what: &str) -> Result<(), ApiError> {
+    if image.feature_level >= FeatureLevel::JOB_TIMING {
+        return Ok(());
+    }
+    let message = format!("{what} require feature level 6: run `ottla cluster features --upgrade`");
+    Err(ApiError::new(v1::ErrorReason::FeatureLevelTooLow, message))
 }
 
 /// The partitions of those topics that exist.

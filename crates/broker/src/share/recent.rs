@@ -2,6 +2,7 @@
 //! are usually taken next. And many filtered queues read the same records, which are decoded once.
 
 use crate::log::Records;
+use ottla_filter::RecordIndex;
 use ottla_proto::v1::{ConsumedRecord, ErrorReason as R};
 use ottla_proto::{ApiError, Offset, PartitionId};
 use parking_lot::Mutex;
@@ -11,13 +12,14 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::Instant;
 
+/// The indexes of the records may take twice as much.
 const CACHE_BYTES: usize = 16 * 1024 * 1024;
 
 /// The most that [`Recent::ahead`] returns of several reads.
-const AHEAD_BYTES: usize = 1024 * 1024;
+const AHEAD_BYTES: usize = CACHE_BYTES / 2;
 
 /// How long a read serves other queues. Its log start offset and high watermark go stale.
-const FRESH_FOR: Duration = Duration::from_secs(1);
+const FRESH_FOR: Duration = Duration::from_secs(10);
 
 /// Unused read locks are dropped beyond this many.
 const MAX_READ_LOCKS: usize = 1_000;
@@ -27,7 +29,8 @@ pub(super) struct Chunk {
     from: Offset,
     pub(super) read: Records,
     pub(super) bytes: usize,
-    at: Instant,
+    pub(super) at: Instant,
+    pub(super) index: RecordIndex,
 }
 
 #[derive(Default)]
@@ -45,8 +48,7 @@ type ReadLock = Arc<tokio::sync::Mutex<()>>;
 #[derive(Default)]
 pub(super) struct Recent {
     chunks: Mutex<Chunks>,
-    /// A long poll has the lock of its offset, so that it delays no other read.
-    read_locks: Mutex<HashMap<(PartitionId, Option<Offset>), ReadLock>>,
+    read_locks: Mutex<HashMap<PartitionId, ReadLock>>,
 }
 
 impl Recent {
@@ -58,7 +60,7 @@ impl Recent {
         offset: Offset,
         read: impl Future<Output = Result<Records, ApiError>>,
     ) -> Result<Option<ConsumedRecord>, ApiError> {
-        let chunk = self.find_or_read((id, offset), None, Duration::MAX, read).await?;
+        let chunk = self.find_or_read((id, offset), read).await?;
         let Records { records, next, .. } = &chunk.read;
         if *next <= offset {
             return Err(ApiError::new(R::OffsetNotAvailable, "the record is not available yet"));
@@ -74,7 +76,10 @@ impl Recent {
         offset: Offset,
         read: impl Future<Output = Result<Records, ApiError>>,
     ) -> Result<Vec<Arc<Chunk>>, ApiError> {
-        let mut next = Some(self.find_or_read((id, offset), Some(offset), FRESH_FOR, read).await?);
+        let mut next = self.find(id, offset, FRESH_FOR);
+        if next.is_none() {
+            next = Some(self.insert(id, offset, read.await?));
+        }
         let (mut chunks, mut bytes) = (Vec::new(), 0);
         while let Some(chunk) = next.take() {
             bytes += chunk.bytes;
@@ -89,22 +94,21 @@ impl Recent {
     async fn find_or_read(
         &self,
         (id, offset): (PartitionId, Offset),
-        lock: Option<Offset>,
-        max_age: Duration,
+
         read: impl Future<Output = Result<Records, ApiError>>,
     ) -> Result<Arc<Chunk>, ApiError> {
-        if let Some(found) = self.find(id, offset, max_age) {
+        if let Some(found) = self.find(id, offset, Duration::MAX) {
             return Ok(found);
         }
-        let read_lock = self.read_lock((id, lock));
+        let read_lock = self.read_lock(id);
         let _guard = read_lock.lock().await;
-        match self.find(id, offset, max_age) {
+        match self.find(id, offset, Duration::MAX) {
             Some(found) => Ok(found),
             None => Ok(self.insert(id, offset, read.await?)),
         }
     }
 
-    fn read_lock(&self, key: (PartitionId, Option<Offset>)) -> ReadLock {
+    fn read_lock(&self, key: PartitionId) -> ReadLock {
         let mut read_locks = self.read_locks.lock();
         if read_locks.len() >= MAX_READ_LOCKS.max(read_locks.capacity()) {
             read_locks.retain(|_, read_lock| Arc::strong_count(read_lock) > 1);
@@ -124,7 +128,13 @@ impl Recent {
     fn insert(&self, id: PartitionId, from: Offset, read: Records) -> Arc<Chunk> {
         let sizes = read.records.iter().map(|record| record.encoded_len() + size_of_val(record));
         let bytes = size_of::<Chunk>() + sizes.sum::<usize>();
-        let chunk = Arc::new(Chunk { from, read, bytes, at: Instant::now() });
+        let chunk = Arc::new(Chunk {
+            from,
+            read,
+            bytes,
+            at: Instant::now(),
+            index: RecordIndex::new(2 * bytes),
+        });
         if chunk.read.next <= from {
             return chunk;
         }

@@ -1,27 +1,28 @@
 //! Reads the records of jobs.
 
+use super::feed::{Feeds, Scan, Source};
 use super::recent::{Chunk, Recent};
 use crate::auth::Authorizer;
 use crate::log::{FetchParams, Partitions, Position, Records};
 use futures::FutureExt as _;
 use futures::future::BoxFuture;
 use ottla_coordinator::share::{DeadLetterOutcome, DeadLetterWrite, JobLog, Read, ReadFrom};
-use ottla_filter::{Bindings, Match};
+use ottla_filter::Bindings;
 use ottla_proto::v1::{self, ErrorReason as R};
 use ottla_proto::{ApiError, Offset, PartitionId};
 use parking_lot::Mutex;
-use std::ops::Range;
+use tokio_util::sync::CancellationToken;
+
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::{Instant, sleep, timeout};
 
 const READ_BYTES: usize = 1024 * 1024;
 
-/// Larger reads are parsed as JSON on a blocking thread.
-const INLINE_BYTES: usize = 64 * 1024;
-
 /// How long a read waits for new records before the coordinator checks whether it still needs them.
 const POLL_TIMEOUT: Duration = Duration::from_secs(10);
+
+const CONCURRENT_COUNTS: usize = 4;
 
 /// Timeout for offset lookups and single-record reads.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
@@ -43,6 +44,9 @@ pub(crate) struct JobRecords {
     pub(super) partitions: Partitions,
     pub(super) authorizer: Arc<Authorizer>,
     recent: Arc<Recent>,
+    feeds: Arc<Feeds>,
+    /// Limits the CPU and memory that counting takes from deliveries.
+    counting: Arc<tokio::sync::Semaphore>,
     pub(super) outages: Arc<super::unreadable::Outages>,
     /// Held while a large dead letter is in memory.
     pub(super) large_letter: Arc<tokio::sync::Mutex<()>>,
@@ -55,10 +59,11 @@ impl JobLog for JobRecords {
         id: PartitionId,
         from: ReadFrom,
         bindings: Option<Arc<Bindings>>,
+        hurry: CancellationToken,
     ) -> BoxFuture<'static, Result<Read, ApiError>> {
         let this = self.clone();
         async move {
-            let read = this.read_from(id, from, bindings).await;
+            let read = this.read_from(id, from, bindings, hurry).await;
             if let Err(error) = &read {
                 this.warn_rate_limited(id, error);
                 sleep(if matches!(from, ReadFrom::Gap(..)) { GAP_BACKOFF } else { RETRY_BACKOFF })
@@ -77,8 +82,18 @@ impl JobLog for JobRecords {
 
 impl JobRecords {
     pub(crate) fn new(partitions: Partitions, authorizer: Arc<Authorizer>) -> Self {
-        let (recent, outages, large_letter, last_warning) = Default::default();
-        Self { partitions, authorizer, recent, outages, large_letter, last_warning }
+        let counting = Arc::new(tokio::sync::Semaphore::new(CONCURRENT_COUNTS));
+        let (recent, feeds, outages, large_letter, last_warning) = Default::default();
+        Self {
+            partitions,
+            authorizer,
+            recent,
+            feeds,
+            counting,
+            outages,
+            large_letter,
+            last_warning,
+        }
     }
 
     fn warn_rate_limited(&self, partition: PartitionId, error: &ApiError) {
@@ -105,44 +120,59 @@ impl JobRecords {
         id: PartitionId,
         from: ReadFrom,
         bindings: Option<Arc<Bindings>>,
+        hurry: CancellationToken,
     ) -> Result<Read, ApiError> {
         let empty_at = |at| Read { from: at, next: at, log_start: at, ..Read::default() };
         let (offset, end) = match from {
-            ReadFrom::At(offset) => (offset, Offset::MAX),
+            ReadFrom::At(offset) | ReadFrom::Count(offset) => (offset, Offset::MAX),
             ReadFrom::Gap(start, end) => (start, end),
             ReadFrom::Start => return Ok(empty_at(self.position(id, 0).await?.next)),
             ReadFrom::End => return Ok(empty_at(self.position(id, 0).await?.high_watermark)),
         };
+        let is_count = matches!(from, ReadFrom::Count(_));
+        let wait = if is_count { Duration::ZERO } else { POLL_TIMEOUT };
         // A mirrored topic has no jobs: the source's workers do them.
         let mut images = self.partitions.metadata.images();
         if images.borrow().mirrors.following(id.topic).is_some() {
             let promoted = images.wait_for(|image| image.mirrors.following(id.topic).is_none());
-            let _ = timeout(POLL_TIMEOUT, promoted).await;
-            return Ok(empty_at(offset));
+            let _ = timeout(wait, hurry.run_until_cancelled(promoted)).await;
+            return Ok(Read { log_start: 0, ..empty_at(offset) });
         }
-        let read = self.records(id, offset, READ_BYTES, POLL_TIMEOUT);
-        let found = match bindings {
-            None => read.await.map(|Records { records, next, log_start, high_watermark }| Read {
-                records,
-                next,
-                log_start,
-                is_at_end: next >= high_watermark,
-                ..empty_at(offset)
-            }),
-            // The timeout includes the wait for another queue's read.
-            Some(bindings) => {
-                match timeout(2 * POLL_TIMEOUT, self.recent.ahead(id, offset, read)).await {
-                    Ok(Ok(chunks)) => select(bindings, id, offset..end, chunks).await,
-                    Ok(Err(error)) => Err(error),
-                    Err(_) => Ok(empty_at(offset)),
-                }
+        let _permit = if is_count { Some(self.counting.acquire().await) } else { None };
+        let found = match bindings.map(|bindings| Scan::new(bindings, id.index, offset, end)) {
+            None => self.records(id, offset, READ_BYTES, wait).await.map(
+                |Records { records, next, log_start, high_watermark }| Read {
+                    records,
+                    next,
+                    log_start,
+                    is_at_end: next >= high_watermark,
+                    ..empty_at(offset)
+                },
+            ),
+            Some(scan) if from == ReadFrom::At(offset) => {
+                let source = || -> Source {
+                    let this = self.clone();
+                    Box::new(move |offset| this.chunks(id, offset, wait))
+                };
+                self.feeds
+                    .wait(
+                        id,
+                        scan,
+                        source,
+                        timeout(POLL_TIMEOUT + RETRY_BACKOFF, hurry.cancelled()),
+                    )
+                    .await
             }
+            Some(scan) => async { scan.run(self.chunks(id, offset, wait).await?).await }.await,
         };
         match found {
             Ok(found) => Ok(found),
             // Retention has deleted the offset, or the queue was reset to one beyond the end.
             Err(error) if error.reason == R::OffsetOutOfRange => {
                 let next = self.position(id, offset).await?.next;
+                if next <= offset && is_count {
+                    return Err(error);
+                }
                 if next < offset {
                     sleep(BEYOND_END_BACKOFF).await;
                 }
@@ -150,6 +180,16 @@ impl JobRecords {
             }
             Err(error) => Err(error),
         }
+    }
+
+    fn chunks(
+        &self,
+        id: PartitionId,
+        offset: Offset,
+        wait: Duration,
+    ) -> BoxFuture<'static, Result<Vec<Arc<Chunk>>, ApiError>> {
+        let this = self.clone();
+        async move { this.recent.ahead(id, offset, this.records(id, offset, READ_BYTES, wait)).await }.boxed()
     }
 
     /// Locates the first record at or after `offset`, and the end of the partition.
@@ -185,35 +225,4 @@ impl JobRecords {
         let params = FetchParams::committed(&self.topic(id)?, id.index, offset, max_bytes, wait);
         self.partitions.records(FetchParams { topic_id: Some(id.topic), ..params }).await
     }
-}
-
-/// Returns the records at these offsets that match the bindings.
-async fn select(
-    bindings: Arc<Bindings>,
-    id: PartitionId,
-    Range { start: from, end }: Range<Offset>,
-    chunks: Vec<Arc<Chunk>>,
-) -> Result<Read, ApiError> {
-    let is_slow = bindings.reads_values() && chunks.iter().any(|chunk| chunk.bytes > INLINE_BYTES);
-    let select = move || {
-        let mut read = Read { from, next: from, ..Read::default() };
-        for Records { records, next, log_start, high_watermark } in chunks.iter().map(|it| &it.read)
-        {
-            let unread = &records[records.partition_point(|record| record.offset < read.next)..];
-            for record in unread.iter().take_while(|record| record.offset < end) {
-                let result = bindings.matches(id.index, record.offset, record);
-                read.records.extend((result == Match::Yes).then(|| record.clone()));
-                read.skipped += u64::from(result != Match::Yes);
-                read.unparsable += u64::from(result == Match::Unparsable);
-            }
-            (read.next, read.log_start, read.is_at_end) =
-                (end.min(*next), *log_start, next >= high_watermark);
-        }
-        read
-    };
-    if !is_slow {
-        return Ok(select());
-    }
-    let failed = |error| ApiError::new(R::Internal, format!("cannot match records: {error}"));
-    ottla_host::blocking(select).await.map_err(failed)
 }

@@ -20,7 +20,7 @@ use ottla_coordinator::group::consumer::{GroupError, MAX_OFFSET_METADATA_BYTES};
 use ottla_coordinator::share::Describe;
 use ottla_metadata::image::Image;
 use ottla_metadata::records::FeatureLevel;
-use ottla_proto::headers::{REPLAYED_FOR, failure, is_failure_history};
+use ottla_proto::headers::{REPLAYED_FOR, REPLAYED_IN, failure, is_failure_history, restored_name};
 use ottla_proto::redrive::{
     InFlight, Progress, check_filter, destination, producer_id, progress_group, replay_timestamp,
 };
@@ -84,10 +84,6 @@ impl Operation for v1::RedriveDeadLettersRequest {
             Err(mut error) => {
                 // The client would take a partition's leader for the coordinator.
                 error.leader.take_if(|_| error.reason != R::NotCoordinator);
-                // Calls to a node that has died fail like this.
-                if error.reason == R::Internal {
-                    error.reason = R::LeadershipLost;
-                }
                 return Err(error);
             }
         };
@@ -320,10 +316,16 @@ impl Redrive<'_> {
         });
         let v1::ConsumedRecord { offset, key, value, mut headers, .. } = letter;
         headers.retain(|header| !is_failure_history(&header.name));
-        headers.push(v1::Header {
-            name: REPLAYED_FOR.into(),
-            value: Some(self.request.group.clone().into()),
-        });
+        for header in &mut headers {
+            if let Some(name) = restored_name(&header.name) {
+                header.name = name.into();
+            }
+        }
+        let marks = [(REPLAYED_FOR, &*self.request.group), (REPLAYED_IN, name)];
+        headers.extend(marks.map(|(name, value)| v1::Header {
+            name: name.into(),
+            value: Some(value.to_owned().into()),
+        }));
         // The topic may have been created or re-created since the first attempt.
         let is_valid = (1..=topic.partitions).contains(&partitions);
         let partitions = if is_valid { partitions } else { topic.partitions };

@@ -2,7 +2,7 @@
 
 use super::admin::{authorize_topics, check_change, offset_ranges, send};
 use super::subscription::check_filters;
-use super::{Worker, partition_of};
+use super::{Worker, partition_of, require_level_6};
 use crate::auth::Principal;
 use crate::operation::{Call, Operation};
 use crate::{Broker, Routing};
@@ -22,7 +22,7 @@ impl Operation for v1::BindShareGroupRequest {
     type Response = v1::BindShareGroupResponse;
 
     async fn execute(self, call: Call<'_>) -> Result<Self::Response, ApiError> {
-        check_filters(self.add.iter().chain(&self.remove))?;
+        check_filters(call, self.add.iter().chain(&self.remove))?;
         let (group, topics) = (self.group.clone(), vec![self.topic.clone()]);
         let change = v1::AlterShareGroupRequest { group, topics, ..Default::default() };
         check_change(call, &change).await?;
@@ -46,7 +46,14 @@ impl Operation for v1::AlterPushRequest {
         if let Some(push) = &self.push {
             (call.broker.settings.check_push)(push)
                 .map_err(|why| ApiError::new(R::InvalidConfig, why))?;
-            if push.url.is_some() || push.ca.is_some() || !push.secrets.is_empty() {
+            if !push.headers().is_empty() {
+                require_level_6(&call.broker.metadata.image(), "push headers")?;
+            }
+            if push.url.is_some()
+                || push.headers.is_some()
+                || push.ca.is_some()
+                || !push.secrets.is_empty()
+            {
                 authorize_topics(call.context, &send(call, &group, Describe).await?)?;
                 user = Some(call.context.share_user());
             }
@@ -77,7 +84,7 @@ impl Operation for v1::RestoreShareGroupRequest {
             options: self.options.clone(),
             replace: self.options.is_some(),
             topics: self.topics().cloned().collect(),
-            fencing_token: None,
+            ..Default::default()
         };
         check_change(call, &change).await?;
         let user = Some(call.context.share_user());

@@ -80,6 +80,11 @@ impl Outages {
             self.0.lock().get(&record.partition).map_or(MAX_BACKOFF, |it| it.since.elapsed());
         let verdict =
             Verdict::Return((lasted / 4).clamp(MIN_BACKOFF, MAX_BACKOFF).as_millis() as u64);
-        Acknowledgement { record, verdict, cause: format!("{UNREADABLE_PREFIX}{}", error.message) }
+        Acknowledgement {
+            record,
+            verdict,
+            lease_ms: None,
+            cause: format!("{UNREADABLE_PREFIX}{}", error.message),
+        }
     }
 }

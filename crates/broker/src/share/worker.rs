@@ -1,34 +1,33 @@
 //! A worker of a share group that gets decoded jobs of all partitions from one node.
 
+mod membership;
+
 use super::leases::KnownLeases;
 use super::subscription;
 use super::unreadable::is_unreadable;
 use super::{
-    Acknowledgement, AcquiredRecord, Leased, Verdict, acknowledgement, partition_of, partitions_of,
+    Acknowledgement, AcquiredRecord, Leased, Selection, Verdict, acknowledgement, partition_of,
 };
 use crate::auth::Permission;
 use crate::group::check_group;
 use crate::operation::{Call, Operation, Policy as _};
 use crate::quotas::Quota;
-use crate::{Broker, Catalog, RequestContext, Routing};
+use crate::{Broker, RequestContext, Routing};
 use futures::stream::{FuturesOrdered, TryStreamExt as _};
 use ottla_access::Operation::Read;
-use ottla_coordinator::share::{
-    self, Acknowledge, Acquired, Delivery, Join, Leave, Member, ShareCoordinator, Take,
-};
+use ottla_coordinator::share::{self, Acknowledge, Acquired, Delivery, ShareCoordinator, Take};
 use ottla_coordinator::{Coordinator as _, Request};
 use ottla_proto::v1::{self, ErrorReason as R};
 use ottla_proto::{ApiError, PartitionId};
 use parking_lot::Mutex;
 use prost::Message as _;
-use std::collections::BTreeSet;
+use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
-use std::sync::atomic::AtomicU32;
 use std::sync::atomic::Ordering::{Relaxed, SeqCst};
+use std::sync::atomic::{AtomicBool, AtomicU32};
 use std::time::Duration;
 use tokio::time::{Instant, sleep, timeout_at};
 
-/// A take ends at this many bytes of jobs, and returns its other leases.
 const MAX_TAKE_BYTES: usize = 64 * 1024 * 1024;
 
 /// How long one request for jobs waits before it is repeated.
@@ -46,16 +45,22 @@ pub struct Worker {
     group: Arc<str>,
     id: Arc<str>,
     pub(super) routing: Routing,
+    /// A take ends at this many bytes of jobs, and returns its other leases.
+    pub max_take_bytes: usize,
+    /// False while each take joins the group for itself.
+    has_joined: AtomicBool,
+    /// The coordinator may know it as a member.
+    must_leave: AtomicBool,
     /// The queue's topics, if `start` names none.
     followed: Mutex<Vec<String>>,
     /// As last sent to the coordinator.
     partitions: Mutex<BTreeSet<PartitionId>>,
     /// As last reported by the coordinator.
     lease_ms: AtomicU32,
-    /// The id of the last leases from the coordinator.
-    received: AtomicU32,
+    /// The lease id of the take whose response is outstanding, or 0.
+    unreceived: AtomicU32,
     /// Leases of the take in progress, which the client has not received.
-    undelivered: Mutex<Vec<AcquiredRecord>>,
+    undelivered: Mutex<VecDeque<AcquiredRecord>>,
     leases: Mutex<KnownLeases>,
 }
 
@@ -85,7 +90,10 @@ impl Operation for v1::WorkStart {
             followed: Mutex::default(),
             partitions: Mutex::default(),
             lease_ms: AtomicU32::new(0),
-            received: AtomicU32::new(0),
+            unreceived: AtomicU32::new(0),
+            max_take_bytes: MAX_TAKE_BYTES,
+            has_joined: false.into(),
+            must_leave: false.into(),
             undelivered: Mutex::default(),
             leases: Mutex::default(),
         })
@@ -125,80 +133,18 @@ impl Worker {
 
     /// The duration of a lease, once the worker has joined.
     pub fn lease_ms(&self) -> u32 {
-        self.lease_ms.load(Relaxed)
+        self.start.lease_ms.unwrap_or_else(|| self.lease_ms.load(Relaxed))
     }
 
-    /// Whether its topics were created, deleted or grown since it joined.
-    pub fn must_rejoin(&self, catalog: &Catalog) -> bool {
-        *self.partitions.lock() != partitions_of(&catalog.0, &self.topics())
-    }
-
-    /// Joins the group with the current partitions of its topics.
-    pub async fn join(&self) -> Result<(), ApiError> {
-        let call = Call {
-            broker: &self.broker,
-            context: &self.context,
-            deadline: Instant::now() + REQUEST_TIMEOUT,
-        };
-        if !self.start.temporary.is_empty() {
-            Box::pin(subscription::ensure_temporary(call, &self.start)).await?;
-        }
-        loop {
-            self.send_join().await?;
-            if !self.start.topics.is_empty() {
-                return Ok(());
-            }
-            // After the join, because the coordinator tells only members of a change.
-            let topics = Box::pin(subscription::topics(call, &self.group)).await?;
-            if topics == *self.followed.lock() {
-                return Ok(());
-            }
-            for topic in &topics {
-                let authorized = self.context.authorize(&Permission::topic(Read, topic));
-                authorized.map_err(|error| self.context.hide_topic(topic, error))?;
-            }
-            *self.followed.lock() = topics;
-        }
-    }
-
-    async fn send_join(&self) -> Result<(), ApiError> {
-        let partitions = partitions_of(&self.broker.metadata.image(), &self.topics());
-        self.partitions.lock().clone_from(&partitions);
-        let member = Member {
-            client_id: self.context.client_id().to_owned(),
-            host: self.context.host(),
-            user: self.context.acl_user(),
-            partitions,
-            follows_topics: self.start.topics.is_empty(),
-        };
-        let lease_ms =
-            self.send(Join { member_id: Arc::clone(&self.id), member }, REQUEST_TIMEOUT).await?;
-        self.lease_ms.store(lease_ms, Relaxed);
-        Ok(())
-    }
-
-    /// Returns undelivered jobs and leaves. Delivered ones go to other workers unless it keeps
-    /// their leases for its next stream.
-    pub async fn leave(&self, keep_leases: bool) {
-        // Read first: an aborted take may still complete on another thread.
-        let received = Some(self.received.load(SeqCst));
-        self.return_undelivered(0).await;
-        let held = if keep_leases { Vec::new() } else { self.leases.lock().drain() };
-        // A new coordinator does not know whose leases these are.
-        if !held.is_empty() && self.send_join().await.is_ok() {
-            let renew = |record| acknowledgement(record, Verdict::Renew);
-            self.acknowledge(held.into_iter().map(renew).collect(), 0).await;
-        }
-        let leave = Leave { member: Arc::clone(&self.id), keep_leases, received };
-        if let Err(error) = self.send(leave, REQUEST_TIMEOUT).await {
-            tracing::debug!(group = %self.group, %error, "cannot leave; the worker's leases will expire");
-        }
+    /// Whether the quota and memory allow a settlement to take jobs.
+    pub fn can_take_now(&self) -> bool {
+        self.context.throttle(Quota::ConsumerBytes).ms() == 0 && !self.context.lacks_memory()
     }
 
     /// Waits for at least one job, and takes at most `most`.
     pub async fn take(&self, most: usize) -> Result<Vec<v1::SharedJob>, ApiError> {
         loop {
-            let jobs = self.poll(most, Instant::now() + POLL_TIMEOUT).await?;
+            let jobs = self.poll(most, Selection::default(), Instant::now() + POLL_TIMEOUT).await?;
             if !jobs.is_empty() {
                 return Ok(jobs);
             }
@@ -209,6 +155,7 @@ impl Worker {
     pub async fn poll(
         &self,
         most: usize,
+        selection: Selection,
         deadline: Instant,
     ) -> Result<Vec<v1::SharedJob>, ApiError> {
         // Wait before leasing jobs, so that other workers can take them in the meantime.
@@ -216,12 +163,27 @@ impl Worker {
             && timeout_at(deadline, self.context.quota.wait_to_read()).await.is_ok()
             && timeout_at(deadline, self.context.admit_response(0)).await.is_ok()
         {
-            let member = Arc::clone(&self.id);
-            let request =
-                Take { member, most, only: None, has_none_of: BTreeSet::new(), metadata_offset: 0 };
-            match self.send(request, deadline - Instant::now()).await {
+            let join = self.join_with_take();
+            let (member, lease_id) = (Arc::clone(&self.id), self.expect_leases());
+            let request = Take { member, most, lease_id, selection, join, ..Take::default() };
+            let response = match self.routing {
+                Routing::Forward => {
+                    self.broker
+                        .shares
+                        .router
+                        .send_tracked(&self.group, request, deadline, |_| false)
+                        .await
+                }
+                Routing::Local => self.send(request, deadline - Instant::now()).await,
+            };
+            match &response {
+                Ok(acquired) => self.track(acquired),
+                Err(error) if error.is_indefinite() => self.return_unreceived().await,
+                Err(_) => {}
+            }
+            self.unreceived.store(0, SeqCst);
+            match response {
                 Ok(acquired) => {
-                    self.track(&acquired);
                     let jobs = self.read_jobs(Leases(acquired.deliveries)).await?;
                     // A remote coordinator rounds the wait down.
                     if !jobs.is_empty() || Instant::now() + RETRY_BACKOFF >= deadline {
@@ -261,7 +223,7 @@ impl Worker {
         });
         let mut reads: FuturesOrdered<_> = reads.collect();
         let mut renewals = std::pin::pin!(self.renew_undelivered());
-        let limit = self.context.quota.limit_read(MAX_TAKE_BYTES);
+        let limit = self.context.quota.limit_read(self.max_take_bytes);
         let (mut jobs, mut count, mut bytes) = (Vec::new(), 0, 0);
         while bytes < limit
             && (bytes == 0 || !self.context.lacks_memory())
@@ -271,28 +233,26 @@ impl Worker {
                 () = &mut renewals => None,
             }
         {
-            count += 1;
+            match &job {
+                Some(_) => count += 1,
+                // Its record is gone or unreadable.
+                None => drop(self.undelivered.lock().remove(count)),
+            }
             bytes += job.as_ref().map_or(0, v1::SharedJob::encoded_len);
             jobs.extend(job);
         }
         drop(reads);
         self.context.quota.charge(Quota::ConsumerBytes, bytes);
         self.return_undelivered(count).await;
-        if jobs.is_empty() {
-            self.undelivered.lock().clear();
-        }
+
         Ok(jobs)
     }
 
-    /// Records that the jobs of the last take are being sent to the client.
+    /// Records that the next jobs of the last take are being sent to the client.
     pub fn mark_delivered(&self, jobs: &[v1::SharedJob]) {
-        self.undelivered.lock().clear();
-        let mut leases = self.leases.lock();
-        let image = self.broker.metadata.image();
+        let (mut undelivered, mut leases) = (self.undelivered.lock(), self.leases.lock());
         for job in jobs {
-            if let Ok(partition) = partition_of(&image, &job.topic, job.partition) {
-                leases.add(partition, job);
-            }
+            undelivered.pop_front().into_iter().for_each(|record| leases.add(&job.topic, record));
         }
     }
 
@@ -330,7 +290,16 @@ impl Worker {
         let lease = Leased { offset, deliveries, id: settlement.lease_id };
         let record = AcquiredRecord { partition, lease };
         let verdict = share::read_verdict(settlement.verdict, settlement.pause_ms)?;
-        Ok(self.leases.lock().resolve(topic, Acknowledgement { record, verdict, cause }))
+        let lease_ms = settlement.lease_ms;
+        let verdict = match (verdict, lease_ms) {
+            (_, None) => verdict,
+            (Verdict::Extend, Some(0)) => Verdict::Release(Some(0)),
+            (Verdict::Extend, Some(ms)) => {
+                subscription::check_lease(&self.broker, ms).map(|()| verdict)?
+            }
+            _ => return Err(ApiError::invalid("only the verdict `extend` has a `lease_ms`")),
+        };
+        Ok(self.leases.lock().resolve(topic, Acknowledgement { record, verdict, cause, lease_ms }))
     }
 
     /// Returns the error of each acknowledgement, and the new leases.
@@ -340,14 +309,29 @@ impl Worker {
         take: usize,
     ) -> (Vec<Option<ApiError>>, Vec<Delivery>) {
         let (count, mut in_doubt) = (acknowledgements.len(), false);
-        let request = Acknowledge { member: Arc::clone(&self.id), acknowledgements, take };
+        let lease_id = if take > 0 { self.expect_leases() } else { 0 };
+        let request = Acknowledge {
+            member: Arc::clone(&self.id),
+            acknowledgements,
+            take,
+            lease_id,
+            unreceived: None,
+            join: (take > 0).then(|| self.join_with_take()).flatten(),
+        };
+        let retry = |request: &mut Acknowledge| {
+            (request.take, request.unreceived, in_doubt) = (0, Some(lease_id), true);
+            true
+        };
         let (router, deadline) = (&self.broker.shares.router, Instant::now() + REQUEST_TIMEOUT);
-        let acquired =
-            match router.send_tracked(&self.group, request, deadline, &mut in_doubt).await {
-                Ok(acquired) => acquired,
-                Err(error) => return (vec![Some(error); count], Vec::new()),
-            };
-        self.track(&acquired);
+        let response = router.send_tracked(&self.group, request, deadline, retry).await;
+        response.iter().for_each(|acquired| self.track(acquired));
+        if take > 0 {
+            self.unreceived.store(0, SeqCst);
+        }
+        let acquired = match response {
+            Ok(acquired) => acquired,
+            Err(error) => return (vec![Some(error); count], Vec::new()),
+        };
         let lost = || match in_doubt {
             false => ApiError::new(
                 R::JobNotLeased,
@@ -367,13 +351,34 @@ impl Worker {
             self.lease_ms.store(acquired.lease_ms, Relaxed);
         }
         self.undelivered.lock().extend(acquired.deliveries.iter().map(|(record, _)| *record));
-        if let Some((record, _)) = acquired.deliveries.first() {
-            self.received.store(record.lease.id, SeqCst);
+        if !acquired.deliveries.is_empty() {
+            self.must_leave.store(self.has_joined.load(Relaxed), Relaxed);
         }
     }
 
-    /// Keeps a slow read from costing its jobs a delivery. Never completes.
-    async fn renew_undelivered(&self) {
+    /// Returns the lease id for the next take.
+    fn expect_leases(&self) -> u32 {
+        let lease_id = share::lease_id();
+        self.unreceived.store(lease_id, SeqCst);
+        lease_id
+    }
+
+    /// Returns the leases of a take whose response was lost or not awaited.
+    async fn return_unreceived(&self) {
+        if let lease_id @ 1.. = self.unreceived.load(SeqCst) {
+            let request = Acknowledge { unreceived: Some(lease_id), ..Acknowledge::default() };
+            // If this fails, the leases expire.
+            let _ = Box::pin(self.broker.shares.router.send(
+                &self.group,
+                request,
+                Instant::now() + REQUEST_TIMEOUT,
+            ))
+            .await;
+        }
+    }
+
+    /// Keeps a slow read or transfer from costing its jobs a delivery. Never completes.
+    pub async fn renew_undelivered(&self) {
         loop {
             sleep(Duration::from_millis((self.lease_ms() / 3).into()).max(RETRY_BACKOFF)).await;
             let renew = |record: &AcquiredRecord| acknowledgement(*record, Verdict::Renew);
@@ -383,7 +388,7 @@ impl Worker {
     }
 
     /// Returns the undelivered leases after the first `keep`, without counting a delivery.
-    async fn return_undelivered(&self, keep: usize) {
+    pub async fn return_undelivered(&self, keep: usize) {
         let returned = |record: &AcquiredRecord| acknowledgement(*record, Verdict::Return(0));
         let surplus: Vec<_> = self.undelivered.lock().iter().skip(keep).map(returned).collect();
         self.undelivered.lock().truncate(keep);

@@ -6,6 +6,7 @@ use crate::filter;
 use crate::group::{names, warn_of_silent};
 use ottla_cli::output::{self, Format, count, known, printable, table};
 use ottla_client::{Reached, v1};
+use ottla_http_api::json::totals;
 use serde_json::{Value, json};
 use std::time::Duration;
 
@@ -36,7 +37,7 @@ pub(crate) struct List {
     pub(super) connection: Connection,
 }
 
-/// Jobs available to workers, including those that the coordinator has not read yet.
+/// Jobs available to workers, including those that the coordinator has not counted yet.
 fn waiting(queue: &v1::ListedShareGroup) -> u64 {
     queue.ready + queue.unread
 }
@@ -92,7 +93,7 @@ fn text(queues: &[v1::ListedShareGroup]) -> String {
 }
 
 fn problems(queue: &v1::ListedShareGroup) -> impl Iterator<Item = String> {
-    let full = queue.full.then(|| "full, so writes to its topics are rejected".to_owned());
+    let full = queue.full.then(|| "full, so new jobs are rejected".to_owned());
     let counts = [
         (queue.unmeasured_partitions.into(), "partitions whose waiting jobs are unknown"),
         (queue.lost, "offsets that were deleted from the log before they were done"),
@@ -104,22 +105,24 @@ fn problems(queue: &v1::ListedShareGroup) -> impl Iterator<Item = String> {
 }
 
 fn to_json(queue: &v1::ListedShareGroup) -> Value {
-    json!({
+    let mut json = json!({
         "queue": queue.group,
         "workers": queue.workers,
         "waiting": waiting(queue),
+        "ready": queue.ready,
+        "uncounted": queue.unread,
         "oldest_seconds": oldest_seconds(queue),
         "working": queue.leased,
         "later": queue.later,
         "dead": queue.dead,
-        "dead_letters": queue.dead_letters,
-        "skipped": queue.skipped,
-        "unparsable": queue.unparsable,
-        "lost": queue.lost,
         "unmeasured_partitions": queue.unmeasured_partitions,
         "full": queue.full,
         "problems": queue.problems,
-    })
+    });
+    for (reason, count) in totals(queue) {
+        json[reason] = count.into();
+    }
+    json
 }
 
 /// Without the push, whose URL may contain a secret.
@@ -162,7 +165,12 @@ pub(super) async fn describe(args: &Named) -> anyhow::Result<()> {
     ))?;
     let options = options.into_iter().map(|(name, value)| format!("{name} {value}"));
     output::line(&options.collect::<Vec<_>>().join(", "))?;
-    for line in found.push.iter().map(push::text).chain(problems(&queue)) {
+    let counts = totals(&queue).into_iter().filter(|(_, count)| *count > 0);
+    let counts = Vec::from_iter(
+        counts.map(|(reason, count)| format!("{} {count}", reason.replace('_', " "))),
+    );
+    let counts = (!counts.is_empty()).then(|| format!("totals: {}", counts.join(", ")));
+    for line in found.push.iter().map(push::text).chain(counts).chain(problems(&queue)) {
         output::line(&line)?;
     }
     if !found.bindings.is_empty() {

@@ -58,6 +58,12 @@ struct Settings {
     /// PEM file with the receiver's CAs. Default: those of the nodes' system.
     #[arg(long, value_name = "FILE")]
     receiver_ca: Option<PathBuf>,
+    /// File with request headers, one `Name: value` per line. The values cannot be shown again.
+    #[arg(long, value_name = "FILE")]
+    headers_file: Option<PathBuf>,
+    /// Remove the request headers.
+    #[arg(long, conflicts_with = "headers_file")]
+    no_headers: bool,
 }
 
 fn read(path: &Path) -> anyhow::Result<String> {
@@ -86,6 +92,12 @@ pub(super) async fn run(args: Push) -> anyhow::Result<()> {
     let secrets = secrets.iter().chain(&generated).flat_map(|text| text.split_whitespace());
     let push = v1::Push {
         url: settings.url,
+        headers: settings
+            .headers_file
+            .as_deref()
+            .map(read)
+            .transpose()?
+            .or(settings.no_headers.then(String::new)),
         secrets: secrets.map(str::to_owned).collect(),
         paused: settings.paused,
         max_concurrency: settings.concurrency,
@@ -108,9 +120,19 @@ pub(super) async fn run(args: Push) -> anyhow::Result<()> {
 }
 
 pub(super) fn text(push: &v1::Push) -> String {
-    format!("push to {}{}", printable(push.url()), if push.paused() { " (paused)" } else { "" })
+    let headers = String::from_iter(push.headers().lines().map(|name| format!(", header {name}")));
+    format!(
+        "push to {}{}{headers}",
+        printable(push.url()),
+        if push.paused() { " (paused)" } else { "" }
+    )
 }
 
 pub(super) fn to_json(push: &v1::Push) -> Value {
-    json!({ "url": push.url, "paused": push.paused(), "concurrency": push.max_concurrency })
+    json!({
+        "url": push.url,
+        "paused": push.paused(),
+        "concurrency": push.max_concurrency,
+        "headers": Vec::from_iter(push.headers().lines()),
+    })
 }

@@ -30,6 +30,10 @@ pub(crate) struct Set {
     /// if it exists.
     #[arg(long = "topic", value_name = "TOPIC")]
     topics: Vec<String>,
+    /// Remove this topic from the queue, with its bindings and unfinished jobs. May be repeated. The
+    /// queue must have no workers.
+    #[arg(long = "remove-topic", value_name = "TOPIC")]
+    removed_topics: Vec<String>,
 
     /// How long a worker holds a job before it is redelivered to another worker. Default: 30s.
     #[arg(long, value_name = "DURATION", value_parser = duration)]
@@ -71,7 +75,8 @@ pub(crate) struct Set {
     #[arg(long, value_name = "ACTION")]
     overflow: Option<Overflow>,
 
-    /// Delete the queue after this long without workers. Default: 0s (never).
+    /// Delete the queue after this long without workers. A later worker creates a new queue, without
+    /// its bindings and progress. Default: 0s (never).
     #[arg(long, value_name = "DURATION", value_parser = span)]
     idle_timeout: Option<Duration>,
 
@@ -110,7 +115,7 @@ enum Begin {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 enum Overflow {
-    /// Reject all writes to the queue's topics.
+    /// Reject writes that contain a job for the queue.
     Reject,
     /// Make the oldest waiting jobs dead letters.
     DeadLetter,
@@ -166,6 +171,19 @@ pub(super) async fn run(args: Set) -> anyhow::Result<()> {
     for topic in &args.topics {
         admin.describe_topic(topic).await?;
     }
+    if !args.removed_topics.is_empty() {
+        let found = admin.describe_share_group(&args.queue).await?;
+        let topics = found
+            .partitions
+            .iter()
+            .map(|it| &it.topic)
+            .chain(found.bindings.iter().map(|it| &it.topic));
+        if let Some(unknown) =
+            args.removed_topics.iter().find(|topic| !topics.clone().any(|it| it == *topic))
+        {
+            anyhow::bail!("the queue does not have the topic {}", printable(unknown));
+        }
+    }
     if let Err(error) = admin.alter_share_group(&args.queue, options, args.defaults).await {
         let restated = error.api().and_then(|error| range_error(&error.message));
         return Err(restated.map_or_else(|| error.into(), anyhow::Error::msg));
@@ -174,6 +192,9 @@ pub(super) async fn run(args: Set) -> anyhow::Result<()> {
         admin.subscribe_share_group(&args.queue, args.topics).await?;
     }
     let found = super::subscribe_by_default(&admin, &args.queue).await?;
+    if !args.removed_topics.is_empty() {
+        admin.unsubscribe_share_group(&args.queue, args.removed_topics).await?;
+    }
     let options = shown(&found.options.unwrap_or_default());
     let shown: Vec<_> = options.iter().map(|(name, value)| format!("{name} {value}")).collect();
     let text = || format!("queue {}: {}", printable(&args.queue), shown.join(", "));

@@ -1,5 +1,6 @@
 //! The handle to the share groups that this node coordinates.
 
+use super::claims::Claims;
 use super::jobs::JobLog;
 use super::notices::{Board, Notices};
 use super::requests::Needed;
@@ -10,7 +11,7 @@ use ottla_metadata::Metadata;
 use ottla_proto::ApiError;
 use ottla_proto::v1::{DescribeShareGroupResponse, ErrorReason as R};
 use ottla_replication::Replicas;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex, PoisonError};
 use tokio::sync::watch;
 use tokio::time::{Instant, timeout_at};
 
@@ -19,6 +20,7 @@ use tokio::time::{Instant, timeout_at};
 pub struct ShareCoordinator {
     runtime: Arc<Runtime<Shard>>,
     board: Arc<Board>,
+    claims: Arc<Mutex<Claims>>,
 }
 
 impl ShareCoordinator {
@@ -28,7 +30,7 @@ impl ShareCoordinator {
         let board = Arc::<Board>::default();
         let (images, clock) = (replicas.images(), metadata.clock().clone());
         let context = Context { images, metadata, jobs, board: Arc::clone(&board) };
-        Self { runtime: Runtime::start(replicas, clock, context), board }
+        Self { runtime: Runtime::start(replicas, clock, context), board, claims: Arc::default() }
     }
 
     /// Stops all tasks. Pending requests fail.
@@ -97,6 +99,15 @@ impl ShareCoordinator {
         deadline: Instant,
     ) -> Result<(), ApiError> {
         self.execute(id, deadline, (start, definition), Shard::mirror).await
+    }
+
+    pub(super) fn claim(&self, key: &Arc<str>, digests: Vec<u64>) -> Result<bool, ApiError> {
+        self.runtime.check_leader(self.runtime.partition(key)?)?;
+        Ok(self.claims.lock().unwrap_or_else(PoisonError::into_inner).claim(
+            key,
+            digests,
+            Instant::now(),
+        ))
     }
 
     /// Runs a handler that may keep its reply for a later batch.

@@ -7,6 +7,7 @@ use ottla_filter::Bindings;
 use ottla_proto::{ApiError, Offset, PartitionId, v1};
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use tokio_util::sync::CancellationToken;
 
 /// Where to read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -19,6 +20,8 @@ pub enum ReadFrom {
     At(Offset),
     /// At the first offset. Records from the second one on are not needed.
     Gap(Offset, Offset),
+    /// At this offset, only to count jobs. It does not wait for records.
+    Count(Offset),
 }
 
 /// Records that were read.
@@ -73,11 +76,14 @@ pub enum DeadLetterOutcome {
 pub trait JobLog: Send + Sync {
     /// Reads part of a partition, waiting a while for the first record. Errors are returned after
     /// a backoff, so the caller may retry immediately.
+    ///
+    /// With bindings it waits for a record that matches, unless `hurry` is cancelled.
     fn read(
         &self,
         partition: PartitionId,
         from: ReadFrom,
         bindings: Option<Arc<Bindings>>,
+        hurry: CancellationToken,
     ) -> BoxFuture<'static, Result<Read, ApiError>>;
 
     /// Writes dead letters. A failure is returned after a backoff. Nothing is written before the

@@ -4,6 +4,7 @@
 //! the administrative [requests](crate::Request) operate on them. Jobs are read through a
 //! [`JobLog`].
 
+mod claims;
 mod clock;
 mod coordinator;
 mod core;
@@ -18,6 +19,6 @@ pub use self::core::records::partition;
 pub use self::core::*;
 pub use coordinator::ShareCoordinator;
 pub use jobs::{DeadLetterOutcome, DeadLetterWrite, JobLog, Read, ReadFrom, WorkerUsers};
-pub use notices::{Notice, Notices};
+pub use notices::{BlockedTopics, Notice, Notices};
 pub use requests::*;
 pub use wire::read_verdict;

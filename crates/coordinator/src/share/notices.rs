@@ -1,17 +1,20 @@
 //! What the rest of the node does for the groups that it coordinates.
 
 use crate::group::consumer::GroupId;
-use ottla_proto::TopicId;
 use ottla_proto::internal::v1::{SharePushValue, ShareUser};
-use std::collections::{BTreeMap, BTreeSet};
+use ottla_proto::{TopicId, v1};
+use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use tokio::sync::watch;
+
+/// Each topic, with its bindings if it has any.
+pub type BlockedTopics = BTreeMap<TopicId, Option<Arc<[v1::RecordFilter]>>>;
 
 /// A group's requests. They are published before they are committed.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Notice {
-    /// The topics whose writes are to be rejected, and who set the limit.
-    pub full: Option<(BTreeSet<TopicId>, ShareUser)>,
+    /// The records whose writes are to be rejected, and who set the limit.
+    pub full: Option<(BlockedTopics, ShareUser)>,
     /// Where to push its jobs.
     pub push: Option<Arc<SharePushValue>>,
 }

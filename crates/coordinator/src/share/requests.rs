@@ -3,7 +3,7 @@
 //! An administrative change with a `fencing_token` is checked by the group's
 //! [`Fence`](super::Fence).
 
-use super::core::{AcquiredRecord, Member, Verdict, records};
+use super::core::{AcquiredRecord, LeaseId, Member, Selection, Verdict, records};
 use crate::group::consumer::MemberId;
 use crate::request::malformed;
 use ottla_commitlog::Held;
@@ -20,7 +20,7 @@ pub struct Join {
 }
 
 /// Acquires jobs for a worker. Waits for the first one, and returns none at the deadline.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 pub struct Take {
     pub member: MemberId,
     /// Most jobs to acquire.
@@ -32,15 +32,27 @@ pub struct Take {
     pub has_none_of: BTreeSet<PartitionId>,
     /// Version of the metadata in which the sender leads `only`, or 0 if unknown.
     pub metadata_offset: u64,
+    /// The id of the new leases, by which the sender returns them if the response is lost. 0: any.
+    pub lease_id: LeaseId,
+    /// Applies only on the coordinator's own node.
+    pub selection: Selection,
+    /// Joins the group until the take has jobs. A member that follows the group's topics names them.
+    pub join: Option<(Member, Vec<String>)>,
 }
 
 /// Reports the outcome of jobs, and acquires more if any are ready.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 pub struct Acknowledge {
     pub member: MemberId,
     pub acknowledgements: Vec<Acknowledgement>,
     /// Most jobs to acquire.
     pub take: usize,
+    /// See [`Take::lease_id`].
+    pub lease_id: LeaseId,
+    /// The id of leases to return without counting their delivery.
+    pub unreceived: Option<LeaseId>,
+    /// See [`Take::join`].
+    pub join: Option<(Member, Vec<String>)>,
 }
 
 /// Removes a worker.
@@ -49,8 +61,6 @@ pub struct Leave {
     pub member: MemberId,
     /// Whether its leases stay valid.
     pub keep_leases: bool,
-    /// The id of the last leases that it received, or 0. Those of a later, cancelled take are returned.
-    pub received: Option<super::core::LeaseId>,
 }
 
 /// Sets options, and creates the group if necessary.
@@ -111,6 +121,10 @@ pub struct Cancel {
 #[derive(Clone, Copy, Debug)]
 pub struct Describe;
 
+/// Like [`Describe`], and starts to count the unread jobs of these partitions.
+#[derive(Clone, Debug)]
+pub struct Count(pub BTreeSet<PartitionId>);
+
 /// Deletes a group that has no workers.
 #[derive(Clone, Copy, Debug)]
 pub struct Delete {
@@ -127,6 +141,8 @@ pub struct Acknowledgement {
     pub verdict: Verdict,
     /// The error message of a failed job.
     pub cause: String,
+    /// The new duration of a lease that is extended.
+    pub lease_ms: Option<u32>,
 }
 
 /// A lease, with its record if that is in memory.
@@ -146,6 +162,12 @@ pub struct Acquired {
 #[must_use]
 pub fn member_id() -> MemberId {
     RequestId::random().0.to_string().into()
+}
+
+/// Generates the id for the leases of one request.
+#[must_use]
+pub fn lease_id() -> LeaseId {
+    (RequestId::random().0.as_u64_pair().1 as LeaseId).max(1)
 }
 
 /// The records that groups still need.

@@ -18,11 +18,11 @@ mod routing;
 mod topics;
 
 use super::clock::Clock;
-use super::core::{AcquiredRecord, Fence, LeaseId, Millis, Queue, Record, ShareRecord, Verdict};
+use super::core::{AcquiredRecord, Fence, Millis, Queue, Record, ShareRecord, Verdict};
 use super::jobs::{DeadLetterOutcome, JobLog, Read, ReadFrom};
 use super::notices::{Board, Notice};
 use super::state::{Entry, State};
-use crate::group::consumer::GroupId;
+use crate::group::consumer::{GroupId, MemberId};
 use crate::records::UnreadableRecord;
 use crate::runtime::{LeaderLog, Mailbox, Reload, Shard, WriteBatch};
 use fetch::PendingFetch;
@@ -37,17 +37,26 @@ use std::time::Duration;
 use tokio::sync::{mpsc, watch};
 use tokio::task::{JoinError, JoinSet};
 use tokio::time::{Interval, MissedTickBehavior, interval, sleep_until};
+use tokio_util::sync::CancellationToken;
 
 /// How often unresponsive workers are removed.
 const SESSION_INTERVAL: Duration = Duration::from_secs(5);
 
 type QueueId = (GroupId, PartitionId);
 
-/// A queue reads new records and retries its gaps independently, because either can wait for long.
+/// The reads of a queue. They are independent, because any can take long.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Scan {
     New,
     Gaps,
+    Count,
+}
+
+struct ReadInFlight {
+    /// `None`: the queue was reset or removed, so the result is discarded.
+    from: Option<ReadFrom>,
+    /// Ends the wait for a record that matches the bindings, if there are any.
+    hurry: Option<CancellationToken>,
 }
 
 type ReadId = (QueueId, Scan);
@@ -81,15 +90,12 @@ pub(super) struct ShareShard {
     /// The size of the groups' record caches.
     held_bytes: usize,
     reads: JoinSet<(ReadId, Result<Read, ApiError>)>,
-    /// The reads in flight. `None`: the queue was reset or removed, so the result is discarded.
-    reading: BTreeMap<ReadId, Option<ReadFrom>>,
+    reading: BTreeMap<ReadId, ReadInFlight>,
     letters: JoinSet<(QueueId, DeadLetterOutcome)>,
     /// The queues that have a write of dead letters in flight.
     writing: HashSet<QueueId>,
     linger: Linger,
     fence: Fence,
-    /// Starts at random, so that it differs from the ids of earlier coordinators.
-    lease_id: LeaseId,
     /// Limited by the batches in flight: the next batch drains it.
     undelivered: mpsc::UnboundedReceiver<Undelivered>,
     report_undelivered: mpsc::UnboundedSender<Undelivered>,
@@ -163,7 +169,7 @@ impl Shard for ShareShard {
             writing: HashSet::new(),
             linger: Linger::default(),
             fence: Fence::new(random),
-            lease_id: random as LeaseId,
+
             undelivered,
             report_undelivered,
             refills: Vec::new(),
@@ -225,8 +231,12 @@ impl Shard for ShareShard {
         }
         self.tick();
         mailbox.execute(self, batch);
-        self.deliver(batch);
+        let departing: Vec<(GroupId, MemberId)> = self.deliver(batch);
         self.follow_up(batch);
+        // Last, so that the group has read ahead for them.
+        for (id, member) in departing {
+            self.groups.entry(id).and_modify(|entry| entry.group.detach(&member));
+        }
         Ok(())
     }
 }
@@ -261,7 +271,9 @@ impl ShareShard {
             for fetch in entry.waiting.iter().filter(|fetch| !fetch.reply.is_closed()) {
                 entry.group.hear(&fetch.member, now);
             }
-            if !entry.group.forget_silent(now).is_empty() {
+            // Jobs may wait for a stalled worker's substitute, which has stopped since.
+            let is_held_back = !entry.waiting.is_empty() && entry.group.ready() > 0;
+            if !entry.group.forget_silent(now).is_empty() || is_held_back {
                 self.active.insert(id.clone());
             }
         }
@@ -289,8 +301,9 @@ impl Entry<PendingFetch> {
         batch: &mut WriteBatch,
         id: &GroupId,
         records: impl IntoIterator<Item = ShareRecord>,
+        now: Millis,
     ) {
-        append(batch, id, records.into_iter().inspect(|record| self.apply(record)));
+        append(batch, id, records.into_iter().inspect(|record| self.apply(record, now)));
     }
 }
 

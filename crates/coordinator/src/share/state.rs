@@ -18,12 +18,15 @@ use ottla_proto::internal::v1::{ShareBindingsValue, SharePushValue, ShareUser};
 use ottla_proto::v1::{self, ErrorReason as R};
 use ottla_proto::{ApiError, PartitionId, TopicId};
 use prost::Message as _;
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
 /// The default for a group with push: twelve attempts while the default backoff doubles, and then
 /// one per hour for three days.
 const PUSH_DELIVERIES: u32 = 84;
+
+/// A new coordinator learns of all connected workers within this time.
+const REJOIN_MS: Millis = 30_000;
 
 /// Starts the record key of parked bindings. No topic name contains it.
 pub(crate) const PARKED_PREFIX: char = '/';
@@ -70,13 +73,14 @@ impl State {
     pub(crate) fn resume<T>(self, now: Millis) -> BTreeMap<GroupId, Entry<T>> {
         let mut groups: BTreeMap<GroupId, Entry<T>> = BTreeMap::new();
         for ((id, _), record) in self.settings {
-            groups.entry(id).or_default().apply(&record);
+            groups.entry(id).or_default().apply(&record, now);
         }
         for ((id, partition), remembered) in self.queues {
             let group = &mut groups.entry(id).or_default().group;
             let options = group.options().of_queues();
             group.add(partition, Queue::new(remembered, options, now));
         }
+        groups.values_mut().for_each(|entry| entry.idle_since = Some(now + REJOIN_MS));
         groups
     }
 }
@@ -93,6 +97,8 @@ pub(crate) struct Bound {
     /// The topic that the offsets in `bindings` belong to.
     pub(crate) topic: Option<TopicId>,
     pub(crate) bindings: v1::TopicBindings,
+    /// The current ones of those, for notices.
+    filters: Arc<[v1::RecordFilter]>,
     /// `None` if this release cannot parse them. The topic is not read then.
     pub(crate) compiled: Option<Arc<Bindings>>,
 }
@@ -122,6 +128,8 @@ pub(crate) struct Entry<T> {
     pub(crate) cancelled: (u64, BTreeMap<PartitionId, u64>),
     /// Since when it is known to have no workers or leases.
     pub(crate) idle_since: Option<Millis>,
+    /// The partitions whose unread jobs are being counted.
+    pub(crate) counting: BTreeSet<PartitionId>,
     /// As last published.
     pub(crate) notice: Notice,
 }
@@ -143,6 +151,7 @@ impl<T> Default for Entry<T> {
             cache,
             users,
             read_problem: None,
+            counting: BTreeSet::new(),
             letter_problem,
             cancelled,
             idle_since,
@@ -168,7 +177,7 @@ impl<T> Entry<T> {
     }
 
     /// Applies the record of a setting.
-    pub(crate) fn apply(&mut self, record: &ShareRecord) {
+    pub(crate) fn apply(&mut self, record: &ShareRecord, now: Millis) {
         match record {
             ShareRecord::Options(options) => self.set = options.as_deref().cloned(),
             ShareRecord::Push(push) => self.push = push.clone().map(Arc::from),
@@ -187,7 +196,8 @@ impl<T> Entry<T> {
                 let (topic, bindings) =
                     (TopicId::from_wire(&topic_id), bindings.unwrap_or_default());
                 let compiled = Bindings::parse(&bindings).ok().map(Arc::new);
-                self.bindings.insert(name.clone(), Bound { topic, bindings, compiled });
+                let filters = bindings.filters[..].into();
+                self.bindings.insert(name.clone(), Bound { topic, bindings, filters, compiled });
             }
             ShareRecord::Bindings(name, None) => _ = self.bindings.remove(name),
             ShareRecord::Queue(..) | ShareRecord::Forgotten(_) => {}
@@ -197,7 +207,7 @@ impl<T> Entry<T> {
             options.max_deliveries =
                 options.max_deliveries.or(self.push.as_ref().map(|_| PUSH_DELIVERIES));
             // They were checked before they were written.
-            self.group.set_options(GroupOptions::of(&options).unwrap_or_default());
+            self.group.set_options(GroupOptions::of(&options).unwrap_or_default(), now);
         }
     }
 
@@ -235,7 +245,7 @@ impl<T> Entry<T> {
     pub(crate) fn acknowledge(
         &mut self,
         member: &MemberId,
-        Acknowledgement { record, verdict, cause }: Acknowledgement,
+        Acknowledgement { record, verdict, cause, lease_ms }: Acknowledgement,
         now: Millis,
     ) -> bool {
         self.idle_since = None;
@@ -250,13 +260,24 @@ impl<T> Entry<T> {
         {
             self.read_problem = Some((job.0, job.1, cause.chars().take(1_000).collect()));
         }
-        if is_held
-            && matches!(verdict, Verdict::Release(_) | Verdict::Reject)
-            && let Some(queue) = self.group.queue(record.partition)
-        {
-            queue.set_error(record.lease.offset, &cause);
+        if is_held && let Some(queue) = self.group.queue(record.partition) {
+            match (verdict, lease_ms) {
+                (Verdict::Release(_) | Verdict::Reject, _) => {
+                    queue.set_error(record.lease.offset, &cause)
+                }
+                (Verdict::Extend | Verdict::Renew, Some(ms)) => {
+                    queue.set_duration(record.lease, ms, now)
+                }
+                _ => {}
+            }
         }
         is_held
+    }
+
+    /// The topics of a member that follows the group.
+    pub(crate) fn topic_names<'a>(&'a self, image: &'a Image) -> BTreeSet<&'a String> {
+        let topics = self.group.queues().filter_map(|(id, _)| image.topics.get(&id.topic));
+        topics.map(|topic| &topic.name).chain(self.bindings.keys()).collect()
     }
 
     /// The filters on a partition's topic, if it has any.
@@ -271,8 +292,12 @@ impl<T> Entry<T> {
         options.ttl_ms > 0 || options.limit.is_some() || self.bound(image, partition).is_some()
     }
 
-    pub(crate) fn current_notice(&self) -> Notice {
-        let topics = || self.group.queues().map(|(id, _)| id.topic).collect();
+    pub(crate) fn current_notice(&self, image: &Image) -> Notice {
+        let blocked = |(id, _): (PartitionId, _)| {
+            let filters = self.bound(image, id).map(|bound| Arc::clone(&bound.filters));
+            filters.as_ref().is_none_or(|it| !it.is_empty()).then_some((id.topic, filters))
+        };
+        let topics = || self.group.queues().filter_map(blocked).collect();
         let user = self.limit_set_by.as_ref().filter(|_| self.group.is_full());
         Notice { full: user.map(|user| (topics(), user.clone())), push: self.push.clone() }
     }
@@ -331,7 +356,7 @@ mod tests {
         let mut entry = Entry::<()>::default();
         let mut alter = |options, replaces, level| {
             entry.altered(&options, replaces, FeatureLevel(level)).map(|record| {
-                entry.apply(&record);
+                entry.apply(&record, 0);
                 entry.group.options().queue
             })
         };

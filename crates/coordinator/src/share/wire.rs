@@ -2,15 +2,16 @@
 
 use super::coordinator::{ShareCoordinator, within};
 use super::core::records::partition;
-use super::core::{AcquiredRecord, Leased, Member, Verdict};
+use super::core::{AcquiredRecord, Leased, Member, Selection, Verdict};
 use super::requests::{
-    Acknowledge, Acknowledgement, Acquired, Alter, Cancel, Delete, Delivery, Describe, Join, Leave,
-    Restore, SetStart, Subscribe, Take, Unsubscribe, read_partition,
+    Acknowledge, Acknowledgement, Acquired, Alter, Cancel, Count, Delete, Delivery, Describe, Join,
+    Leave, Restore, SetStart, Subscribe, Take, Unsubscribe, read_partition,
 };
 use super::shard::ShareShard as Shard;
 use crate::group::consumer::GroupId;
 use crate::records::{UnreadableRecord, lists, partitions};
 use crate::request::{Coordinator, Request, answered_by, executed_by, malformed};
+use futures::FutureExt as _;
 use ottla_proto::internal::v1 as wire;
 use ottla_proto::v1;
 use ottla_proto::{ApiError, SHARES_TOPIC};
@@ -19,6 +20,10 @@ use std::time::Duration;
 use tokio::time::{Instant, timeout_at};
 use wire::share_request::Request as Kind;
 use wire::share_response::Answer;
+
+/// How long after its deadline a take waits for its leases to commit. Otherwise a wait that is
+/// shorter than a commit would never get a job.
+const COMMIT_GRACE: Duration = Duration::from_secs(3);
 
 type Result<T> = std::result::Result<T, ApiError>;
 
@@ -35,17 +40,9 @@ impl Coordinator for ShareCoordinator {
         let (id, fencing_token) = (&request.group.into(), request.fencing_token);
         let user = request.user;
         let answer = match request.request.ok_or_else(|| malformed(UnreadableRecord::Unknown))? {
-            Kind::Join(wire::ShareJoin {
-                member_id,
-                client_id,
-                host,
-                user,
-                partitions: lists,
-                follows_topics,
-            }) => {
-                let partitions = partitions(lists).map_err(malformed)?;
-                let member = Member { client_id, host, user, partitions, follows_topics };
-                let join = Join { member_id: member_id.into(), member };
+            Kind::Join(join) => {
+                let join =
+                    Join { member_id: join.member_id.as_str().into(), member: read_join(join)?.0 };
                 Some(Answer::LeaseMs(join.execute(self, id, deadline).await?))
             }
             Kind::Take(take) => {
@@ -57,15 +54,32 @@ impl Coordinator for ShareCoordinator {
                     only: (!only.is_empty()).then_some(only),
                     has_none_of: partitions(take.has_none_of).map_err(malformed)?,
                     metadata_offset: take.metadata_offset,
+                    lease_id: take.lease_id,
+                    selection: Selection::default(),
+                    join: take.join.map(read_join).transpose()?,
                 };
                 let Acquired { deliveries, lease_ms, .. } =
                     take.execute(self, id, deadline.min(Instant::now() + wait)).await?;
                 Some(Answer::Taken(wire::ShareTaken { leases: leases(deliveries), lease_ms }))
             }
-            Kind::Settle(wire::ShareSettle { member_id, settlements, take }) => {
+            Kind::Settle(wire::ShareSettle {
+                member_id,
+                join,
+                settlements,
+                take,
+                lease_id,
+                unreceived,
+            }) => {
                 let all = settlements.into_iter().map(read_acknowledgement);
                 let (member, acknowledgements) = (member_id.into(), all.collect::<Result<_>>()?);
-                let acknowledge = Acknowledge { member, acknowledgements, take: take as usize };
+                let acknowledge = Acknowledge {
+                    member,
+                    acknowledgements,
+                    take: take as usize,
+                    join: join.map(read_join).transpose()?,
+                    lease_id,
+                    unreceived,
+                };
                 let Acquired { held, deliveries, lease_ms } =
                     acknowledge.execute(self, id, deadline).await?;
                 Some(Answer::Settled(wire::ShareSettled {
@@ -75,11 +89,7 @@ impl Coordinator for ShareCoordinator {
                 }))
             }
             Kind::Leave(member) => {
-                let leave = Leave {
-                    member: member.into(),
-                    keep_leases: request.keeps_leases,
-                    received: request.received_lease_id,
-                };
+                let leave = Leave { member: member.into(), keep_leases: request.keeps_leases };
                 leave.execute(self, id, deadline).await.map(|()| None)?
             }
             Kind::Alter(v1::AlterShareGroupRequest { options, replace, .. }) => {
@@ -115,8 +125,10 @@ impl Coordinator for ShareCoordinator {
                 Restore { request, user }.execute(self, id, deadline).await.map(|()| None)?
             }
             Kind::Describe(_) => {
-                Some(Answer::Described(Describe.execute(self, id, deadline).await?))
+                let count = Count(partitions(request.count).map_err(malformed)?);
+                Some(Answer::Described(count.execute(self, id, deadline).await?))
             }
+            Kind::Claim(claim) => Some(Answer::Claimed(self.claim(id, claim.digests)?)),
             Kind::Delete(_) => {
                 Delete { fencing_token }.execute(self, id, deadline).await.map(|()| None)?
             }
@@ -129,23 +141,33 @@ fn request(group: &str, kind: Kind) -> wire::ShareRequest {
     wire::ShareRequest { group: group.to_owned(), request: Some(kind), ..Default::default() }
 }
 
+fn join(id: &str, (member, topics): (Member, Vec<String>)) -> wire::ShareJoin {
+    let Member { client_id, host, user, partitions, follows_topics, lease_ms } = member;
+    let (member_id, partitions) = (id.to_owned(), lists(&partitions));
+    wire::ShareJoin {
+        member_id,
+        client_id,
+        topics,
+        host,
+        user,
+        partitions,
+        follows_topics,
+        lease_ms,
+    }
+}
+
+fn read_join(join: wire::ShareJoin) -> Result<(Member, Vec<String>)> {
+    let wire::ShareJoin { client_id, host, user, follows_topics, lease_ms, .. } = join;
+    let partitions = partitions(join.partitions).map_err(malformed)?;
+    let member = Member { client_id, host, user, partitions, follows_topics, lease_ms };
+    Ok((member, join.topics))
+}
+
 impl Request for Join {
     executed_by!(ShareCoordinator::execute(Shard::join) -> u32);
 
     fn encode(self, id: &str, _: Instant) -> wire::ShareRequest {
-        let Member { client_id, host, user, partitions, follows_topics } = self.member;
-        let (member_id, partitions) = (self.member_id.to_string(), lists(&partitions));
-        request(
-            id,
-            Kind::Join(wire::ShareJoin {
-                member_id,
-                client_id,
-                host,
-                user,
-                partitions,
-                follows_topics,
-            }),
-        )
+        request(id, Kind::Join(join(&self.member_id, (self.member, Vec::new()))))
     }
 
     answered_by!(Some(Answer::LeaseMs(lease_ms)) => Ok(lease_ms));
@@ -156,12 +178,22 @@ impl Request for Take {
     type Response = Acquired;
 
     async fn execute(self, on: &ShareCoordinator, id: &GroupId, by: Instant) -> Result<Acquired> {
-        timeout_at(by, on.call(id, self, Shard::take)).await.unwrap_or(Ok(Acquired::default()))
+        let (waiting, is_waiting) = tokio::sync::oneshot::channel();
+        let mut call = std::pin::pin!(on.call(id, (self, waiting), Shard::take));
+        let mut response = timeout_at(by, &mut call).await;
+        if response.is_err() && is_waiting.now_or_never().is_some() {
+            response = timeout_at(by + COMMIT_GRACE, call).await;
+        }
+        response.unwrap_or(Ok(Acquired::default()))
     }
 
     fn encode(self, id: &str, deadline: Instant) -> wire::ShareRequest {
         let wait = deadline.saturating_duration_since(Instant::now());
+
         let take = wire::ShareTake {
+            lease_id: self.lease_id,
+            join: self.join.map(|member| join(&self.member, member)),
+
             member_id: self.member.to_string(),
             most: u32::try_from(self.most).unwrap_or(u32::MAX),
             wait_ms: u32::try_from(wait.as_millis()).unwrap_or(u32::MAX),
@@ -188,7 +220,19 @@ impl Request for Acknowledge {
     fn encode(self, id: &str, _: Instant) -> wire::ShareRequest {
         let settlements = self.acknowledgements.into_iter().map(acknowledgement).collect();
         let (member_id, take) = (self.member.to_string(), self.take.try_into().unwrap_or(u32::MAX));
-        request(id, Kind::Settle(wire::ShareSettle { member_id, settlements, take }))
+        let Self { lease_id, unreceived, .. } = self;
+        let join = self.join.map(|member| join(&member_id, member));
+        request(
+            id,
+            Kind::Settle(wire::ShareSettle {
+                member_id,
+                join,
+                settlements,
+                take,
+                lease_id,
+                unreceived,
+            }),
+        )
     }
 
     answered_by!(Some(Answer::Settled(wire::ShareSettled { held, taken, lease_ms })) => {
@@ -201,11 +245,7 @@ impl Request for Leave {
 
     fn encode(self, id: &str, _: Instant) -> wire::ShareRequest {
         let leave = Kind::Leave(self.member.to_string());
-        wire::ShareRequest {
-            keeps_leases: self.keep_leases,
-            received_lease_id: self.received,
-            ..request(id, leave)
-        }
+        wire::ShareRequest { keeps_leases: self.keep_leases, ..request(id, leave) }
     }
 
     answered_by!(None => Ok(()));
@@ -290,6 +330,31 @@ impl Request for Describe {
     }
 
     answered_by!(Some(Answer::Described(group)) => Ok(group));
+}
+
+impl Request for Count {
+    executed_by!(ShareCoordinator::execute(Shard::count) -> v1::DescribeShareGroupResponse);
+
+    fn encode(self, id: &str, deadline: Instant) -> wire::ShareRequest {
+        wire::ShareRequest { count: lists(&self.0), ..Describe.encode(id, deadline) }
+    }
+
+    answered_by!(Some(Answer::Described(group)) => Ok(group));
+}
+
+impl Request for wire::ShareClaim {
+    type Coordinator = ShareCoordinator;
+    type Response = bool;
+
+    async fn execute(self, on: &ShareCoordinator, key: &GroupId, _: Instant) -> Result<bool> {
+        on.claim(key, self.digests)
+    }
+
+    fn encode(self, key: &str, _: Instant) -> wire::ShareRequest {
+        request(key, Kind::Claim(self))
+    }
+
+    answered_by!(Some(Answer::Claimed(is_claimed)) => Ok(is_claimed));
 }
 
 impl Request for Delete {
@@ -382,6 +447,7 @@ fn acknowledgement(one: Acknowledgement) -> wire::ShareSettlement {
         lease_id: one.record.lease.id,
         keeps_owner: one.verdict == Verdict::Renew,
         is_lost: one.verdict == Verdict::Lost,
+        lease_ms: one.lease_ms,
     }
 }
 
@@ -392,7 +458,7 @@ fn read_acknowledgement(one: wire::ShareSettlement) -> Result<Acknowledgement> {
         Verdict::Accept if one.is_lost => Verdict::Lost,
         verdict => verdict,
     };
-    Ok(Acknowledgement { record, verdict, cause: one.cause })
+    Ok(Acknowledgement { record, verdict, cause: one.cause, lease_ms: one.lease_ms })
 }
 
 fn read_record(

@@ -1,6 +1,7 @@
 //! Pushes the jobs of queues to webhooks. Each queue's coordinator runs one worker for it.
 
 mod guard;
+mod headers;
 mod message;
 mod pace;
 mod pusher;
@@ -39,6 +40,7 @@ pub struct Egress {
 pub fn check(guard: &Guard, push: &v1::Push) -> Result<(), String> {
     push.url.as_deref().map(|url| guard.check_url(url)).transpose()?;
     Signer::new(&push.secrets)?;
+    headers::parse(push.headers())?;
     if push.max_concurrency.is_some_and(|count| !CONCURRENCY.contains(&count)) {
         return Err(format!("the concurrency must be between 1 and {}", CONCURRENCY.end()));
     }

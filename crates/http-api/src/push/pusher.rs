@@ -2,9 +2,9 @@
 
 use super::Egress;
 use super::message::Message;
-use super::pace::{Outcome, Pace};
+use super::pace::{Allowance, Attempt, Outcome, Pace};
 use super::sender::Sender;
-use ottla_broker::share::{PushTarget, QueueOptions, Worker};
+use ottla_broker::share::{PushTarget, QueueOptions, Selection, Worker};
 use ottla_proto::v1::{self, Verdict};
 use std::sync::Arc;
 use std::time::Duration;
@@ -13,9 +13,6 @@ use tokio::time::{Instant, sleep, sleep_until};
 use tokio_util::sync::CancellationToken;
 
 const DEFAULT_CONCURRENCY: u32 = 16;
-
-/// No more jobs are taken while the bodies in flight have this size.
-const IN_FLIGHT_BYTES: usize = 16 * 1024 * 1024;
 
 /// For calls to the coordinator.
 const TIMEOUT: Duration = Duration::from_secs(10);
@@ -52,7 +49,7 @@ async fn work(
         worker,
         pace: Pace::new(concurrency, Instant::now()),
         sending: JoinSet::new(),
-        bytes: 0,
+
         settling: JoinSet::new(),
         options: None,
         problem: None,
@@ -66,8 +63,8 @@ async fn work(
     result.map_err(|error| error.message)
 }
 
-/// A job's lease, the size of its request, and the result.
-type Sent = (v1::Settlement, usize, Outcome);
+/// A job's lease, its request, and the result.
+type Sent = (v1::Settlement, Attempt, Outcome);
 
 struct Pusher<'a> {
     target: &'a PushTarget,
@@ -75,7 +72,7 @@ struct Pusher<'a> {
     worker: Arc<Worker>,
     pace: Pace,
     sending: JoinSet<Sent>,
-    bytes: usize,
+
     settling: JoinSet<()>,
     options: Option<(Instant, QueueOptions)>,
     /// As last reported.
@@ -94,10 +91,15 @@ impl Pusher<'_> {
         let mut taking = JoinSet::new();
         let result = loop {
             let now = Instant::now();
-            let available = self.pace.available(self.sending.len(), now);
-            if taking.is_empty() && available > 0 && self.bytes < IN_FLIGHT_BYTES {
-                let worker = Arc::clone(&self.worker);
-                taking.spawn(Box::pin(async move { worker.take(available).await }));
+            let (Allowance { jobs, retries, is_probe }, next_change) =
+                (self.pace.allowance(now), self.pace.next_change(now));
+            if taking.is_empty() && jobs > 0 {
+                let skip = if is_probe { rand::random::<u32>() as usize } else { 0 };
+                let (worker, selection) =
+                    (Arc::clone(&self.worker), Selection { max_retries: Some(retries), skip });
+                let deadline =
+                    now + if retries == 0 { self.pace.restricted_wait(now) } else { TIMEOUT };
+                taking.spawn(Box::pin(async move { worker.poll(jobs, selection, deadline).await }));
             }
             let step = tokio::select! {
                 biased;
@@ -112,7 +114,7 @@ impl Pusher<'_> {
                     true => self.worker.join().await,
                     false => self.reauthorize(),
                 },
-                () = sleep_until(self.pace.resume_at), if now < self.pace.resume_at => Ok(()),
+                () = sleep_until(next_change.unwrap_or(now)), if next_change.is_some() => Ok(()),
             };
             if step.is_err() {
                 break step;
@@ -134,23 +136,27 @@ impl Pusher<'_> {
         let deadline =
             Instant::now() + Duration::from_millis(self.worker.lease_ms().into()) * 2 / 3;
         let mut jobs = jobs.into_iter();
-        for job in jobs.by_ref().take(self.pace.available(self.sending.len(), Instant::now())) {
+        for job in jobs.by_ref().take(self.pace.allowance(Instant::now()).jobs) {
             let (message, lease) =
                 (Message::new(&self.target.group, &job), job.settlement(Verdict::Return));
             let sender = Arc::clone(&self.sender);
-            self.bytes += message.body.len();
+            let attempt = Attempt {
+                started: Instant::now(),
+                is_retry: job.deliveries > 1,
+                bytes: message.body.len(),
+            };
+            self.pace.start(attempt);
             self.sending.spawn(Box::pin(async move {
-                (lease, message.body.len(), sender.send(&message, deadline).await)
+                (lease, attempt, sender.send(&message, deadline).await)
             }));
         }
         self.settle(jobs.map(|job| job.settlement(Verdict::Return)).collect());
         Ok(())
     }
 
-    async fn complete(&mut self, (mut settlement, bytes, outcome): Sent) {
-        self.bytes -= bytes;
+    async fn complete(&mut self, (mut settlement, attempt, outcome): Sent) {
         let jitter = rand::random_range(0.8..1.2);
-        self.pace.record(&outcome, jitter, Instant::now());
+        self.pace.complete(attempt, &outcome, jitter, Instant::now());
         let (problem, retry_after) = match outcome.clone() {
             Outcome::Accepted => (None, None),
             Outcome::Failed(cause) => (Some(cause), Some(Duration::ZERO)),

@@ -36,6 +36,7 @@ pub(super) struct Sender {
     to: Destination,
     tls: Option<PemClient>,
     signer: Signer,
+    headers: http::HeaderMap,
     /// At most as many as there were concurrent requests.
     idle: Mutex<Vec<Connection>>,
 }
@@ -49,7 +50,8 @@ impl Sender {
             ottla_host::blocking(move || is_https.then(|| PemClient::new(&ca, "", "")).transpose());
         let tls =
             tls.await.map_err(|error| error.to_string())?.map_err(|error| error.to_string())?;
-        Ok(Self { egress, to, tls, signer, idle: Mutex::default() })
+        let headers = super::headers::parse(push.headers())?;
+        Ok(Self { egress, to, tls, signer, headers, idle: Mutex::default() })
     }
 
     pub(super) async fn send(&self, message: &Message, deadline: Instant) -> Outcome {
@@ -83,7 +85,7 @@ impl Sender {
     ) -> Result<Outcome, Box<dyn std::error::Error + Send + Sync>> {
         let (uri, now) = (&self.to.uri, ottla_host::unix_time());
         let query = uri.query().map_or_else(String::new, |query| format!("?{query}"));
-        let request = Request::post(format!("{}{query}", uri.path()))
+        let mut request = Request::post(format!("{}{query}", uri.path()))
             .header(header::HOST, uri.authority().map_or("", |authority| authority.as_str()))
             .header(header::CONTENT_TYPE, "application/json")
             .header(header::USER_AGENT, concat!("ottla/", env!("CARGO_PKG_VERSION")))
@@ -91,6 +93,7 @@ impl Sender {
             .header("webhook-timestamp", now.as_secs())
             .header("webhook-signature", self.signer.sign(message, now.as_secs()))
             .body(Full::new(message.body.clone()))?;
+        request.headers_mut().extend(self.headers.clone());
         let response = async {
             connection.requests.ready().await?;
             connection.requests.send_request(request).await

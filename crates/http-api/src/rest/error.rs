@@ -1,7 +1,9 @@
 //! Errors as HTTP responses.
 
+use super::body::respond;
 use axum::response::{IntoResponse, Response};
 use http::{HeaderValue, StatusCode, header};
+use ottla_broker::connection::Connection;
 use ottla_proto::v1::ErrorReason;
 use ottla_proto::{ApiError, reason_name};
 use serde_json::{Value, json};
@@ -10,19 +12,50 @@ use tonic::Code;
 pub(super) struct Failure {
     status: StatusCode,
     error: ApiError,
-    /// Further fields of the body.
-    details: Value,
 }
 
 impl Failure {
     pub(super) fn with_status(status: StatusCode, error: ApiError) -> Self {
-        Self { status, error, details: json!({}) }
+        Self { status, error }
     }
 
-    /// The first error of a request, with the results of all its items.
-    pub(super) fn with_details(error: ApiError, details: Value) -> Self {
-        Self { details, ..error.into() }
+    fn apply(&self, mut response: Response) -> Response {
+        *response.status_mut() = self.status;
+        if let Some(wait) = self.error.retry_after {
+            response.headers_mut().insert(header::RETRY_AFTER, (wait.as_secs() + 1).into());
+        }
+        if self.status == StatusCode::UNAUTHORIZED {
+            let challenge = HeaderValue::from_static("Basic realm=\"ottla\"");
+            response.headers_mut().insert(header::WWW_AUTHENTICATE, challenge);
+        }
+        response
     }
+}
+
+/// Lists the result of each item of a request. Also returns the first error.
+pub(super) fn list_results(
+    results: impl Iterator<Item = Result<Value, ApiError>>,
+) -> (Value, Option<ApiError>) {
+    let mut first = None;
+    let mut failed = |error| {
+        let item = json!({ "error": to_json(&error) });
+        first.get_or_insert(error);
+        item
+    };
+    (results.map(|result| result.unwrap_or_else(&mut failed)).collect(), first)
+}
+
+/// Responds with the result of each item, and with the status of the first error.
+pub(super) fn respond_with_results(
+    connection: &Connection,
+    field: &str,
+    results: impl Iterator<Item = Result<Value, ApiError>>,
+) -> Response {
+    let (list, first) = list_results(results);
+    let mut body = Value::from_iter([(field, list)]);
+    let Some(error) = first else { return respond(connection, &body) };
+    body["error"] = to_json(&error);
+    Failure::from(error).apply(respond(connection, &body))
 }
 
 impl From<ApiError> for Failure {
@@ -41,7 +74,7 @@ impl From<ApiError> for Failure {
     }
 }
 
-pub(super) fn to_json(error: &ApiError) -> Value {
+fn to_json(error: &ApiError) -> Value {
     json!({
         "reason": reason_name(error.reason),
         "message": error.message,
@@ -51,17 +84,8 @@ pub(super) fn to_json(error: &ApiError) -> Value {
 }
 
 impl IntoResponse for Failure {
-    fn into_response(mut self) -> Response {
-        self.details["error"] = to_json(&self.error);
-        let headers = [(header::CONTENT_TYPE, super::JSON)];
-        let mut response = (self.status, headers, format!("{}\n", self.details)).into_response();
-        if let Some(wait) = self.error.retry_after {
-            response.headers_mut().insert(header::RETRY_AFTER, (wait.as_secs() + 1).into());
-        }
-        if self.status == StatusCode::UNAUTHORIZED {
-            let challenge = HeaderValue::from_static("Basic realm=\"ottla\"");
-            response.headers_mut().insert(header::WWW_AUTHENTICATE, challenge);
-        }
-        response
+    fn into_response(self) -> Response {
+        let body = format!("{}\n", json!({ "error": to_json(&self.error) }));
+        self.apply(([(header::CONTENT_TYPE, super::JSON)], body).into_response())
     }
 }

@@ -1,21 +1,23 @@
 //! `POST /v1/queues/{queue}/take` and `/settle`. Leases outlive their request, and a receipt
 //! identifies one at any node.
 
-use super::error::{Failure, to_json};
-use super::{Api, Call, Named, TIMEOUT};
+use super::admin::Binding;
+use super::error::{Failure, list_results, respond_with_results};
+use super::{Api, Call, Named, TIMEOUT, body};
 use axum::extract::{Path, Request, State};
-use axum::response::Response;
+use axum::response::{IntoResponse as _, Response};
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
-use http::StatusCode;
-use ottla_broker::share::Worker;
+
+use ottla_broker::connection::Charge;
+use ottla_broker::share::{Selection, Worker};
 use ottla_proto::{ApiError, v1};
 use prost::Message as _;
 use serde::Deserialize;
-use serde_json::value::RawValue;
+
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
-use std::sync::Arc;
+
 use std::time::Duration;
 use tokio::sync::oneshot;
 use tokio::time::Instant;
@@ -23,6 +25,9 @@ use tokio::time::Instant;
 const MAX_JOBS: usize = 1_000;
 const MAX_WAIT_MS: u64 = 60_000;
 const DEFAULT_WAIT_MS: u64 = 5_000;
+
+/// A response has no further job beyond this many bytes of records.
+const MAX_TAKE_BYTES: usize = 8 * 1024 * 1024;
 
 /// A queue without other workers starts reading only when the request arrives.
 const MIN_WAIT: Duration = Duration::from_millis(250);
@@ -32,90 +37,103 @@ const MIN_WAIT: Duration = Duration::from_millis(250);
 struct Take {
     max: Option<usize>,
     wait_ms: Option<u64>,
+    lease_ms: Option<u32>,
     #[serde(default)]
     topics: Vec<String>,
     #[serde(default)]
     temporary: Vec<Binding>,
-}
-
-#[derive(Deserialize)]
-#[serde(deny_unknown_fields)]
-struct Binding {
-    topic: String,
-    key: Option<String>,
-    pattern: Option<String>,
-    headers: Option<Box<RawValue>>,
-    value: Option<Box<RawValue>>,
-}
-
-impl From<Binding> for v1::TopicBindings {
-    fn from(Binding { topic, key, pattern, headers, value }: Binding) -> Self {
-        let [headers, value] = [headers, value]
-            .map(|policy| policy.map_or_else(String::new, |it| it.get().to_owned()));
-        Self {
-            topic,
-            filters: vec![v1::RecordFilter { key, pattern, headers, value }],
-            earlier: Vec::new(),
-        }
-    }
+    #[serde(default)]
+    settlements: Vec<Settlement>,
 }
 
 pub(super) async fn take(
     (State(api), Path(group)): Named,
     request: Request,
 ) -> Result<Response, Failure> {
-    let Call { context, body, reservation, .. } = api.receive(request).await?;
-    let Take { max, wait_ms, topics, temporary } = body;
+    let Call { context, body, connection, charge, .. } = api.receive(request).await?;
+    let Take { max, wait_ms, lease_ms, topics, temporary, settlements } = body;
+    let settlements = decode(settlements)?;
+    let reserved = body::reserve(&connection, settlements.len()).await?;
     let (most, wait_ms) = (max.unwrap_or(1), wait_ms.unwrap_or(DEFAULT_WAIT_MS));
     if most > MAX_JOBS || wait_ms > MAX_WAIT_MS {
         let message = format!("`max` is at most {MAX_JOBS}, and `wait_ms` at most {MAX_WAIT_MS}");
         return Err(ApiError::invalid(message).into());
     }
-    let start =
-        v1::WorkStart { group, topics, temporary: temporary.into_iter().map(Into::into).collect() };
-    let worker = api.broker.call(&context, start, Instant::now() + TIMEOUT).await?;
-    let (mut reply, response) = oneshot::channel();
-    let (broker_api, wait) = (Arc::clone(&api), Duration::from_millis(wait_ms).max(MIN_WAIT));
+    let temporary = temporary.into_iter().map(TryInto::try_into).collect::<Result<_, _>>()?;
+    let start = v1::WorkStart { group, topics, temporary, lease_ms };
+    let mut worker = api.broker.call(&context, start, Instant::now() + TIMEOUT).await?;
+    worker.max_take_bytes = MAX_TAKE_BYTES;
+    let ((mut reply, response), wait) =
+        (oneshot::channel(), Duration::from_millis(wait_ms).max(MIN_WAIT));
     // A task, so that the worker leaves and returns its jobs even if the client disconnects.
     tokio::spawn(async move {
+        let mut outcomes = Vec::new();
         let taken = tokio::select! {
-            taken = Box::pin(lease(&broker_api, &worker, most, wait)) => Some(taken),
-            () = reply.closed() => None,
+            biased;
+            taken = Box::pin(lease(&api, &worker, (most, wait), (settlements, [charge, reserved]), &mut outcomes)) => taken,
+            () = reply.closed() => Ok(Vec::new()),
         };
-        drop(reservation);
-        if let Some(taken) = taken {
-            let jobs = taken.clone().unwrap_or_default();
-            if reply.send(taken.map(|jobs| (jobs, worker.lease_ms()))).is_ok() {
-                worker.mark_delivered(&jobs);
+        // The client must learn which settlements took effect. An error that persists fails its next take.
+        let taken =
+            taken.or_else(|error| if outcomes.is_empty() { Err(error) } else { Ok(Vec::new()) });
+        match taken {
+            Err(error) => drop(reply.send(Failure::from(error).into_response())),
+            Ok(mut jobs) => {
+                let listed: Value = jobs.iter_mut().map(into_json).collect();
+                let mut body =
+                    Value::from_iter([("jobs", listed), ("lease_ms", worker.lease_ms().into())]);
+                if !outcomes.is_empty() {
+                    body["settlements"] = list_results(results(outcomes)).0;
+                }
+                let is_sent = tokio::select! {
+                    biased;
+                    is_sent = body::deliver(&connection, body, reply) => is_sent,
+                    () = worker.renew_undelivered() => false,
+                };
+                if is_sent {
+                    worker.mark_delivered(&jobs);
+                }
             }
         }
-        worker.leave(true).await;
+        Box::pin(worker.leave(true)).await;
     });
-    let stopped = |_| ApiError::new(v1::ErrorReason::ShuttingDown, "the node is stopping");
-    let (jobs, lease_ms) = response.await.map_err(stopped)??;
-    let with_receipt = |job: v1::SharedJob| {
-        let mut json = crate::json::job(&job);
-        json["receipt"] = receipt(&job).into();
-        json
-    };
-    let jobs: Value = jobs.into_iter().map(with_receipt).collect();
-    Ok(api.respond(StatusCode::OK, json!({ "jobs": jobs, "lease_ms": lease_ms })).await)
+    Ok(response
+        .await
+        .map_err(|_| ApiError::new(v1::ErrorReason::ShuttingDown, "the node is stopping"))?)
 }
 
 async fn lease(
     api: &Api,
     worker: &Worker,
-    most: usize,
-    wait: Duration,
+    (most, wait): (usize, Duration),
+    (settlements, charges): (Vec<v1::Settlement>, [Option<Charge>; 2]),
+    outcomes: &mut Vec<v1::Settled>,
 ) -> Result<Vec<v1::SharedJob>, ApiError> {
     let mut catalogs = api.broker.watch_catalog();
-    worker.join().await?;
+    match most {
+        0 => worker.join().await?,
+        _ => worker.prepare_single_take().await?,
+    }
+    let mut jobs = Vec::new();
+    if !settlements.is_empty() {
+        let settled =
+            worker.settle(settlements, if worker.can_take_now() { most } else { 0 }).await;
+        *outcomes = settled.outcomes;
+        if let Some(leases) = settled.next {
+            jobs = worker.read_jobs(leases).await?;
+        }
+    }
+    // Other requests must not wait for a long poll.
+    drop(charges);
+    if most == 0 || !jobs.is_empty() {
+        return worker.reauthorize().map(|()| jobs);
+    }
     let until = Instant::now() + wait;
-    let mut polling = std::pin::pin!(worker.poll(most, until));
+    let mut polling = std::pin::pin!(worker.poll(most, Selection::default(), until));
     let jobs = loop {
         tokio::select! {
-            jobs = &mut polling, if most > 0 => break jobs?,
-            () = std::future::ready(()), if most == 0 => break Vec::new(),
+            biased;
+            jobs = &mut polling => break jobs?,
             () = api.stop.cancelled() => break Vec::new(),
             Some(catalog) = catalogs.changed() => {
                 if worker.must_rejoin(&catalog) {
@@ -124,11 +142,20 @@ async fn lease(
             }
         }
     };
+    // A take without jobs does not report the duration of a lease.
+    if worker.lease_ms() == 0 && !api.stop.is_cancelled() {
+        worker.join().await?;
+    }
     worker.reauthorize().map(|()| jobs)
 }
 
-fn receipt(job: &v1::SharedJob) -> String {
-    URL_SAFE_NO_PAD.encode(job.settlement(v1::Verdict::Unspecified).encode_to_vec())
+/// Moves the job's record into JSON.
+fn into_json(job: &mut v1::SharedJob) -> Value {
+    let mut json = crate::json::job(job);
+    json["receipt"] =
+        URL_SAFE_NO_PAD.encode(job.settlement(v1::Verdict::Unspecified).encode_to_vec()).into();
+    job.record = None;
+    json
 }
 
 #[derive(Deserialize)]
@@ -143,6 +170,7 @@ struct Settlement {
     receipt: String,
     verdict: Verdict,
     pause_ms: Option<u64>,
+    lease_ms: Option<u32>,
     #[serde(default)]
     cause: String,
 }
@@ -176,6 +204,7 @@ impl Settlement {
             correlation_id,
             verdict,
             pause_ms: self.pause_ms,
+            lease_ms: self.lease_ms,
             cause: self.cause,
             ..lease
         })
@@ -186,26 +215,28 @@ pub(super) async fn settle(
     (State(api), Path(group)): Named,
     request: Request,
 ) -> Result<Response, Failure> {
-    let Call { context, body: Settle { settlements }, reservation: _reservation, .. } =
+    let Call { context, body: Settle { settlements }, connection, charge: _charge, .. } =
         api.receive(request).await?;
-    if !(1..=MAX_JOBS).contains(&settlements.len()) {
-        return Err(ApiError::invalid(format!("expected 1 to {MAX_JOBS} settlements")).into());
+    if settlements.is_empty() {
+        return Err(ApiError::invalid("`settlements` is empty").into());
     }
-    let settlements = settlements.into_iter().enumerate().map(|(index, one)| one.decode(index));
-    let settlements = settlements.collect::<Result<Vec<_>, _>>()?;
+    let settlements = decode(settlements)?;
     let topics = BTreeSet::from_iter(settlements.iter().map(|one| one.topic.clone()));
-    let start = v1::WorkStart { group, topics: Vec::from_iter(topics), temporary: Vec::new() };
+    let start = v1::WorkStart { group, topics: Vec::from_iter(topics), ..Default::default() };
+    let _reserved = body::reserve(&connection, settlements.len()).await?;
     let worker = api.broker.call(&context, start, Instant::now() + TIMEOUT).await?;
-    let mut outcomes = Box::pin(worker.settle(settlements, 0)).await.outcomes;
-    outcomes.sort_by_key(|outcome| outcome.correlation_id);
-    let errors: Vec<_> =
-        outcomes.into_iter().map(|outcome| outcome.error.map(ApiError::from)).collect();
-    let result = |error: &Option<ApiError>| {
-        error.as_ref().map_or(json!({}), |it| json!({ "error": to_json(it) }))
-    };
-    let body = json!({ "settlements": errors.iter().map(result).collect::<Value>() });
-    match errors.into_iter().flatten().next() {
-        None => Ok(api.respond(StatusCode::OK, body).await),
-        Some(error) => Err(Failure::with_details(error, body)),
+    let outcomes = Box::pin(worker.settle(settlements, 0)).await.outcomes;
+    Ok(respond_with_results(&connection, "settlements", results(outcomes)))
+}
+
+fn decode(settlements: Vec<Settlement>) -> Result<Vec<v1::Settlement>, ApiError> {
+    if settlements.len() > MAX_JOBS {
+        return Err(ApiError::invalid(format!("a request has at most {MAX_JOBS} settlements")));
     }
+    settlements.into_iter().enumerate().map(|(index, one)| one.decode(index)).collect()
+}
+
+fn results(mut outcomes: Vec<v1::Settled>) -> impl Iterator<Item = Result<Value, ApiError>> {
+    outcomes.sort_by_key(|outcome| outcome.correlation_id);
+    outcomes.into_iter().map(|it| it.error.map_or(Ok(json!({})), |error| Err(error.into())))
 }

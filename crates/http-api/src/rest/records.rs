@@ -1,7 +1,7 @@
 //! `POST /v1/topics/{topic}/records`.
 
-use super::error::{Failure, to_json};
-use super::{Api, Call, Named, TIMEOUT};
+use super::error::{Failure, respond_with_results};
+use super::{Api, Call, Named, TIMEOUT, body};
 use crate::json::Data;
 use axum::extract::{Path, Request, State};
 use axum::response::Response;
@@ -9,7 +9,7 @@ use futures::future::join_all;
 use http::StatusCode;
 use ottla_broker::RequestContext;
 use ottla_broker::log::ProduceAnywhere;
-use ottla_proto::headers::JOB_ID;
+use ottla_broker::share::ClaimKey;
 use ottla_proto::v1::{self, ErrorReason, produce_request::Payload};
 use ottla_proto::{ApiError, partition_for_key};
 use prost::Message as _;
@@ -23,6 +23,9 @@ use tokio::time::Instant;
 
 const MAX_RECORDS: usize = 10_000;
 const MAX_HEADERS: usize = 1_000;
+
+/// Each record gets a copy.
+const MAX_KEY_BYTES: usize = 1_024;
 
 /// An upper bound of what a batch adds to a record.
 const RECORD_OVERHEAD: usize = 96;
@@ -109,11 +112,12 @@ pub(super) async fn produce(
     (State(api), Path(topic)): Named,
     request: Request,
 ) -> Result<Response, Failure> {
-    let Call { context, headers, body: Body { records }, reservation: _reservation } =
+    let Call { context, headers, body: Body { records }, connection, charge: _charge } =
         api.receive(request).await?;
     if records.is_empty() {
         return Err(ApiError::invalid("`records` is empty").into());
     }
+    let _reserved = body::reserve(&connection, records.len()).await?;
     let deadline = Instant::now() + TIMEOUT;
     let known = api.broker.catalog().topic(&topic).map(|topic| topic.partitions);
     let is_new =
@@ -132,8 +136,8 @@ pub(super) async fn produce(
         Some(key) => partition_for_key(key.as_bytes(), partitions),
         None => rand::random_range(0..partitions),
     };
-    let mut by_partition: BTreeMap<u32, Vec<(usize, v1::Record)>> = BTreeMap::new();
-    for (index, Record { key, value, json, mut headers, partition, timestamp }) in
+    let (mut targets, mut converted) = (Vec::new(), Vec::new());
+    for (index, Record { key, value, json, headers, partition, timestamp }) in
         records.into_iter().enumerate()
     {
         if value.is_some() && json.is_some() {
@@ -141,32 +145,45 @@ pub(super) async fn produce(
                 ApiError::invalid(format!("record {index} has both `value` and `json`")).into()
             );
         }
-        if let Some(key) = idempotency_key {
-            let suffix = if index == 0 { String::new() } else { format!("#{index}") };
-            // First, so that the record's own id takes precedence.
-            let id = [key.as_bytes(), suffix.as_bytes()].concat();
-            headers.insert(0, v1::Header { name: JOB_ID.into(), value: Some(id.into()) });
-        }
         let value = value.map(|value| value.0).or(json.map(|json| json.get().to_owned().into()));
         let key = key.map(|key| key.0);
         let partition = partition.or(key.as_ref().map(|key| partition_for_key(key, partitions)));
-        let record = v1::Record { key, value, headers, timestamp_ms: timestamp };
-        by_partition.entry(partition.unwrap_or(unkeyed)).or_default().push((index, record));
+        targets.push(partition.unwrap_or(unkeyed));
+        converted.push(v1::Record { key, value, headers, timestamp_ms: timestamp });
+    }
+    if let Some(key) = idempotency_key {
+        if !(1..=MAX_KEY_BYTES).contains(&key.len()) {
+            return Err(ApiError::invalid(format!(
+                "an `Idempotency-Key` has 1 to {MAX_KEY_BYTES} bytes"
+            ))
+            .into());
+        }
+        let claim = ClaimKey {
+            topic: topic.clone(),
+            key: key.as_bytes().to_vec().into(),
+            records: converted,
+        };
+        converted = api.broker.call(&context, claim, deadline).await?.ok_or_else(|| {
+            let error = ApiError::invalid("this `Idempotency-Key` was used for other records");
+            Failure::with_status(StatusCode::UNPROCESSABLE_ENTITY, error)
+        })?;
+    }
+    let mut by_partition: BTreeMap<u32, Vec<(usize, v1::Record)>> = BTreeMap::new();
+    for (partition, record) in targets.into_iter().zip(converted.into_iter().enumerate()) {
+        by_partition.entry(partition).or_default().push(record);
     }
     let writes = by_partition
         .into_iter()
         .map(|(partition, records)| write(&api, &context, (&topic, partition), records, deadline));
     let mut results: Vec<_> = join_all(writes).await.into_iter().flatten().collect();
     results.sort_by_key(|(index, _)| *index);
-    let listed = results.iter().map(|(_, result)| match result {
-        Ok((partition, offset)) => json!({ "partition": partition, "offset": offset }),
-        Err(error) => json!({ "error": to_json(error) }),
-    });
-    let body = json!({ "records": Vec::from_iter(listed) });
-    match results.into_iter().find_map(|(_, result)| result.err()) {
-        None => Ok(api.respond(StatusCode::OK, body).await),
-        Some(error) => Err(Failure::with_details(error, body)),
-    }
+    let position =
+        |(partition, offset): (u32, u64)| json!({ "partition": partition, "offset": offset });
+    Ok(respond_with_results(
+        &connection,
+        "records",
+        results.into_iter().map(|(_, result)| result.map(position)),
+    ))
 }
 
 /// The index of a record in the request, and its partition and offset.

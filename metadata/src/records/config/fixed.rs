@@ -49,7 +49,7 @@ pub(super) const FIXED: &[NodeOption] = &[
         NodeValue::Flag,
         NodeDefault::Flag(false),
         "Whether a Kafka client's request for a missing topic creates it, with `num_partitions` \
-         partitions.",
+         partitions. Also lets a worker wait for a queue that does not exist.",
     ),
     fixed(
         "cluster_id",

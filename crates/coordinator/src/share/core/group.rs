@@ -1,7 +1,7 @@
 //! A share group: the queues of its partitions, and who works for it.
 
 use super::options::GroupOptions;
-use super::queue::{Leased, NotLeased, Queue, Verdict};
+use super::queue::{Lease, Leased, NotLeased, Queue, Selection, Verdict};
 use super::{LeaseId, Millis, Worker};
 use crate::group::consumer::MemberId;
 use ottla_proto::{Offset, PartitionId};
@@ -12,9 +12,15 @@ use std::ops::Bound;
 /// time of its lease.
 const SILENCE_MS: Millis = 60_000;
 
-/// The jobs and ids that a group keeps in memory, at about 200 bytes each. Beyond that it reads only
+/// How long a worker counts as responsive after its last request.
+const RESPONSIVE_MS: Millis = 15_000;
+
+/// The jobs and ids that a group keeps in memory. Beyond that it reads only
 /// partitions that have next to none.
 const MAX_TRACKED: usize = 4_000_000;
+
+/// The unread delayed jobs that a group counts, at 16 bytes each.
+const MAX_COUNTED_DELAYED: usize = 1_000_000;
 
 /// Who works for a group.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -29,6 +35,8 @@ pub struct Member {
     pub partitions: BTreeSet<PartitionId>,
     /// It takes jobs of whichever topics the group has.
     pub follows_topics: bool,
+    /// The duration of its leases, unless it is that of the group.
+    pub lease_ms: Option<u32>,
 }
 
 #[derive(Clone, Debug)]
@@ -42,8 +50,10 @@ struct Known {
     suspect: Option<(PartitionId, Offset, Millis)>,
     /// The group's topics have changed since it joined.
     is_stale: bool,
-    /// The id of the last leases that it was given, or 0.
-    last_lease_id: LeaseId,
+    /// A lease of its has expired, and it has settled none since.
+    is_stalled: bool,
+    /// When it last waited for jobs or settled one.
+    worked: Option<Millis>,
 }
 
 /// A job that is leased to a worker.
@@ -82,8 +92,8 @@ impl Group {
     }
 
     /// Treats all jobs so, from now on.
-    pub fn set_options(&mut self, options: GroupOptions) {
-        self.queues.values_mut().for_each(|queue| queue.set_options(options.of_queues()));
+    pub fn set_options(&mut self, options: GroupOptions, now: Millis) {
+        self.queues.values_mut().for_each(|queue| queue.set_options(options.of_queues(), now));
         self.options = options;
         self.touched.extend(self.queues.keys());
     }
@@ -128,6 +138,13 @@ impl Group {
         let is_small = queue.tracked() < self.options.queue.max_waiting;
         let tracked = || self.queues.values().map(Queue::tracked).sum::<usize>();
         queue.wants_more() && (is_small || tracked() < MAX_TRACKED || queue.counts() == [0; 4])
+    }
+
+    /// Where counting continues in a partition, unless it has reached a limit.
+    #[must_use]
+    pub fn next_to_count(&self, id: PartitionId) -> Option<Offset> {
+        let delayed: usize = self.queues.values().map(Queue::counted_delayed).sum();
+        self.look(id)?.next_to_count().filter(|_| delayed < MAX_COUNTED_DELAYED)
     }
 
     /// Whether writes to its topics are to be rejected.
@@ -201,6 +218,12 @@ impl Group {
         for id in self.touched.clone() {
             if let Some(queue) = self.queues.get_mut(&id) {
                 queue.tick(now);
+                let stalled = queue.take_stalled();
+                if !stalled.is_empty() {
+                    self.workers
+                        .values_mut()
+                        .for_each(|known| known.is_stalled |= stalled.contains(&known.number));
+                }
             }
             self.note_ready_in(id);
         }
@@ -229,7 +252,7 @@ impl Group {
                 self.no_longer_wants(&before);
             }
             None => {
-                self.last_number += 1;
+                self.last_number = self.last_number.wrapping_add(1).max(1);
                 let known = Known {
                     member,
                     number: self.last_number,
@@ -237,7 +260,8 @@ impl Group {
                     fetched_at: BTreeMap::new(),
                     suspect: None,
                     is_stale: false,
-                    last_lease_id: 0,
+                    is_stalled: false,
+                    worked: None,
                 };
                 self.workers.insert(id.clone(), known);
             }
@@ -258,7 +282,7 @@ impl Group {
     /// A worker is there. False: it has not joined.
     pub fn hear(&mut self, id: &MemberId, now: Millis) -> bool {
         let known = self.workers.get_mut(id);
-        known.map(|known| known.heard = now).is_some()
+        known.map(|known| (known.heard, known.worked) = (now, Some(now))).is_some()
     }
 
     /// A worker is gone: others get its jobs at once.
@@ -268,17 +292,22 @@ impl Group {
         self.detach(id);
     }
 
-    /// Returns a worker's last leases without counting a delivery, unless they have the id `received`.
-    pub fn return_unreceived(&mut self, id: &MemberId, received: LeaseId, now: Millis) {
-        let has_missed = |known: &&Known| ![0, received].contains(&known.last_lease_id);
-        let Some(known) = self.workers.get(id).filter(has_missed) else { return };
+    /// Returns the leases with this id without counting their delivery.
+    pub fn return_unreceived(&mut self, lease_id: LeaseId, now: Millis) {
         for (partition, queue) in &mut self.queues {
-            for lease in queue.leases_with_id(known.number, known.last_lease_id) {
-                if queue.settle(known.number, lease, Verdict::Return(0), now).is_ok() {
-                    self.touched.insert(*partition);
-                }
+            if queue.return_unreceived(lease_id, now) {
+                self.touched.insert(*partition);
             }
         }
+    }
+
+    /// The duration of a worker's leases.
+    #[must_use]
+    pub fn lease_ms(&self, id: &MemberId) -> u32 {
+        self.workers
+            .get(id)
+            .and_then(|known| known.member.lease_ms)
+            .unwrap_or(self.options.queue.lease_ms)
     }
 
     /// Removes a worker, but not its leases: they are settled, taken over or expire.
@@ -343,10 +372,10 @@ impl Group {
 
     /// Leases up to `most` jobs to a worker, of all its partitions in turn, or of some of them.
     /// Priorities count across partitions.
-    pub fn hand_out(
+    pub fn acquire(
         &mut self,
         id: &MemberId,
-        most: usize,
+        (mut most, mut selection): (usize, Selection),
         only: Option<&BTreeSet<PartitionId>>,
         lease_id: LeaseId,
         now: Millis,
@@ -358,25 +387,38 @@ impl Group {
         let queues = self.ready.len();
         let in_turn: Vec<PartitionId> =
             in_turn.take(queues).filter(|id| wanted.contains(id)).copied().collect();
-        let number = known.number;
-        let alone = self.isolate(id, &in_turn, lease_id, now);
+        let lease =
+            Lease { worker: known.number, id: lease_id, duration_ms: known.member.lease_ms };
+        // One new job shows whether it has recovered, and no job loses more than one delivery to it.
+        if known.is_stalled && self.has_substitute(known, now) {
+            (most, selection.max_retries) = (most.min((!self.has_jobs(known)).into()), Some(0));
+        }
+        let alone = (selection.max_retries != Some(0))
+            .then(|| self.isolate(id, &in_turn, lease, now))
+            .flatten();
         let most = if alone.is_some() { 0 } else { most };
         let mut handed = alone.unwrap_or_default();
         while handed.len() < most
-            && let Some(partition) = self.next_to_serve(&in_turn)
+            && let Some(partition) = self.next_to_serve(&in_turn, selection)
             && let Some(queue) = self.queues.get_mut(&partition)
         {
             let count = if self.options.has_priorities { 1 } else { most - handed.len() };
-            let leased = queue.take(number, count, lease_id, now);
+            let leased = queue.acquire(lease, count, &mut selection, now);
             handed.extend(leased.into_iter().map(|lease| AcquiredRecord { partition, lease }));
             self.served = Some(partition);
             self.touched.insert(partition);
             self.note_ready_in(partition);
         }
-        if let Some(known) = self.workers.get_mut(id).filter(|_| !handed.is_empty()) {
-            known.last_lease_id = lease_id;
-        }
         handed
+    }
+
+    /// Whether a responsive worker can take the jobs of a stalled one.
+    fn has_substitute(&self, stalled: &Known, now: Millis) -> bool {
+        self.workers.values().any(|other| {
+            !other.is_stalled
+                && other.worked.is_some_and(|at| now < at + RESPONSIVE_MS)
+                && other.member.partitions.is_superset(&stalled.member.partitions)
+        })
     }
 
     /// Keeps a suspect apart from other jobs, so that a crash costs them no delivery. Returns the
@@ -388,7 +430,7 @@ impl Group {
         &mut self,
         id: &MemberId,
         partitions: &[PartitionId],
-        lease_id: LeaseId,
+        lease: Lease,
         now: Millis,
     ) -> Option<Vec<AcquiredRecord>> {
         let (known, until) = (self.workers.get(id)?, now + u64::from(self.options.queue.lease_ms));
@@ -413,15 +455,15 @@ impl Group {
             }
         }
         self.draining.take_if(|(worker, _)| *worker == number);
-        let lease = self.queue(partition)?.take_suspect(number, lease_id, now)?;
+        let lease = self.queue(partition)?.take_suspect(lease, now)?;
         self.note_ready_in(partition);
         self.workers.get_mut(id)?.suspect = Some((partition, lease.offset, until));
         Some(vec![AcquiredRecord { partition, lease }])
     }
 
     /// The first of these queues that can lease a job, or the one with the most urgent job.
-    fn next_to_serve(&self, in_turn: &[PartitionId]) -> Option<PartitionId> {
-        let ranked = |id: &PartitionId| Some((self.queues.get(id)?.first_rank()?, *id));
+    fn next_to_serve(&self, in_turn: &[PartitionId], selection: Selection) -> Option<PartitionId> {
+        let ranked = |id: &PartitionId| Some((self.queues.get(id)?.select(selection)?.0, *id));
         let mut able = in_turn.iter().filter_map(ranked);
         let next = match self.options.has_priorities {
             true => able.min_by_key(|(rank, _)| *rank),
@@ -455,12 +497,16 @@ impl Group {
         // A return reuses the delivery count, so without a lease id its retry would end the next lease.
         if of.lease.id == 0
             && matches!(verdict, Verdict::Return(_))
-            && let Some(owner) = queue.owner_of(of.lease).filter(|owner| *owner != number)
+            && let Some(owner) =
+                queue.terms_of(of.lease).map(|terms| terms.worker).filter(|owner| *owner != number)
             && self.workers.values().any(|known| known.number == owner)
         {
             return Err(NotLeased(of.lease));
         }
         queue.settle(number, of.lease, verdict, now)?;
+        if let Some(known) = self.workers.get_mut(id).filter(|_| verdict != Verdict::Renew) {
+            (known.is_stalled, known.worked) = (false, Some(now));
+        }
         self.touched.insert(of.partition);
         Ok(())
     }

@@ -1,6 +1,7 @@
 //! What is remembered of a queue, in blocks: a change of a job writes only those near it.
 
-use super::{Death, KeyHash, LeaseId, Millis};
+use super::{Death, KeyHash, LeaseId, Millis, Timing};
+use ottla_metadata::records::FeatureLevel;
 use ottla_proto::Offset;
 use rangemap::RangeSet;
 use std::collections::BTreeMap;
@@ -18,13 +19,16 @@ pub struct Kept {
     pub deliveries: u16,
     /// As in [`Job`](super::Job).
     pub key: Option<KeyHash>,
-    /// As in [`Job`](super::Job).
+    /// `None` below feature level 6, which stores its results instead.
+    pub timing: Option<Timing>,
     pub rank: Millis,
     /// When it expires; 0: never.
     pub expires: Millis,
+    /// The duration and the end of a lease whose worker has set them.
+    pub lease: Option<(u32, Millis)>,
     /// What is to become of it.
     pub state: KeptState,
-    /// The last error of a dead job.
+    /// The last error that a worker reported.
     pub error: String,
 }
 
@@ -36,7 +40,7 @@ pub enum KeptState {
     Waiting,
     /// Somebody may take it from this time on.
     Later(Millis),
-    /// Leased to a worker. The deadline is not stored: the lease restarts on load.
+    /// Leased to a worker. A lease of the default duration restarts on load.
     Leased(LeaseId),
     /// Its dead letter is to be written.
     Dead(Death),
@@ -62,6 +66,11 @@ pub struct Totals {
     pub skipped: u64,
     pub unparsable: u64,
     pub lost: u64,
+    pub expired: u64,
+    pub overflowed: u64,
+    pub duplicates: u64,
+    pub cancelled: u64,
+    pub redriven_for_others: u64,
 }
 
 /// The write of dead letters that is in flight.
@@ -92,20 +101,38 @@ pub enum Change {
 }
 
 impl Change {
-    /// Removes what feature level 4 does not store. There, a key also means that order matters.
+    /// Removes what a feature level does not store. At level 4, a key also means that order matters.
     #[must_use]
-    pub fn at_level_4(mut self, is_ordered: bool) -> Self {
+    pub fn at_level(mut self, level: FeatureLevel, is_ordered: bool) -> Self {
+        let (has_timing, has_routing) =
+            (level >= FeatureLevel::JOB_TIMING, level >= FeatureLevel::QUEUE_ROUTING);
         match &mut self {
+            Self::Head(_) if has_timing => {}
+            Self::Head(head) if has_routing => {
+                let Totals { dead_letters, skipped, unparsable, lost, .. } = head.totals;
+                head.totals =
+                    Totals { dead_letters, skipped, unparsable, lost, ..Totals::default() };
+            }
             Self::Head(head) => {
                 head.totals =
                     Totals { dead_letters: head.totals.dead_letters, ..Totals::default() };
                 head.letters = Letters::default();
             }
+            Self::Block { jobs, .. } if has_timing => {
+                jobs.iter_mut().for_each(|job| (job.rank, job.expires) = (0, 0))
+            }
             Self::Block { jobs, .. } => {
                 for job in jobs {
-                    (job.key, job.expires) = (job.key.filter(|_| is_ordered), 0);
-                    if let KeptState::Dead(death) = &mut job.state {
-                        (*death, job.error) = (Death::Failed, String::new());
+                    (job.timing, job.lease) = (None, None);
+                    if !has_routing {
+                        (job.key, job.expires) = (job.key.filter(|_| is_ordered), 0);
+                    }
+                    match &mut job.state {
+                        KeptState::Dead(_) if has_routing => {}
+                        KeptState::Dead(death) => {
+                            (*death, job.error) = (Death::Failed, String::new())
+                        }
+                        _ => job.error.clear(),
                     }
                 }
             }

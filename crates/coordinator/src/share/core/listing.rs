@@ -33,6 +33,7 @@ impl Queue {
                 cause: self.letter(kept.offset).map(|letter| letter.cause).unwrap_or_default(),
                 key_hash: kept.key.map_or(0, KeyHash::get),
                 rank: kept.rank,
+                timing: kept.timing.map(Into::into),
             }
         };
         let id = |(offset, hash, sent_ms): (Offset, u128, Millis)| v1::ListedJobId {
@@ -95,6 +96,8 @@ impl Queue {
                 .saturating_sub((job.state() == JobState::Leased).into()),
             key: KeyHash::new(job.key_hash),
             rank: job.rank,
+            timing: job.timing.map(Into::into),
+            lease: None,
             expires: job.expires_ms,
             state: match job.state() {
                 JobState::Unspecified | JobState::Waiting | JobState::Leased => KeptState::Waiting,

@@ -28,6 +28,7 @@
 
 pub(super) mod bindings;
 mod death;
+mod dense;
 mod fence;
 mod group;
 mod job;
@@ -41,16 +42,18 @@ mod repeats;
 mod subscription;
 #[cfg(test)]
 mod tests;
+mod timing;
 
 pub use death::Death;
 pub use fence::Fence;
 pub use group::{AcquiredRecord, Group, Member};
 pub use job::read_job;
 pub use kept::{Change, Head, Kept, KeptState, Letters, Remembered, Totals};
-pub use options::{DeadLetters, GroupOptions, LengthLimit, QueueOptions};
-pub use queue::{Job, Leased, Letter, LetterBatch, NotLeased, Queue, Verdict};
+pub use options::{DeadLetters, GroupOptions, LEASES_MS, LengthLimit, QueueOptions};
+pub use queue::{Job, Lease, Leased, Letter, LetterBatch, NotLeased, Queue, Selection, Verdict};
 pub use records::{Record, ShareRecord};
 pub use subscription::Subscription;
+pub use timing::Timing;
 
 /// Milliseconds since the Unix epoch, by a clock that only the caller knows.
 pub type Millis = u64;

@@ -30,6 +30,10 @@ pub struct QueueOptions {
     pub repeats_ms: u32,
     /// Jobs with the same key are worked on one after the other.
     pub is_ordered: bool,
+    /// These three repeat the [`GroupOptions`]. The step is `None` without priorities.
+    pub priority_step_ms: Option<u32>,
+    pub ttl_ms: u64,
+    pub keep_ms: u64,
 }
 
 impl Default for QueueOptions {
@@ -46,6 +50,9 @@ impl Default for QueueOptions {
             longest_pause_ms: 3_600_000,
             repeats_ms: 0,
             is_ordered: false,
+            priority_step_ms: None,
+            ttl_ms: 0,
+            keep_ms: 0,
         }
     }
 }
@@ -115,7 +122,7 @@ pub struct GroupOptions {
 }
 
 /// How long a lease may be: time for an answer, and a day.
-const LEASES_MS: RangeInclusive<u32> = 1_000..=86_400_000;
+pub const LEASES_MS: RangeInclusive<u32> = 1_000..=86_400_000;
 
 /// How often a job may be delivered.
 const DELIVERIES: RangeInclusive<u32> = 1..=1_000;
@@ -126,7 +133,7 @@ const MAX_PAUSE_MS: u32 = 7 * 86_400_000;
 /// Longest time within which ids are compared: an hour.
 const MAX_REPEATS_MS: u32 = 3_600_000;
 
-/// Jobs that are read ahead to find those with a high priority among them: some 100 MB.
+/// Jobs that are read ahead to find those with a high priority among them.
 const AHEAD_FOR_PRIORITIES: usize = 1_000_000;
 
 /// Longer than a job may be delayed: a year.
@@ -238,6 +245,9 @@ impl GroupOptions {
         QueueOptions {
             max_waiting: self.queue.max_waiting.max(ahead).max(2 * counted),
             max_behind: self.queue.max_behind.max(counted),
+            priority_step_ms: self.has_priorities.then_some(self.priority_step_ms),
+            ttl_ms: self.ttl_ms,
+            keep_ms: self.keep_ms,
             ..self.queue
         }
     }

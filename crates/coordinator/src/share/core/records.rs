@@ -63,11 +63,15 @@ fn job(kept: &Kept) -> wire::OpenJob {
         KeptState::Dead(_) => (State::Dead, 0),
         KeptState::Cancelled => (State::Cancelled, 0),
     };
+    let (lease_ms, leased_until_ms) = kept.lease.unwrap_or_default();
     wire::OpenJob {
         offset: kept.offset,
         deliveries: kept.deliveries.into(),
         key: kept.key.map_or(0, KeyHash::get),
         rank: kept.rank,
+        timing: kept.timing.map(Into::into),
+        lease_ms,
+        leased_until_ms,
         state: state.into(),
         due_ms,
         lease_id: if let KeptState::Leased(id) = kept.state { id } else { 0 },
@@ -90,6 +94,8 @@ fn read_job(job: wire::OpenJob) -> Result<Kept, UnreadableRecord> {
         deliveries: u16::try_from(job.deliveries).unwrap_or(u16::MAX),
         key: KeyHash::new(job.key),
         rank: job.rank,
+        timing: job.timing.map(Into::into),
+        lease: (job.lease_ms > 0).then_some((job.lease_ms, job.leased_until_ms)),
         expires: job.expires_ms,
         state,
         error: job.error,
@@ -104,6 +110,11 @@ fn head(Head { end, gaps, totals, letters }: &Head) -> wire::ShareQueueValue {
         skipped: totals.skipped,
         unparsable: totals.unparsable,
         lost: totals.lost,
+        expired: totals.expired,
+        overflowed: totals.overflowed,
+        duplicates: totals.duplicates,
+        cancelled: totals.cancelled,
+        redriven_for_others: totals.redriven_for_others,
         letters: letters.pending.clone(),
         producer_id: letters.producer_id,
         producer_epoch: letters.producer_epoch.into(),
@@ -113,14 +124,24 @@ fn head(Head { end, gaps, totals, letters }: &Head) -> wire::ShareQueueValue {
 
 fn read_head(value: &[u8]) -> Result<Head, UnreadableRecord> {
     let value = wire::ShareQueueValue::decode(value)?;
-    let wire::ShareQueueValue { end, dead_letters, skipped, unparsable, lost, producer_id, .. } =
-        value;
+    let wire::ShareQueueValue { end, producer_id, .. } = value;
+    let totals = Totals {
+        dead_letters: value.dead_letters,
+        skipped: value.skipped,
+        unparsable: value.unparsable,
+        lost: value.lost,
+        expired: value.expired,
+        overflowed: value.overflowed,
+        duplicates: value.duplicates,
+        cancelled: value.cancelled,
+        redriven_for_others: value.redriven_for_others,
+    };
     let producer_epoch = value.producer_epoch.try_into().map_err(|_| UnreadableRecord::Unknown)?;
     let (pending, written) = (value.letters, value.written_letters);
     let letters = Letters { pending, producer_id, producer_epoch, written };
     let gaps =
         value.gaps.iter().map(|gap| gap.start..gap.end).filter(|gap| !gap.is_empty()).collect();
-    Ok(Head { end, gaps, totals: Totals { dead_letters, skipped, unparsable, lost }, letters })
+    Ok(Head { end, gaps, totals, letters })
 }
 
 fn encode(value: Option<&impl prost::Message>) -> Option<Vec<u8>> {

@@ -1,6 +1,8 @@
 //! Ids of jobs, to know one that is sent again.
 
 use super::Millis;
+use super::dense::DenseMap;
+use itertools::Itertools as _;
 use ottla_proto::Offset;
 use std::collections::BTreeMap;
 
@@ -13,6 +15,9 @@ pub(super) struct Repeats {
     /// When each job that counts was sent.
     sent: BTreeMap<(u128, Offset), Millis>,
     by_offset: BTreeMap<Offset, Seen>,
+    /// The ids of open jobs that are outside the window, and when they were sent. A longer window
+    /// applies to them.
+    retired: DenseMap<Offset, ([u8; 16], Millis)>,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -51,16 +56,29 @@ impl Repeats {
     }
 
     /// Forgets the ids that are old both by the log's time and by the clock: producers' timestamps
-    /// need not be in order. Returns where they were.
-    pub(super) fn forget(&mut self, sent_before: Millis, seen_before: Millis) -> Vec<Offset> {
+    /// need not be in order. Returns them.
+    pub(super) fn forget(
+        &mut self,
+        sent_before: Millis,
+        seen_before: Millis,
+    ) -> Vec<(Offset, u128, Millis)> {
         let mut gone = Vec::new();
         while let Some((&offset, seen)) = self.by_offset.first_key_value()
             && (seen.sent < sent_before && seen.at < seen_before || self.by_offset.len() > MOST)
         {
+            gone.push((offset, seen.id, seen.sent));
             self.release(offset);
-            gone.push(offset);
         }
         gone
+    }
+
+    pub(super) fn retire(&mut self, offset: Offset, (id, sent): (u128, Millis)) {
+        self.retired.insert(offset, (id.to_be_bytes(), sent));
+    }
+
+    /// The job at this offset is no longer open.
+    pub(super) fn close(&mut self, offset: Offset) {
+        self.retired.remove(offset);
     }
 
     /// Frees the id of the job at this offset.
@@ -78,11 +96,16 @@ impl Repeats {
         self.by_offset.keys().copied()
     }
 
-    /// Those of these offsets.
+    /// The ids at these offsets, in ascending order.
     pub(super) fn within(
         &self,
         offsets: std::ops::Range<Offset>,
     ) -> impl Iterator<Item = (Offset, u128, Millis)> {
-        self.by_offset.range(offsets).map(|(offset, seen)| (*offset, seen.id, seen.sent))
+        let retired = self.retired.range(offsets.clone());
+        let retired = retired.map(|(offset, (id, sent))| (offset, u128::from_be_bytes(id), sent));
+        self.by_offset
+            .range(offsets)
+            .map(|(offset, seen)| (*offset, seen.id, seen.sent))
+            .merge(retired)
     }
 }

@@ -3,6 +3,8 @@
 mod failures;
 mod gaps;
 mod intake;
+mod leases;
+mod options;
 
 use super::*;
 use ottla_proto::{Offset, PartitionId};
@@ -20,7 +22,39 @@ const OPTIONS: QueueOptions = QueueOptions {
     longest_pause_ms: 300,
     repeats_ms: 1_000,
     is_ordered: true,
+    priority_step_ms: None,
+    ttl_ms: 0,
+    keep_ms: 0,
 };
+
+impl Queue {
+    pub(crate) fn take(
+        &mut self,
+        worker: Worker,
+        most: usize,
+        id: LeaseId,
+        now: Millis,
+    ) -> Vec<Leased> {
+        self.acquire(Lease { worker, id, duration_ms: None }, most, &mut Selection::default(), now)
+    }
+}
+
+impl Group {
+    fn hand_out(
+        &mut self,
+        id: &std::sync::Arc<str>,
+        most: usize,
+        only: Option<&BTreeSet<PartitionId>>,
+        lease_id: LeaseId,
+        now: Millis,
+    ) -> Vec<AcquiredRecord> {
+        self.acquire(id, (most, Selection::default()), only, lease_id, now)
+    }
+}
+
+fn sent_at(since: Millis) -> Timing {
+    Timing::new(since, Some(0), 0)
+}
 
 fn empty() -> Queue {
     Queue::begin(0, OPTIONS, 0)
@@ -61,7 +95,7 @@ fn a_reset_drops_all_job_state_and_survives_a_failover() {
         // Not written yet.
         assert!(queue.cancel(80));
         queue.reset(start).into_iter().for_each(|change| remembered.apply(change));
-        assert_eq!(remembered, Remembered::from(start));
+        assert_eq!((remembered.head.end, remembered.blocks().count()), (start, 0));
         for mut queue in [next_of(&mut queue, &mut remembered, 0), queue] {
             assert_eq!((queue.start(), queue.next(), queue.counts()), (start, start, [0; 4]));
             assert_eq!(queue.settle(1, lease, Verdict::Accept, 0), Err(NotLeased(lease)));
@@ -252,6 +286,7 @@ fn a_repeat_is_known_however_late_it_is_read() {
     queue.read([Job { offset: 1, ..Job::default() }], 2, 3_600_000);
     queue.read([job(2, 9, 5_999), job(3, 8, 7_000)], 4, 3_600_000);
     assert_eq!(offsets(&queue.take(1, 9, 0, 3_600_000)), [0, 1, 3]);
+    queue.settle(1, at(0, 1), Verdict::Accept, 3_600_000).expect("it has it");
     queue.forget_ids(7_000, 3_602_000);
     let Some(Change::Block { ids, .. }) = queue.changes().pop() else { panic!("no block") };
     assert_eq!(ids, [(3, 8, 7_000)], "the log is beyond the first one's window");
@@ -274,7 +309,7 @@ fn a_silent_worker_has_its_job_as_long_as_its_lease_says() {
     let (mut group, slow) = (Group::default(), "slow".into());
     group.add(partition(0), queue(1));
     let queue = QueueOptions { lease_ms: 600_000, ..OPTIONS };
-    group.set_options(GroupOptions { queue, ..GroupOptions::default() });
+    group.set_options(GroupOptions { queue, ..GroupOptions::default() }, 0);
     group.join(&slow, member(&[partition(0)]), 0);
     group.note_ready(0);
     assert_eq!(places(group.hand_out(&slow, 1, None, 0, 0)), [(0, 0)]);
@@ -321,12 +356,12 @@ fn priorities_count_across_partitions() {
     let (mut group, worker) = (Group::default(), "worker".into());
     for (index, ranks) in [(0, [50, 15, 60]), (1, [10, 20, 30])] {
         let mut queue = empty();
-        let job = |(rank, offset)| Job { offset, rank, ..Job::default() };
+        let job = |(rank, offset)| Job { offset, timing: sent_at(rank), ..Job::default() };
         queue.read(ranks.into_iter().zip(0..).map(job), 3, 0);
         group.add(partition(index), queue);
     }
     let queue = QueueOptions { max_leased: 2, ..OPTIONS };
-    group.set_options(GroupOptions { queue, has_priorities: true, ..GroupOptions::default() });
+    group.set_options(GroupOptions { queue, has_priorities: true, ..GroupOptions::default() }, 0);
     group.join(&worker, member(&[0, 1].map(partition)), 0);
     group.note_ready(0);
     assert_eq!(places(group.hand_out(&worker, 9, None, 0, 0)), [(1, 0), (0, 1), (1, 1), (0, 0)]);
@@ -345,7 +380,7 @@ fn a_group_shares_its_partitions_among_its_workers() {
     group.add(two, queue(3));
     // A job that has used half of its deliveries would be delivered alone.
     let queue = QueueOptions { max_deliveries: 100, ..QueueOptions::default() };
-    group.set_options(GroupOptions { queue, ..GroupOptions::default() });
+    group.set_options(GroupOptions { queue, ..GroupOptions::default() }, 0);
     group.note_ready(0);
     assert_eq!(group.ready(), 6);
     assert_eq!(places(group.hand_out(&all, 1, None, 0, 0)), [(1, 0)]);
@@ -441,7 +476,7 @@ impl World {
     }
 
     fn take(&mut self, worker: Worker, most: usize) {
-        let suspect = self.queue.take_suspect(worker, 0, self.now);
+        let suspect = self.queue.take_suspect(Lease { worker, ..Lease::default() }, self.now);
         for lease in self.queue.take(worker, most, 0, self.now).into_iter().chain(suspect) {
             let Leased { offset, deliveries, .. } = lease;
             assert!(!self.ended.contains(&offset), "{offset} has ended");

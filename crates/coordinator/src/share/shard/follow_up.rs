@@ -22,7 +22,7 @@ impl ShareShard {
             if entry.group.shed() {
                 entry.group.note_ready(self.clock.now());
             }
-            let notice = entry.current_notice();
+            let notice = entry.current_notice(&image);
             if notice != entry.notice {
                 self.board.publish(&id, &notice);
                 entry.notice = notice;
@@ -70,10 +70,8 @@ impl Entry<PendingFetch> {
     ) {
         let is_ordered = self.group.options().queue.is_ordered;
         let Some(queue) = self.group.untouched(partition) else { return };
-        let record = |change: Change| match level >= FeatureLevel::QUEUE_ROUTING {
-            true => ShareRecord::Queue(partition, change),
-            false => ShareRecord::Queue(partition, change.at_level_4(is_ordered)),
-        };
+        let record =
+            |change: Change| ShareRecord::Queue(partition, change.at_level(level, is_ordered));
         while let changes = queue.changes()
             && !changes.is_empty()
         {

@@ -31,15 +31,13 @@ impl ShareShard {
         }
         users.insert(join.member.user.clone(), join.member.host.clone());
         group.join(&join.member_id, join.member, self.clock.now());
-        Ok(group.options().queue.lease_ms)
+        Ok(group.lease_ms(&join.member_id))
     }
 
     pub(crate) fn leave(&mut self, _: &mut WriteBatch, id: &GroupId, leave: Leave) -> Result<()> {
         let Some(Entry { group, .. }) = self.groups.get_mut(id) else { return Ok(()) };
         let now = self.clock.now();
-        if let Some(received) = leave.received {
-            group.return_unreceived(&leave.member, received, now);
-        }
+
         match leave.keep_leases {
             true => group.detach(&leave.member),
             false => group.leave(&leave.member, now),
@@ -62,8 +60,13 @@ impl ShareShard {
             batch,
             id,
             [options].into_iter().chain(user.map(|user| ShareRecord::LimitSetBy(Some(user)))),
+            self.clock.now(),
         );
         entry.idle_since = None;
+        // A longer repeat window removes jobs.
+        for partition in Vec::from_iter(entry.group.queues().map(|(id, _)| id)) {
+            self.held_bytes -= entry.evict(partition);
+        }
         Ok(())
     }
 
@@ -124,14 +127,21 @@ impl ShareShard {
         _: Describe,
     ) -> Result<DescribeShareGroupResponse> {
         let entry = self.groups.get(id).ok_or_else(|| unknown_group(id))?;
-        Ok(entry.describe(id, &self.image(), self.board.push_problems().get(id).cloned()))
+        Ok(entry.describe(
+            id,
+            &self.image(),
+            self.board.push_problems().get(id).cloned(),
+            self.clock.now(),
+        ))
     }
 
     pub(crate) fn list(&self) -> Vec<DescribeShareGroupResponse> {
         let (image, problems) = (self.image(), self.board.push_problems());
         self.groups
             .iter()
-            .map(|(id, entry)| entry.describe(id, &image, problems.get(id).cloned()))
+            .map(|(id, entry)| {
+                entry.describe(id, &image, problems.get(id).cloned(), self.clock.now())
+            })
             .collect()
     }
 

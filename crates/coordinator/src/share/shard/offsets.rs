@@ -1,6 +1,7 @@
 //! Resets and removes the queues of a group that has no workers.
 
 use super::handlers::unknown_group;
+use super::reads::discard_reads;
 use super::{ShareShard, append};
 use crate::group::consumer::GroupId;
 use crate::runtime::WriteBatch;
@@ -40,7 +41,7 @@ impl ShareShard {
         request
             .partitions
             .iter()
-            .for_each(|(partition, _)| self.discard_read(&(id.clone(), *partition)));
+            .for_each(|(partition, _)| discard_reads(&mut self.reading, &(id.clone(), *partition)));
         let entry = self.groups.entry(id.clone()).or_default();
         for (partition, start) in request.partitions {
             // Otherwise the topic's size would be inferred from the queues, and the partitions
@@ -83,7 +84,7 @@ impl ShareShard {
                 append(batch, id, [ShareRecord::Topic(name.clone(), None)]);
             }
             if entry.bindings.contains_key(&name) {
-                entry.set(batch, id, [ShareRecord::Bindings(name.clone(), None)]);
+                entry.set(batch, id, [ShareRecord::Bindings(name.clone(), None)], self.clock.now());
             }
             removed.push(name);
         }
@@ -96,7 +97,7 @@ impl ShareShard {
         // The first read of a partition would subscribe to its topic again.
         for (((group, partition), _), read) in &mut self.reading {
             if group == id && is_removed(partition) {
-                *read = None;
+                read.from = None;
             }
         }
         Ok(removed)

@@ -45,7 +45,7 @@ impl ShareShard {
             entry.idle_since = None;
             if entry.group.options().told() != options {
                 let options = entry.altered(&options, true, image.feature_level)?;
-                entry.set(batch, id, [options]);
+                entry.set(batch, id, [options], self.clock.now());
             }
             let topics = std::collections::BTreeSet::from_iter(
                 start.partitions.iter().map(|(it, _)| it.topic),
@@ -61,7 +61,7 @@ impl ShareShard {
                     }
                     None => ShareRecord::Bindings(topic.name.clone(), None),
                 };
-                entry.set(batch, id, [record]);
+                entry.set(batch, id, [record], self.clock.now());
             }
         }
         self.reset_queues(batch, id, start)
@@ -94,12 +94,12 @@ impl ShareShard {
         let entry = self.groups.entry(id.clone()).or_default();
         if let Some(options) = &request.options {
             let options = entry.altered(options, true, image.feature_level)?;
-            entry.set(batch, id, [options, ShareRecord::LimitSetBy(user)]);
+            entry.set(batch, id, [options, ShareRecord::LimitSetBy(user)], self.clock.now());
         }
         for bindings in request.bindings {
             Bindings::parse(&bindings)?;
             let record = entry.bindings_record(topic_id(&bindings.topic)?, bindings)?;
-            entry.set(batch, id, [record]);
+            entry.set(batch, id, [record], self.clock.now());
         }
         let Some(page) = request.jobs else { return Ok(()) };
         let partition = PartitionId { topic: topic_id(&request.topic)?, index: request.partition };

@@ -1,10 +1,11 @@
 //! Changes a group's bindings, and where its jobs are pushed.
 
 use super::handlers::unknown_group;
+use super::reads::discard_reads;
 use super::{PendingFetch, ShareShard};
 use crate::group::consumer::GroupId;
 use crate::runtime::WriteBatch;
-use crate::share::core::{ShareRecord, bindings};
+use crate::share::core::{Millis, ShareRecord, bindings};
 use crate::share::requests::Subscribe;
 use crate::share::requests::read_partition;
 use crate::share::state::{Entry, PARKED_PREFIX, needs_level_5};
@@ -63,8 +64,10 @@ impl ShareShard {
             entry.write_changes(batch, id, *partition, image.feature_level);
             entry.group.touch(*partition);
         }
-        entry.set(batch, id, [record]);
-        partitions.iter().for_each(|(partition, _)| self.discard_read(&(id.clone(), *partition)));
+        entry.set(batch, id, [record], self.clock.now());
+        partitions
+            .iter()
+            .for_each(|(partition, _)| discard_reads(&mut self.reading, &(id.clone(), *partition)));
         self.subscribe(batch, id, Subscribe { partitions })?;
         Ok(v1::BindShareGroupResponse { header: None, filters })
     }
@@ -82,12 +85,23 @@ impl ShareShard {
         let wire::SharePushValue { push: old, user } =
             entry.push.as_deref().cloned().unwrap_or_default();
         let old = old.unwrap_or_default();
+        // Otherwise a user could read them by directing the push to a receiver of their own.
+        if let Some(new) = &change.push
+            && new.headers.is_none()
+            && old.headers.is_some()
+            && (new.url.is_some() && new.url != old.url || new.ca.is_some() && new.ca() != old.ca())
+        {
+            return Err(ApiError::invalid(
+                "set the push's headers again when you change its URL or CA",
+            ));
+        }
         let push = change.push.map(|new| v1::Push {
             url: new.url.or(old.url),
             secrets: if new.secrets.is_empty() { old.secrets } else { new.secrets },
             paused: new.paused.or(old.paused),
             max_concurrency: new.max_concurrency.or(old.max_concurrency),
             ca: new.ca.or(old.ca),
+            headers: new.headers.or(old.headers).filter(|headers| !headers.is_empty()),
         });
         if push.as_ref().is_some_and(|push| push.url.is_none() || push.secrets.is_empty()) {
             let message = format!("share group `{id}` has no push yet: set a URL and a secret");
@@ -95,7 +109,7 @@ impl ShareShard {
         }
         let value =
             push.map(|push| wire::SharePushValue { push: Some(push), user: request.user.or(user) });
-        entry.set(batch, id, [ShareRecord::Push(value.map(Box::new))]);
+        entry.set(batch, id, [ShareRecord::Push(value.map(Box::new))], self.clock.now());
         Ok(())
     }
 
@@ -130,11 +144,17 @@ impl Entry<PendingFetch> {
     }
 
     /// Updates the bindings of topics that were re-created, or restored under another name.
-    pub(super) fn sync_bindings(&mut self, batch: &mut WriteBatch, id: &GroupId, image: &Image) {
+    pub(super) fn sync_bindings(
+        &mut self,
+        batch: &mut WriteBatch,
+        id: &GroupId,
+        image: &Image,
+        now: Millis,
+    ) {
         for step in [Self::detach_bindings, Self::resume_bindings] {
             let records = step(self, image);
             if !records.is_empty() {
-                self.set(batch, id, records);
+                self.set(batch, id, records, now);
             }
         }
     }

@@ -1,5 +1,6 @@
 //! Keeps the queues of groups in sync with their topics, even while no worker runs.
 
+use super::reads::discard_reads;
 use super::{PendingFetch, ShareShard, append};
 use crate::group::consumer::GroupId;
 use crate::runtime::WriteBatch;
@@ -46,7 +47,7 @@ impl ShareShard {
             return;
         }
         for (partition, mut queue) in restored {
-            queue.set_options(entry.group.options().of_queues());
+            queue.set_options(entry.group.options().of_queues(), self.clock.now());
             entry.group.add(partition, queue);
         }
         entry.topics_changed(batch);
@@ -63,10 +64,10 @@ impl ShareShard {
     /// Removes the temporary groups that have been unused for their idle timeout.
     pub(super) fn remove_idle_groups(&mut self, batch: &mut WriteBatch) {
         let (now, mut idle) = (self.clock.now(), Vec::new());
-        for (id, Entry { group, idle_since, .. }) in &mut self.groups {
+        for (id, Entry { group, idle_since, push, .. }) in &mut self.groups {
             let timeout = group.options().idle_timeout_ms;
             let has_leases = || group.queues().any(|(_, queue)| queue.counts()[1] > 0);
-            if timeout == 0 || group.members().next().is_some() || has_leases() {
+            if timeout == 0 || push.is_some() || group.members().next().is_some() || has_leases() {
                 *idle_since = None;
             } else if now.saturating_sub(*idle_since.get_or_insert(now)) >= timeout {
                 idle.push(id.clone());
@@ -111,6 +112,8 @@ impl ShareShard {
             .filter(which)
             .collect();
         for queue in queues {
+            discard_reads(&mut self.reading, &(id.clone(), queue));
+            entry.counting.remove(&queue);
             let removed = entry.group.remove(queue).or_else(|| entry.parked.remove(&queue));
             for block in removed.map(Queue::forget).unwrap_or_default() {
                 append(batch, id, [ShareRecord::Queue(queue, block)]);
@@ -153,7 +156,7 @@ impl Entry<PendingFetch> {
         image: &Image,
         now: Millis,
     ) -> bool {
-        self.sync_bindings(batch, id, image);
+        self.sync_bindings(batch, id, image, now);
         // Without a subscription, as below feature level 5, a topic's last queue gives its size.
         let mut sizes = BTreeMap::new();
         sizes.extend(self.group.queues().map(|(id, _)| (id.topic, id.index.saturating_add(1))));

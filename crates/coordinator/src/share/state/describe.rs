@@ -1,7 +1,7 @@
 //! Describes a group for the public API.
 
 use super::Entry;
-use crate::share::core::Totals;
+use crate::share::core::{Millis, Totals};
 use ottla_metadata::image::Image;
 use ottla_proto::{PartitionId, TopicId, v1};
 use std::collections::BTreeSet;
@@ -12,28 +12,16 @@ impl<T> Entry<T> {
         id: &str,
         image: &Image,
         push_problem: Option<String>,
+        now: Millis,
     ) -> v1::DescribeShareGroupResponse {
-        let mut totals = [0; 4];
-        for (_, queue) in self.group.queues() {
-            totals.iter_mut().zip(queue.counts()).for_each(|(sum, count)| *sum += count as u64);
-        }
-        let [ready, leased, later, dead] = totals;
-        let partitions = self.group.queues().filter_map(|(id, queue)| {
-            let [ready, leased, later, dead] = queue.counts().map(|count| count as u64);
-            Some(v1::SharePartition {
-                topic: image.topics.get(&id.topic)?.name.clone(),
-                partition: id.index,
-                start: queue.start(),
-                next: queue.next(),
-                ready,
-                leased,
-                later,
-                dead,
-                unread: queue.gaps().map(|gap| gap.end - gap.start).sum(),
-                first_ready: queue.first_waiting(),
-                cancelled: queue.cancelled_unread() as u64,
-            })
-        });
+        let partitions = Vec::from_iter(self.group.queues().filter_map(|(id, queue)| {
+            let (topic, counting) =
+                (image.topics.get(&id.topic)?.name.clone(), self.counting.contains(&id));
+            Some(v1::SharePartition { topic, partition: id.index, counting, ..queue.describe(now) })
+        }));
+        let sum = |field: fn(&v1::SharePartition) -> u64| partitions.iter().map(field).sum();
+        let (ready, leased, later, dead) =
+            (sum(|it| it.ready), sum(|it| it.leased), sum(|it| it.later), sum(|it| it.dead));
         let workers = self.group.members().map(|(member_id, member)| v1::ShareWorker {
             member_id: member_id.to_string(),
             client_id: member.client_id.clone(),
@@ -75,6 +63,11 @@ impl<T> Entry<T> {
                 skipped: total(|totals| totals.skipped),
                 unparsable: total(|totals| totals.unparsable),
                 lost: total(|totals| totals.lost),
+                expired: total(|totals| totals.expired),
+                overflowed: total(|totals| totals.overflowed),
+                duplicates: total(|totals| totals.duplicates),
+                cancelled: total(|totals| totals.cancelled),
+                redriven_for_others: total(|totals| totals.redriven_for_others),
                 full: self.group.is_full(),
                 problems: letter_problem
                     .into_iter()
@@ -85,13 +78,19 @@ impl<T> Entry<T> {
                     .collect(),
             }),
             options: Some(self.group.options().told()),
-            partitions: partitions.collect(),
+            partitions,
             workers,
             coordinator_id: 0,
             bindings: self.bindings.values().map(|bound| bound.bindings.clone()).collect(),
-            push: push.map(|push| v1::Push { secrets: Vec::new(), ..push }),
+            push: push.map(without_secrets),
         }
     }
+}
+
+fn without_secrets(push: v1::Push) -> v1::Push {
+    let names = push.headers().lines().filter_map(|line| Some(line.split_once(':')?.0));
+    let headers = Some(Vec::from_iter(names).join("\n")).filter(|names| !names.is_empty());
+    v1::Push { secrets: Vec::new(), headers, ..push }
 }
 
 /// Names of the topics that have these partitions.

@@ -51,7 +51,7 @@ impl Queue {
         let since = *self.failing_since.get_or_insert(now);
         if now >= since + PASS_AFTER_MS && self.may_add_gap() && self.end < until {
             self.gaps.insert(self.end..until);
-            self.end = until;
+            (self.end, self.census) = (until, Default::default());
         }
     }
 

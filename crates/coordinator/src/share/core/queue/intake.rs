@@ -2,7 +2,8 @@
 
 use super::{Open, Queue, State};
 use crate::share::core::kept::block_of;
-use crate::share::core::{Death, KeyHash, Millis};
+use crate::share::core::timing::Time;
+use crate::share::core::{Death, KeyHash, Millis, Timing};
 use ottla_proto::Offset;
 use std::ops::Range;
 
@@ -17,11 +18,7 @@ pub struct Job {
     pub key: Option<KeyHash>,
     /// Not before this time.
     pub due: Option<Millis>,
-    pub expires: Option<Millis>,
-    /// Jobs with a lower one go first; among equals the earlier one.
-    pub rank: Millis,
-    /// When it was sent or, if later, is due.
-    pub since: Millis,
+    pub timing: Timing,
     /// Hash of the id that its sender gave it, and when it was sent.
     pub id: Option<(u128, Millis)>,
     /// Set if a header is malformed.
@@ -32,7 +29,7 @@ impl Queue {
     /// Whether more jobs are to be read: not for a few at a time.
     #[must_use]
     pub fn wants_more(&self) -> bool {
-        self.ready.len() <= self.options.max_waiting / 2
+        self.fresh.len() <= self.options.max_waiting / 2
             && self.behind < self.options.max_behind
             && self.open.len() < self.options.max_open
     }
@@ -67,33 +64,30 @@ impl Queue {
 
     fn admit(&mut self, jobs: impl IntoIterator<Item = Job>, offsets: Range<Offset>, now: Millis) {
         let mut log_time = 0;
-        for Job { offset, key, due, expires, rank, since, id, invalid } in jobs {
+        for Job { offset, key, due, timing, id, invalid } in jobs {
             log_time = id.map_or(log_time, |(_, sent)| sent.min(now));
             // A partly stored write can leave open jobs beyond the stored end.
-            let is_known = !self.is_unread(offset) || self.open.contains_key(&offset);
+            let is_known = !self.is_unread(offset) || self.open.get(offset).is_some();
             if !offsets.contains(&offset) || is_known || self.take_cancelled(offset) {
                 continue;
             }
+            if offset >= self.end {
+                self.census.remove(offset);
+            }
+            let invalid = invalid
+                .or(timing.has_invalid_priority(&self.options).then_some(Death::InvalidPriority));
             let state = match (invalid, due) {
-                (Some(death), _) => State::Dead(death),
+                (Some(death), _) => State::dead(death),
                 _ if self.is_repeated(offset, id, now) => continue,
-                (None, Some(due)) if due > now => State::Later(due),
+                (None, Some(due)) if due > now => State::Later(Time::new(due)),
                 (None, _) => State::Ready,
             };
-            let expires = expires.unwrap_or(0);
-            let job = Open {
-                deliveries: 0,
-                is_suspect: false,
-                lease_id: 0,
-                key,
-                rank,
-                since,
-                expires,
-                state,
-            };
-            self.insert(offset, job);
+            self.insert(offset, Open { deliveries: 0, is_suspect: false, key, timing, state });
         }
         self.mark_read(offsets);
+        if self.end >= self.census.until {
+            self.census = Default::default();
+        }
         self.forget_ids(log_time, now);
     }
 
@@ -106,19 +100,35 @@ impl Queue {
         let window = self.options.repeats_ms.into();
         let forgotten =
             self.repeats.forget(log_time.saturating_sub(window), now.saturating_sub(window));
-        self.changed.extend(forgotten.into_iter().map(block_of));
+        for (offset, id, sent) in forgotten {
+            match self.open.get(offset) {
+                Some(_) => self.repeats.retire(offset, (id, sent)),
+                None => _ = self.changed.insert(block_of(offset)),
+            }
+        }
     }
 
-    /// Counts records that matched no binding.
-    pub fn count_skipped(&mut self, skipped: u64, unparsable: u64) {
+    /// Counts records that are not jobs of this queue.
+    pub fn count_skipped(&mut self, skipped: u64, unparsable: u64, redriven_for_others: u64) {
         self.totals.skipped += skipped;
         self.totals.unparsable += unparsable;
+        self.totals.redriven_for_others += redriven_for_others;
     }
 
-    fn is_repeated(&mut self, offset: Offset, id: Option<(u128, Millis)>, now: Millis) -> bool {
-        let window = u64::from(self.options.repeats_ms);
-        let Some(id) = id.filter(|_| window > 0) else { return false };
-        self.changed.insert(block_of(offset));
-        self.repeats.is_repeated(offset, id, window, now)
+    /// Counts a job as a duplicate, or else remembers its id.
+    pub(super) fn is_repeated(
+        &mut self,
+        offset: Offset,
+        id: Option<(u128, Millis)>,
+        now: Millis,
+    ) -> bool {
+        let Some(id) = id else { return false };
+        if self.options.repeats_ms == 0 {
+            self.repeats.retire(offset, id);
+            return false;
+        }
+        let is_repeated = self.repeats.is_repeated(offset, id, self.options.repeats_ms.into(), now);
+        self.totals.duplicates += u64::from(is_repeated);
+        is_repeated
     }
 }

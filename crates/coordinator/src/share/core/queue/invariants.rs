@@ -10,17 +10,19 @@ impl Queue {
     /// # Panics
     /// If an index differs from the jobs, or a job waits for nothing.
     pub(crate) fn check_invariants(&self) {
-        let mut expected = Self::default();
-        for (&offset, job) in &self.open {
+        let mut expected = Self { options: self.options, ..Self::default() };
+        for (offset, job) in self.open.iter() {
             assert!(!self.is_unread(offset), "job {offset} is open but unread");
-            expected.index(offset, job, true);
+            expected.index(offset, &job, true);
+            expected.set_lease(offset, job.state.is_leased().then(|| self.leases[&offset]));
             if !job.state.is_dead() {
                 let is_first = expected.order.enter(self.ordering(job.key), offset);
                 let wrong = if is_first { State::Behind } else { State::Ready };
                 assert_ne!(job.state, wrong, "job {offset} is out of order");
             }
         }
-        assert_eq!(self.ready, expected.ready);
+        assert_eq!(self.fresh, expected.fresh);
+        assert_eq!(self.retries, expected.retries);
         assert_eq!(self.suspects, expected.suspects);
         assert_eq!(self.times, expected.times);
         assert_eq!(self.expiries, expected.expiries);

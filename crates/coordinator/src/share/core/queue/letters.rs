@@ -5,8 +5,9 @@
 //! Every write has sequence 0 in a new epoch, which also fences delayed older writes.
 
 use super::{Queue, State};
-use crate::share::core::Millis;
 use crate::share::core::death::cause;
+use crate::share::core::timing::Time;
+use crate::share::core::{Death, Millis};
 use ottla_proto::Offset;
 use ottla_proto::redrive::producer_id;
 use std::collections::HashMap;
@@ -76,7 +77,7 @@ pub struct LetterBatch {
 impl Queue {
     /// Records a worker's error for an open job.
     pub fn set_error(&mut self, offset: Offset, error: &str) {
-        if !error.is_empty() && self.open.contains_key(&offset) {
+        if !error.is_empty() && self.open.get(offset).is_some() {
             self.errors.set(offset, error);
         }
     }
@@ -85,9 +86,10 @@ impl Queue {
     /// before it writes.
     pub fn next_letters(&mut self, random: impl FnOnce() -> u64) -> Option<LetterBatch> {
         let letters = &mut self.letters;
-        if letters.pending.is_empty() || !letters.pending.iter().all(|one| self.dead.contains(one))
+        if letters.pending.is_empty()
+            || !letters.pending.iter().all(|one| self.dead.get(*one).is_some())
         {
-            letters.pending = self.dead.iter().copied().take(LETTERS_PER_WRITE).collect();
+            letters.pending = self.dead.keys().take(LETTERS_PER_WRITE).collect();
             letters.pending.first()?;
             match letters.producer_epoch.checked_add(1).filter(|_| letters.producer_id != 0) {
                 Some(epoch) => letters.producer_epoch = epoch,
@@ -107,8 +109,8 @@ impl Queue {
     }
 
     pub(in crate::share::core) fn letter(&self, offset: Offset) -> Option<Letter> {
-        let job = self.open.get(&offset)?;
-        let (State::Dead(death) | State::Unwritable(death, _)) = job.state else { return None };
+        let job = self.open.get(offset)?;
+        let death = job.state.death()?;
         Some(Letter {
             offset,
             deliveries: job.deliveries,
@@ -120,29 +122,36 @@ impl Queue {
     pub fn letters_written(&mut self, offsets: &[Offset]) {
         self.letters.pending.clear();
         for offset in offsets {
-            if self.dead.contains(offset) {
-                self.totals.dead_letters += 1;
+            if self.dead.get(*offset).is_some() {
                 self.letters.written.push(*offset);
-                self.done(*offset);
+                self.finish_dead(*offset);
             }
         }
     }
 
+    fn finish_dead(&mut self, offset: Offset) {
+        let death = self.open.get(offset).and_then(|job| job.state.death());
+        self.totals.dead_letters += 1;
+        self.totals.expired += u64::from(death == Some(Death::Expired));
+        self.totals.overflowed += u64::from(death == Some(Death::Overflow));
+        self.done(offset);
+    }
+
     /// Lets the other letters pass one that its topic rejected.
     pub fn letter_rejected(&mut self, offset: Offset, now: Millis) {
-        if let Some(State::Dead(death)) = self.open.get(&offset).map(|job| job.state) {
-            self.becomes(offset, State::Unwritable(death, now + UNWRITABLE_BACKOFF_MS));
+        if let Some(State::Dead(death)) = self.open.get(offset).map(|job| job.state) {
+            self.becomes(offset, State::Unwritable(death, Time::new(now + UNWRITABLE_BACKOFF_MS)));
         }
     }
 
     #[must_use]
     pub fn has_unwritable(&self) -> bool {
-        !self.unwritable.is_empty()
+        self.unwritable.len() > 0
     }
 
     pub(super) fn retry_unwritable(&mut self) {
-        for offset in self.unwritable.clone() {
-            if let Some(State::Unwritable(death, _)) = self.open.get(&offset).map(|job| job.state) {
+        for offset in self.unwritable.clone().keys() {
+            if let Some(State::Unwritable(death, _)) = self.open.get(offset).map(|job| job.state) {
                 self.becomes(offset, State::Dead(death));
             }
         }
@@ -152,8 +161,7 @@ impl Queue {
     pub fn drop_dead(&mut self) -> bool {
         let dead = self.dead.clone();
         self.letters.pending.clear();
-        self.totals.dead_letters += dead.len() as u64;
-        dead.iter().for_each(|offset| self.done(*offset));
-        !dead.is_empty()
+        dead.keys().for_each(|offset| self.finish_dead(offset));
+        dead.len() > 0
     }
 }

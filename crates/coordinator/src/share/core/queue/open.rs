@@ -1,58 +1,50 @@
 //! The state of a job that has been read and is not finished.
 
-use super::Leased;
-use crate::share::core::kept::KeptState;
-use crate::share::core::{Death, KeyHash, LeaseId, Millis, Worker};
+use crate::share::core::timing::Time;
+use crate::share::core::{Death, KeyHash, Timing};
 
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Open {
     pub(super) deliveries: u16,
     /// It may be what crashes its workers, and half of its deliveries are used.
     pub(super) is_suspect: bool,
-    /// Of its latest lease.
-    pub(super) lease_id: LeaseId,
     pub(super) key: Option<KeyHash>,
-    pub(super) rank: Millis,
-    /// Not stored: 0 after a reload, which makes the job older than those that are read later.
-    pub(super) since: Millis,
-    /// 0: never.
-    pub(super) expires: Millis,
+    pub(super) timing: Timing,
     pub(super) state: State,
 }
+
+const _: () = assert!(size_of::<Open>() <= 32, "docs/queues.md states the memory of a job");
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum State {
     Ready,
     /// An earlier one with its key is open.
     Behind,
-    Leased(Worker, Millis),
-    Later(Millis),
-    Dead(Death),
+    /// Until this time.
+    Leased(Time),
+    Later(Time),
+    /// With the number of its [`Death`].
+    Dead(u8),
     /// Its dead letter was rejected, and is retried at this time.
-    Unwritable(Death, Millis),
-}
-
-impl Open {
-    /// The worker that has this lease, if it is the current one.
-    pub(super) fn owner_of(&self, lease: Leased) -> Option<Worker> {
-        let State::Leased(owner, _) = self.state else { return None };
-        let is_same = self.deliveries == lease.deliveries && [0, self.lease_id].contains(&lease.id);
-        is_same.then_some(owner)
-    }
+    Unwritable(u8, Time),
 }
 
 impl State {
-    pub(super) fn kept(self, lease_id: LeaseId) -> KeptState {
-        match self {
-            Self::Ready | Self::Behind => KeptState::Waiting,
-            Self::Leased(..) => KeptState::Leased(lease_id),
-            Self::Later(due) => KeptState::Later(due),
-            Self::Dead(death) | Self::Unwritable(death, _) => KeptState::Dead(death),
-        }
+    pub(super) fn dead(death: Death) -> Self {
+        Self::Dead(death as u8)
+    }
+
+    pub(super) fn death(self) -> Option<Death> {
+        let (Self::Dead(death) | Self::Unwritable(death, _)) = self else { return None };
+        i32::from(death).try_into().ok()
     }
 
     pub(super) fn is_waiting(self) -> bool {
         matches!(self, Self::Ready | Self::Behind)
+    }
+
+    pub(super) fn is_leased(self) -> bool {
+        matches!(self, Self::Leased(_))
     }
 
     pub(super) fn is_dead(self) -> bool {

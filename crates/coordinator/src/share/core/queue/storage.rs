@@ -1,10 +1,11 @@
 //! Loads a queue, and reports what must be stored or retained.
 
-use super::{MAX_GAPS, Open, Queue, State};
+use super::{Lease, MAX_GAPS, Open, Queue, State};
 use crate::share::core::kept::{
     Block, Change, Head, Kept, KeptState, Letters, Remembered, block_of, offsets_of,
 };
-use crate::share::core::{Millis, QueueOptions};
+use crate::share::core::timing::Time;
+use crate::share::core::{Millis, QueueOptions, Timing};
 use ottla_proto::Offset;
 use std::cmp::Reverse;
 use std::collections::{BTreeSet, BinaryHeap};
@@ -12,6 +13,9 @@ use std::ops::Range;
 
 /// Blocks in one call of [`Queue::changes`]: less than 1 MiB when encoded, without errors.
 const BLOCKS_PER_WRITE: usize = 128;
+
+/// The part of a living job's error that is stored. Each change of its block writes it again.
+const STORED_ERROR_BYTES: usize = 512;
 
 impl Queue {
     /// Restores the stored state. Leases restart.
@@ -33,15 +37,22 @@ impl Queue {
     }
 
     fn load(&mut self, (jobs, ids): Block, now: Millis) {
-        for Kept { offset, deliveries, key, rank, expires, state, error } in jobs {
-            let (state, lease_id) = match state {
-                _ if self.open.contains_key(&offset) => continue,
-                KeptState::Waiting => (State::Ready, 0),
-                KeptState::Later(due) => (State::Later(due), 0),
+        for Kept { offset, deliveries, key, timing, rank, expires, lease, state, error } in jobs {
+            let state = match state {
+                _ if self.open.get(offset).is_some() => continue,
+                KeptState::Waiting => State::Ready,
+                KeptState::Later(due) => State::Later(Time::new(due)),
                 KeptState::Leased(id) => {
-                    (State::Leased(0, now + u64::from(self.options.lease_ms)), id)
+                    self.set_lease(
+                        offset,
+                        Some(Lease { worker: 0, id, duration_ms: lease.map(|(ms, _)| ms) }),
+                    );
+                    // Its worker could not renew the lease during the failover.
+                    let (duration_ms, until) = lease.unwrap_or((self.options.lease_ms, 0));
+                    let grace = u64::from(duration_ms.min(self.options.lease_ms));
+                    State::Leased(Time::new(until.clamp(now + grace, now + u64::from(duration_ms))))
                 }
-                KeptState::Dead(death) => (State::Dead(death), 0),
+                KeptState::Dead(death) => State::dead(death),
                 KeptState::Cancelled => {
                     self.cancelled.insert(offset);
                     self.changed.insert(block_of(offset));
@@ -51,14 +62,15 @@ impl Queue {
             // A job that waits again without a backoff was abandoned.
             let is_suspect =
                 state == State::Ready && deliveries >= self.options.max_deliveries.div_ceil(2);
-            self.insert(
-                offset,
-                Open { deliveries, is_suspect, lease_id, key, rank, since: 0, expires, state },
-            );
+            let timing = timing.unwrap_or(Timing::fixed(rank, expires));
+            self.insert(offset, Open { deliveries, is_suspect, key, timing, state });
             self.set_error(offset, &error);
         }
         for (offset, id, sent) in ids {
-            self.repeats.remember(offset, id, sent, now);
+            match self.open.get(offset).filter(|_| self.options.repeats_ms == 0) {
+                Some(_) => self.repeats.retire(offset, (id, sent)),
+                None => self.repeats.remember(offset, id, sent, now),
+            }
             self.changed.insert(block_of(offset));
         }
     }
@@ -96,35 +108,45 @@ impl Queue {
 
     /// The open and cancelled jobs with these offsets, and the ids.
     pub(in crate::share::core) fn export(&self, offsets: Range<Offset>) -> Block {
-        let kept = |(offset, job): (&Offset, &Open)| Kept {
-            offset: *offset,
-            deliveries: job.deliveries,
-            key: job.key,
-            rank: job.rank,
-            expires: job.expires,
-            state: job.state.kept(job.lease_id),
-            error: job
-                .state
-                .is_dead()
-                .then(|| self.errors.get(*offset))
-                .flatten()
-                .unwrap_or("")
-                .into(),
-        };
         let cancelled = |offset: &Offset| Kept {
             offset: *offset,
             state: KeptState::Cancelled,
             ..Kept::default()
         };
-        let jobs = self.open.range(offsets.clone()).map(kept);
+        let jobs = self.open.range(offsets.clone()).map(|(offset, job)| self.kept(offset, job));
         let jobs = jobs.chain(self.cancelled.range(offsets.clone()).map(cancelled)).collect();
         (jobs, self.repeats.within(offsets).collect())
+    }
+
+    fn kept(&self, offset: Offset, Open { deliveries, key, timing, state, .. }: Open) -> Kept {
+        let error = self.errors.get(offset).unwrap_or_default();
+        let limit = if state.is_dead() { error.len() } else { STORED_ERROR_BYTES };
+        let (state, lease) = match state {
+            State::Leased(until) => {
+                let Lease { id, duration_ms, .. } =
+                    self.leases.get(&offset).copied().unwrap_or_default();
+                (KeptState::Leased(id), duration_ms.map(|ms| (ms, until.get())))
+            }
+            State::Later(due) => (KeptState::Later(due.get()), None),
+            _ => (state.death().map_or(KeptState::Waiting, KeptState::Dead), None),
+        };
+        Kept {
+            offset,
+            deliveries,
+            key,
+            timing: Some(timing),
+            rank: timing.rank(&self.options),
+            expires: timing.expiry(&self.options).unwrap_or(0),
+            lease,
+            state,
+            error: error[..error.floor_char_boundary(limit)].to_owned(),
+        }
     }
 
     /// The offset at which a page from `start` ends if it has `count` entries of each kind at most.
     pub(in crate::share::core) fn page_end(&self, start: Offset, count: usize) -> Option<Offset> {
         let ends = [
-            self.open.range(start..).nth(count).map(|(offset, _)| *offset),
+            self.open.range(start..Offset::MAX).nth(count).map(|(offset, _)| offset),
             self.cancelled.range(start..).nth(count).copied(),
             self.repeats.within(start..Offset::MAX).nth(count).map(|(offset, ..)| offset),
         ];
@@ -165,7 +187,7 @@ impl Queue {
     /// The changes that take back all that is remembered of it, but for its end.
     #[must_use]
     pub fn forget(self) -> Vec<Change> {
-        let open = self.open.keys().chain(&self.cancelled).map(|offset| block_of(*offset));
+        let open = self.open.keys().chain(self.cancelled.iter().copied()).map(block_of);
         let ids = self.repeats.offsets().map(block_of);
         let numbers: BTreeSet<u64> = open.chain(ids).chain(self.changed.iter().copied()).collect();
         let none = |number| Change::Block { number, jobs: Vec::new(), ids: Vec::new() };
@@ -196,7 +218,7 @@ impl Queue {
     #[must_use]
     pub fn finished_ranges(&self, most: usize) -> Vec<Range<Offset>> {
         let starts = [self.start()].into_iter().chain(self.open.keys().map(|offset| offset + 1));
-        let ends = self.open.keys().copied().chain([self.end]);
+        let ends = self.open.keys().chain([self.end]);
         let mut longest = BinaryHeap::new();
         let between = starts.zip(ends).filter(|(start, end)| start < end && *end <= self.end);
         for Range { start, end } in

@@ -80,10 +80,10 @@ fn postponing_uses_no_delivery() {
     }
 }
 
-fn group_of(jobs: Offset) -> Group {
+pub(super) fn group_of(jobs: Offset) -> Group {
     let mut group = Group::default();
     group.add(partition(0), queue(jobs));
-    group.set_options(GroupOptions::default());
+    group.set_options(GroupOptions::default(), 0);
     group
 }
 
@@ -124,7 +124,7 @@ fn a_slow_job_delays_a_suspect_by_one_lease_at_most() {
 
 #[test]
 fn the_jobs_of_a_cancelled_take_return_without_a_delivery() {
-    for (received, expected) in [(7, vec![(1, 1)]), (8, vec![])] {
+    for (unreceived, expected) in [(8, vec![(1, 1)]), (9, vec![])] {
         let (mut group, old, new) = (group_of(2), "old".into(), "new".into());
         group.join(&old, member(&[partition(0)]), 0);
         group.join(&new, member(&[partition(0)]), 0);
@@ -132,7 +132,7 @@ fn the_jobs_of_a_cancelled_take_return_without_a_delivery() {
         for lease_id in 7..=9 {
             group.hand_out(&old, 1, None, lease_id, 0);
         }
-        group.return_unreceived(&old, received, 0);
+        group.return_unreceived(unreceived, 0);
         group.detach(&old);
         group.note_ready(0);
         let jobs = group.hand_out(&new, 2, None, 10, 0);

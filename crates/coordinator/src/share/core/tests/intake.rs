@@ -1,7 +1,9 @@
 //! Headers, duplicates, busy keys, expiry and length limits.
 
 use super::*;
-use ottla_proto::headers::{DELIVER_AT, EXPIRES_AT, JOB_ID, PRIORITY, REPLAYED_FOR};
+use ottla_proto::headers::{
+    DELIVER_AT, EXPIRES_AT, JOB_ID, PRIORITY, REPLAYED_FOR, REPLAYED_IN, failure,
+};
 use ottla_proto::v1;
 
 const SENT: Millis = 1_798_000_000_000;
@@ -13,26 +15,83 @@ fn job(options: &GroupOptions, headers: &[(&str, &str)]) -> Option<Job> {
     };
     let headers = headers.iter().map(header).collect();
     let record = v1::ConsumedRecord { timestamp_ms: SENT as i64, headers, ..Default::default() };
-    read_job(&record, "mail", options, SENT)
+    read_job(&record, ("mail", "mails"), options.keep_ms, SENT)
 }
 
 #[test]
 fn headers_describe_a_job() {
     let options = GroupOptions { has_priorities: true, ttl_ms: 9_000, ..GroupOptions::default() };
     let read = |headers: &[(&str, &str)]| job(&options, headers).expect("a job");
+    let queue = &options.of_queues();
     let plain = read(&[]);
-    assert_eq!((plain.due, plain.id, plain.expires), (None, None, Some(SENT + 9_000)));
+    assert_eq!((plain.due, plain.id, plain.timing.expiry(queue)), (None, None, Some(SENT + 9_000)));
     let urgent = read(&[(PRIORITY, "2"), (JOB_ID, "a"), (EXPIRES_AT, "1798000000007")]);
-    assert_eq!((plain.rank - urgent.rank, urgent.expires), (120_000, Some(SENT + 7)));
+    assert_eq!(
+        (plain.timing.rank(queue) - urgent.timing.rank(queue), urgent.timing.expiry(queue)),
+        (120_000, Some(SENT + 7))
+    );
     assert_eq!(urgent.id.map(|(_, sent)| sent), Some(SENT));
     let delayed = read(&[(DELIVER_AT, "1798000000499.5")]);
-    assert_eq!((delayed.due, delayed.expires), (Some(SENT + 500), Some(SENT + 9_500)));
-    assert_eq!(delayed.rank - plain.rank, 500, "it waits from when it is due");
-    assert_eq!(job(&options, &[(REPLAYED_FOR, "bills")]), None);
+    assert_eq!((delayed.due, delayed.timing.expiry(queue)), (Some(SENT + 500), Some(SENT + 9_500)));
     assert_eq!(
-        job(&GroupOptions::default(), &[(PRIORITY, "many")]),
-        Some(Job { since: SENT, ..Job::default() })
+        delayed.timing.rank(queue) - plain.timing.rank(queue),
+        500,
+        "it waits from when it is due"
     );
+    assert_eq!(job(&options, &[(REPLAYED_FOR, "bills")]), None);
+    assert_eq!(job(&options, &[(REPLAYED_FOR, "bills"), (REPLAYED_IN, "mails")]), None);
+    assert_eq!(
+        read(&[(REPLAYED_FOR, "bills"), (REPLAYED_IN, "orders")]),
+        plain,
+        "it was forwarded"
+    );
+    for text in ["many", "-1"] {
+        assert!(read(&[(PRIORITY, text)]).timing.has_invalid_priority(queue));
+        assert!(
+            !read(&[(PRIORITY, text), (REPLAYED_FOR, "mail")]).timing.has_invalid_priority(queue)
+        );
+    }
+}
+
+#[test]
+fn a_dead_letter_that_circulates_has_a_backoff() {
+    let previous = (SENT - 100).to_string();
+    for (rounds, undelivered, delay) in [
+        ("2", "2", None),
+        ("3", "0", Some(900)),
+        ("9", "5", Some(3_900)),
+        ("999", "999", Some(3_599_900)),
+    ] {
+        let headers = [
+            (failure::ROUNDS, rounds),
+            (failure::UNDELIVERED, undelivered),
+            (failure::TIMESTAMP, &previous),
+        ];
+        assert_eq!(
+            job(&GroupOptions::default(), &headers).expect("a job").due,
+            delay.map(|ms| SENT + ms)
+        );
+    }
+}
+
+#[test]
+fn unread_jobs_are_counted_once() {
+    let job = |offset| Job { offset, due: (offset % 4 == 0).then_some(50), ..Job::default() };
+    let jobs = |offsets: std::ops::Range<Offset>| offsets.step_by(2).map(job);
+    let counts = |queue: &Queue, now| {
+        let it = queue.describe(now);
+        (it.ready, it.later, it.counted_until)
+    };
+    let mut queue = empty();
+    assert!(queue.cancel(18));
+    queue.count(jobs(0..12).zip(1..), 0..12, 0);
+    queue.read(jobs(0..8), 8, 0);
+    queue.count(jobs(4..20).zip(1..), 4..20, 0);
+    assert_eq!([counts(&queue, 0), counts(&queue, 50)], [(4, 5, 20), (7, 2, 20)]);
+    queue.read(jobs(8..16), 16, 0);
+    assert_eq!(counts(&queue, 0), (4, 5, 20));
+    queue.skip(17);
+    assert_eq!(counts(&queue, 0), (0, 0, 17));
 }
 
 #[test]
@@ -46,11 +105,13 @@ fn a_malformed_header_never_means_now() {
         (DELIVER_AT, "", Death::InvalidDeliverAt),
         (DELIVER_AT, "1862000000000", Death::DueTooLate),
         (EXPIRES_AT, "60000", Death::InvalidExpiresAt),
-        (PRIORITY, "-1", Death::InvalidPriority),
     ] {
         assert_eq!(job(&options, &[(name, value)]).expect("a job").invalid, Some(death), "{value}");
         let redriven = job(&options, &[(name, value), (REPLAYED_FOR, "mail")]).expect("a job");
-        assert_eq!((redriven.invalid, redriven.due, redriven.expires), (None, None, None));
+        assert_eq!(
+            (redriven.invalid, redriven.due, redriven.timing.expiry(&options.of_queues())),
+            (None, None, None)
+        );
     }
 }
 
@@ -96,18 +157,22 @@ fn ordering_applies_to_jobs_that_are_already_read() {
         3,
         0,
     );
-    queue.set_options(OPTIONS);
+    queue.set_options(OPTIONS, 0);
     assert_eq!((queue.ready(), queue.first_waiting()), (0, Some(1)), "blocked jobs have an age");
-    queue.set_options(QueueOptions { is_ordered: false, ..OPTIONS });
+    queue.set_options(QueueOptions { is_ordered: false, ..OPTIONS }, 0);
     assert_eq!(queue.ready(), 2);
 }
 
 #[test]
 fn a_job_expires_anywhere_in_the_queue_but_not_during_its_lease() {
-    let expires = |offset| [Some(100), None, Some(100)][offset as usize];
+    let expires = |offset| [100, 0, 100][offset as usize];
     let mut queue = empty();
     queue.read(
-        (0..3).map(|offset| Job { offset, expires: expires(offset), ..Job::default() }),
+        (0..3).map(|offset| Job {
+            offset,
+            timing: Timing::new(0, Some(0), expires(offset)),
+            ..Job::default()
+        }),
         3,
         0,
     );
@@ -127,7 +192,11 @@ fn a_length_limit_rejects_or_sheds_the_oldest() {
     let mut group = Group::default();
     for (index, times) in [(0, &[10, 30, 40, 50, 60, 70][..]), (1, &[20])] {
         let mut queue = empty();
-        let jobs = (0..).zip(times).map(|(offset, &since)| Job { offset, since, ..Job::default() });
+        let jobs = (0..).zip(times).map(|(offset, &since)| Job {
+            offset,
+            timing: sent_at(since),
+            ..Job::default()
+        });
         queue.read(jobs, times.len() as u64, 0);
         group.add(partition(index), queue);
     }
@@ -135,9 +204,9 @@ fn a_length_limit_rejects_or_sheds_the_oldest() {
         limit: Some(LengthLimit { jobs: 4, rejects }),
         ..GroupOptions::default()
     };
-    group.set_options(limited(true));
+    group.set_options(limited(true), 0);
     assert!(group.is_full() && !group.shed());
-    group.set_options(limited(false));
+    group.set_options(limited(false), 0);
     assert!(!group.is_full() && group.shed() && !group.shed());
     let first = |index| group.look(partition(index)).and_then(Queue::first_waiting);
     assert_eq!((first(0), first(1)), (Some(2), None));
