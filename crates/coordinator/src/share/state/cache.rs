@@ -2,7 +2,7 @@
 
 use crate::share::core::Queue;
 use bytes::Bytes;
-use ottla_proto::v1::ConsumedRecord;
+use ottla_proto::v1::{ConsumedRecord, Header};
 use ottla_proto::{Offset, PartitionId};
 use prost::Message as _;
 use std::collections::BTreeMap;
@@ -43,7 +43,10 @@ impl Cache {
         let shares_buffer = skipped == 0 && records.iter().all(|one| queue.is_waiting(one.offset));
         let before = self.bytes;
         for mut record in records.into_iter().filter(|record| queue.is_waiting(record.offset)) {
-            let bytes = record.encoded_len() + size_of::<ConsumedRecord>();
+            // The map's nodes are half empty.
+            let bytes = record.encoded_len()
+                + 2 * size_of::<ConsumedRecord>()
+                + record.headers.capacity() * size_of::<Header>();
             if shard_bytes + self.bytes - before + bytes > MAX_BYTES {
                 break;
             }
