@@ -30,10 +30,15 @@ pub const CONTROL: [(&str, &str); 4] = [
     (JOB_ID, "ottla-original-job-id"),
 ];
 
-/// The name that a control header of a dead letter gets back when the letter is replayed.
+/// The name that a control header of a dead letter gets back when the letter is replayed. An expiry
+/// stays inert, because it has usually passed.
 #[must_use]
 pub fn restored_name(name: &[u8]) -> Option<&'static str> {
-    CONTROL.iter().find(|(_, inert)| inert.as_bytes() == name).map(|(active, _)| *active)
+    CONTROL
+        .iter()
+        .find(|(_, inert)| inert.as_bytes() == name)
+        .map(|(active, _)| *active)
+        .filter(|active| *active != EXPIRES_AT)
 }
 
 /// The group that a record of `topic` was replayed for. A copy in another topic is for all groups.

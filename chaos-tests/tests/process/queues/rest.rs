@@ -129,7 +129,11 @@ async fn a_queue_is_created_bound_counted_and_deleted() -> anyhow::Result<()> {
         .await?;
     }
     ok(&node, "DELETE", "queues/jobs", &Value::Null)?;
-    assert_eq!(call(&node, ("GET", "queues/jobs"), &[], &Value::Null)?.0, 404);
+    for (queue, lease_ms) in [("queues/jobs", 1), ("queues/no%20topic", 5_000)] {
+        let settings = json!({ "options": { "lease_ms": lease_ms } });
+        assert_eq!(call(&node, ("PUT", queue), &[], &settings)?.0, 400);
+        assert_eq!(call(&node, ("GET", queue), &[], &Value::Null)?.0, 404);
+    }
     assert_eq!(
         call(&node, ("PUT", "queues/jobs"), &[("content-encoding", "gzip")], &json!({}))?.0,
         415
@@ -245,5 +249,25 @@ async fn stalled_clients_block_no_request_and_use_up_no_delivery() -> anyhow::Re
         (&taken["jobs"][0]["offset"], &taken["jobs"][0]["deliveries"]),
         (&json!(0), &json!(1))
     );
+    Ok(())
+}
+
+#[tokio::test]
+async fn a_recreated_queue_does_not_wait_for_the_long_poll_of_its_predecessor() -> anyhow::Result<()>
+{
+    let (_cluster, [node]) = start().await?;
+    ok(&node, "PUT", "topics/jobs", &json!({}))?;
+    ok(&node, "POST", "topics/jobs/records", &json!({ "records": [{}] }))?;
+    for _ in 0..2 {
+        ok(&node, "PUT", "queues/jobs", &json!({}))?;
+        assert_eq!(
+            ok(&node, "POST", "queues/jobs/take", &json!({ "wait_ms": 7_000 }))?["jobs"][0]["offset"],
+            0
+        );
+        wait_until("the worker has left", async || {
+            ok(&node, "DELETE", "queues/jobs", &Value::Null).map(drop)
+        })
+        .await?;
+    }
     Ok(())
 }

@@ -57,6 +57,7 @@ struct ReadInFlight {
     from: Option<ReadFrom>,
     /// Ends the wait for a record that matches the bindings, if there are any.
     hurry: Option<CancellationToken>,
+    abort: CancellationToken,
 }
 
 type ReadId = (QueueId, Scan);

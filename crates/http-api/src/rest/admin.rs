@@ -132,31 +132,24 @@ pub(super) async fn configure(
 ) -> Result<Response, Failure> {
     let Call { context, body: QueueSettings { options, topics }, connection, .. } =
         api.receive(request).await?;
-    let alter = |options, topics| {
-        let request = v1::AlterShareGroupRequest {
-            group: group.clone(),
-            options,
-            topics,
-            ..Default::default()
+    let needs_topic = topics.is_none()
+        && match api.queue(&context, &group).await {
+            Ok(queue) => queue.partitions.is_empty() && queue.bindings.is_empty(),
+            Err(error) if error.reason == R::UnknownGroup => true,
+            Err(error) => return Err(error.into()),
         };
-        api.broker.call(&context, request, Instant::now() + TIMEOUT)
-    };
-    let has_default_topic = topics.is_none();
-    // First, so that a request that is invalid or denied creates no topic.
-    alter(Some(options.into()), topics.unwrap_or_default()).await?;
-    let mut queue = match api.queue(&context, &group).await {
-        // A queue without options and topics is not kept.
-        Err(error) if error.reason == R::UnknownGroup && has_default_topic => Default::default(),
-        queue => queue?,
-    };
-    if has_default_topic && queue.partitions.is_empty() && queue.bindings.is_empty() {
-        if api.broker.catalog().topic(&group).is_none() {
-            api.ensure_topic(&context, group.clone(), NewTopic::default()).await?;
-        }
-        alter(None, vec![group.clone()]).await?;
-        queue = api.queue(&context, &group).await?;
+    if needs_topic && api.broker.catalog().topic(&group).is_none() {
+        api.ensure_topic(&context, group.clone(), NewTopic::default()).await?;
     }
-    Ok(respond(&connection, &to_json(queue)))
+    let topics = topics.unwrap_or_else(|| Vec::from_iter(needs_topic.then(|| group.clone())));
+    let change = v1::AlterShareGroupRequest {
+        group: group.clone(),
+        options: Some(options.into()),
+        topics,
+        ..Default::default()
+    };
+    api.broker.call(&context, change, Instant::now() + TIMEOUT).await?;
+    Ok(respond(&connection, &to_json(api.queue(&context, &group).await?)))
 }
 
 pub(super) async fn bind(

@@ -53,8 +53,12 @@ impl ShareShard {
     ) -> Result<()> {
         self.check_fence(id, None, alter.fencing_token)?;
         let level = self.images.borrow().feature_level;
+        let options = self.groups.get(id).unwrap_or(&Entry::default()).altered(
+            &alter.options,
+            alter.replace,
+            level,
+        )?;
         let entry = self.groups.entry(id.clone()).or_default();
-        let options = entry.altered(&alter.options, alter.replace, level)?;
         let user = alter.user.filter(|_| level >= FeatureLevel::QUEUE_ROUTING);
         entry.set(
             batch,

@@ -14,13 +14,13 @@ use prost::Message as _;
 use std::collections::BTreeMap;
 use tokio_util::sync::CancellationToken;
 
-/// Makes the results of a queue's reads in flight invalid. They are repeated when they complete.
+/// Aborts a queue's reads in flight. They are repeated if it still needs them.
 pub(super) fn discard_reads(reading: &mut BTreeMap<ReadId, ReadInFlight>, queue_id: &QueueId) {
     for (_, read) in
         reading.range_mut((queue_id.clone(), Scan::New)..=(queue_id.clone(), Scan::Count))
     {
         read.from = None;
-        read.hurry.iter().for_each(CancellationToken::cancel);
+        read.abort.cancel();
     }
 }
 
@@ -102,8 +102,10 @@ impl ShareShard {
         };
         let hurry = bindings.as_ref().map(|_| CancellationToken::new());
         let read = self.jobs.read(partition, from, bindings, hurry.clone().unwrap_or_default());
-        self.reading.insert(read_id.clone(), ReadInFlight { from: Some(from), hurry });
-        self.reads.spawn(async move { (read_id, read.await) });
+        let abort = CancellationToken::new();
+        let read = abort.clone().run_until_cancelled_owned(read);
+        self.reading.insert(read_id.clone(), ReadInFlight { from: Some(from), hurry, abort });
+        self.reads.spawn(async move { (read_id, read.await.unwrap_or(Ok(Read::default()))) });
     }
 
     fn on_unreadable(
