@@ -275,7 +275,7 @@ impl Cluster {
     }
 
     /// Creates a topic on three nodes, or on all if there are fewer, and waits until its
-    /// leaders know of it.
+    /// running leaders know of it.
     pub async fn create_topic(
         &self,
         name: &str,
@@ -298,7 +298,8 @@ impl Cluster {
         // A test may ask a leader at once.
         let leaders: BTreeSet<u64> =
             topic.partitions.iter().filter_map(|partition| partition.leader_id).collect();
-        for leader in leaders {
+        // A node that was just killed can be chosen until it is fenced.
+        for leader in leaders.into_iter().filter(|id| self.nodes[*id as usize - 1].is_running()) {
             wait_until("the leader knows the topic", async || {
                 let view = metadata_of(&self.nodes[leader as usize - 1], name).await?;
                 anyhow::ensure!(known(&view) >= offset, "node {leader} does not");
