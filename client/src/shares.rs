@@ -141,6 +141,13 @@ impl Admin {
         group: &str,
         topics: impl IntoIterator<Item = impl Into<String>>,
     ) -> Result<(), ClientError> {
+        // A node of an earlier release would ignore the field.
+        if self.cluster_info().await?.feature_level < 6 {
+            let message = "removing a topic from a share group needs feature level 6";
+            return Err(
+                ottla_proto::ApiError::new(v1::ErrorReason::FeatureLevelTooLow, message).into()
+            );
+        }
         let (group, remove_topics) =
             (group.to_owned(), topics.into_iter().map(Into::into).collect());
         self.alter_shares(v1::AlterShareGroupRequest { group, remove_topics, ..Default::default() })

@@ -23,12 +23,26 @@ pub const REPLAYED_FOR: &str = "ottla-replayed-for";
 pub const REPLAYED_IN: &str = "ottla-replayed-in";
 
 /// The headers that control a job, each with its name in a dead letter, where it has no effect.
-pub const CONTROL: [(&str, &str); 4] = [
+const CONTROL: [(&str, &str); 4] = [
     (DELIVER_AT, "ottla-original-deliver-at"),
     (EXPIRES_AT, "ottla-original-expires-at"),
     (PRIORITY, "ottla-original-priority"),
     (JOB_ID, "ottla-original-job-id"),
 ];
+
+/// Renames the control headers of a failed record's copy, so that they have no effect.
+pub fn disable_control<H>(headers: &mut Vec<H>, name: impl Fn(&mut H) -> &mut prost::bytes::Bytes) {
+    for (active, inert) in CONTROL {
+        if headers.iter_mut().any(|header| *name(header) == active) {
+            headers.retain_mut(|header| *name(header) != inert);
+            headers
+                .iter_mut()
+                .map(&name)
+                .filter(|it| **it == active)
+                .for_each(|it| *it = inert.into());
+        }
+    }
+}
 
 /// The name that a control header of a dead letter gets back when the letter is replayed. An expiry
 /// stays inert, because it has usually passed.

@@ -141,6 +141,7 @@ impl Failure {
     /// The record with headers for this failure and its group.
     pub(super) fn on(&self, record: &Record, group: Option<&str>) -> ProducerRecord {
         let mut copy = without_failure(record);
+        headers::disable_control(&mut copy.headers, |header| &mut header.name);
         copy.headers.extend(self.headers());
         copy.headers.extend(group.map(|group| header(GROUP, group.to_owned())));
         copy
@@ -226,5 +227,15 @@ pub(super) mod tests {
         assert_eq!((failure.rounds, failure.not_before_ms, failure.timestamp_ms), (2, 0, 5));
         assert!(failure.cause.starts_with("too late") && failure.cause.len() <= MAX_CAUSE_BYTES);
         assert_eq!(without_failure(&dead).headers, [own]);
+    }
+
+    #[test]
+    fn a_copy_has_no_control_headers() {
+        let failed = record(vec![header(headers::EXPIRES_AT, "1".into())]);
+        let copy = record(Failure::next(&failed, "", 0).on(&failed, None).headers);
+        assert_eq!(
+            without_failure(&copy).headers,
+            [header("ottla-original-expires-at", "1".into())]
+        );
     }
 }

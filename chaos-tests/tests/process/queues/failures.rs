@@ -249,3 +249,23 @@ async fn control_headers_do_not_travel_with_copies() -> anyhow::Result<()> {
     assert_eq!(next(&mut client.work_queue("next").open()).await?.value_str(), "forwarded");
     Ok(())
 }
+
+#[tokio::test]
+async fn a_worker_that_stops_reading_keeps_only_the_jobs_that_were_sent() -> anyhow::Result<()> {
+    const COUNT: u32 = 24;
+    let cluster = Cluster::start_patient(1).await?;
+    cluster.create_topic(JOBS, 1, &[]).await?;
+    cluster.ottla(&["queue", "set", JOBS, "--lease", "1h"])?;
+    let client = client(&cluster).await?;
+    for _ in 0..COUNT {
+        send(&client, ProducerRecord::value(vec![0; 1_000_000])).await?;
+    }
+    let mut stalled = WorkStream::open(cluster.nodes()[0].channel()?, JOBS).await?;
+    stalled.take(COUNT).await?;
+    let mut healthy = WorkStream::open(cluster.nodes()[0].channel()?, JOBS).await?;
+    // The flow control window and the buffers of the stalled stream hold the others.
+    for _ in 0..COUNT - 8 {
+        assert_eq!(healthy.take(1).await?[0].deliveries, 1);
+    }
+    Ok(())
+}

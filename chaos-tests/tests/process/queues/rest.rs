@@ -100,6 +100,9 @@ async fn a_queue_is_created_bound_counted_and_deleted() -> anyhow::Result<()> {
         filters
     );
 
+    let unbound = ok(&node, "PUT", "queues/none/bindings/jobs", &json!({ "filters": [] }))?;
+    assert_eq!(unbound["bindings"][JOBS], json!([]));
+
     // More than a queue reads ahead.
     let later = (ottla_host::wall_clock_ms() + 3_600_000).to_string();
     for (headers, count) in [

@@ -10,7 +10,7 @@ use ottla_coordinator::share::{
 };
 use ottla_metadata::controller::{check_topic_name, inherit_redundancy};
 use ottla_metadata::records::FeatureLevel;
-use ottla_proto::headers::{CONTROL, failure, is_failure_history};
+use ottla_proto::headers::{disable_control, failure, is_failure_history};
 use ottla_proto::v1::{self, ErrorReason as R};
 use ottla_proto::{ApiError, MAX_BATCH_BYTES, STANDARD_BATCH_BYTES};
 use prost::Message as _;
@@ -199,15 +199,7 @@ fn dead_letter(
     });
     let mut headers = record.headers;
     headers.retain(|header| !is_failure_history(&header.name));
-    for (active, inert) in CONTROL {
-        if headers.iter().any(|header| header.name == active) {
-            headers.retain(|header| header.name != inert);
-            headers
-                .iter_mut()
-                .filter(|header| header.name == active)
-                .for_each(|header| header.name = inert.into());
-        }
-    }
+    disable_control(&mut headers, |header| &mut header.name);
     headers.extend(failure_headers);
     // Retention uses the timestamp, so the dead letter gets the current time.
     v1::Record { key: record.key, value: record.value, headers, timestamp_ms: None }

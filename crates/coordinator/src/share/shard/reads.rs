@@ -189,7 +189,8 @@ impl ShareShard {
         entry
             .read_problem
             .take_if(|(of, at, _)| *of == partition && (offset..read.next).contains(at));
-        let keep_ms = entry.group.options().keep_ms;
+        let (keep_ms, is_wanted) =
+            (entry.group.options().keep_ms, entry.group.is_wanted(partition));
         let job = |record| read_job(record, (id, &topic.name), keep_ms, now);
         let Some(queue) = entry.group.queue(partition) else { return };
         let lost = if offset.min(queue.next()) < read.log_start {
@@ -215,8 +216,15 @@ impl ShareShard {
             if read.is_at_end && read_id.1 == Scan::New {
                 queue.forget_ids(now, now);
             }
-            self.held_bytes +=
-                entry.cache.add((partition, queue), read.records, read.skipped, self.held_bytes);
+            // The shared part of the cache is for queues that have workers.
+            if is_wanted || entry.cache.has_own_space() {
+                self.held_bytes += entry.cache.add(
+                    (partition, queue),
+                    read.records,
+                    read.skipped,
+                    self.held_bytes,
+                );
+            }
         }
         if lost > 0 {
             tracing::warn!(group = %id, %partition, lost, "unfinished jobs were deleted from the log");

@@ -50,7 +50,8 @@ impl ShareShard {
             partitions.iter().map(|(id, offsets)| (next(*id).unwrap_or(0), offsets.end));
         let positions: Vec<_> = positions.filter(|_| !is_new).collect();
         let before = entry.bindings.get(&change.topic).map(|bound| &bound.bindings);
-        if before.is_none() && is_new && change.add.is_empty() {
+        let binds = !change.add.is_empty() || change.replace && change.remove.is_empty();
+        if before.is_none() && is_new && !binds {
             let message = format!("share group `{id}` does not have topic `{}`", change.topic);
             return Err(ApiError::invalid(message));
         }

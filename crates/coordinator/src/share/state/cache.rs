@@ -25,7 +25,11 @@ pub(crate) struct Cache {
 impl Cache {
     /// `shard_bytes` is the size of all caches of the shard.
     pub(crate) fn has_space(&self, shard_bytes: usize) -> bool {
-        shard_bytes < SHARED_BYTES || self.bytes < OWN_BYTES && shard_bytes < MAX_BYTES
+        shard_bytes < SHARED_BYTES || self.has_own_space() && shard_bytes < MAX_BYTES
+    }
+
+    pub(crate) fn has_own_space(&self) -> bool {
+        self.bytes < OWN_BYTES
     }
 
     /// Caches the records of one read whose jobs wait, as far as they fit. Returns their size.
