@@ -202,6 +202,8 @@ pub struct NodeConfig {
     pub remote_delete_delay_ms: u64,
     /// Failure domain of this node. Replicas are spread over racks.
     pub rack: Option<String>,
+    /// A label for the release and the configuration.
+    pub revision: Option<String>,
     /// The initial voters of a new cluster, the same on each of them: id to address. A node
     /// that is not among them joins the cluster of these voters.
     pub voters: BTreeMap<String, HostPort>,

@@ -28,9 +28,12 @@ mod tiering;
 pub use first_user::leave_first_user;
 pub use node::Host;
 pub use ports::network;
-pub use preflight::check;
+pub use preflight::{check, check_options};
 pub use run::{Running, run, run_on};
 pub use storage::format;
 
 /// The version that nodes report.
 pub const VERSION: &str = env!("CARGO_PKG_VERSION");
+
+/// The highest feature level of a cluster that this release can join.
+pub const MAX_FEATURE_LEVEL: u16 = ottla_metadata::records::FeatureLevel::NEWEST.0;

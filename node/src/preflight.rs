@@ -4,18 +4,16 @@
 //! Not its job: whether addresses can be bound or reached, which may change at any time.
 
 use crate::config::{NodeConfig, TlsMode};
-use crate::{identity_provider, log_filter, storage};
+use crate::{identity_provider, log_filter, storage, tiering};
 use ottla_tls::Tls;
 use std::collections::BTreeSet;
 use std::path::PathBuf;
 
-/// Checks a configuration and changes nothing. Returns the data directories that must be
-/// formatted before the node can start.
+/// Checks the options and the files that they name, except the data directories. Blocks.
 ///
 /// # Errors
-/// An invalid log filter; certificates or keys that cannot be used; a directory that belongs to
-/// another node or cluster, or that cannot be read; partition logs without metadata.
-pub fn check(config: &NodeConfig) -> anyhow::Result<Vec<PathBuf>> {
+/// An invalid log filter or bucket; certificates, keys or credentials that cannot be used.
+pub fn check_options(config: &NodeConfig) -> anyhow::Result<()> {
     log_filter::filter(&config.log_level)?;
     let with_tls = config.listeners().into_iter().filter(|listener| listener.mode != TlsMode::Off);
     let defects = with_tls.flat_map(|listener| Tls::check(&listener.tls));
@@ -23,6 +21,18 @@ pub fn check(config: &NodeConfig) -> anyhow::Result<Vec<PathBuf>> {
     anyhow::ensure!(defects.is_empty(), "{}", Vec::from_iter(defects).join("; "));
     identity_provider::check(config)?;
     config.schema_decoder()?;
+    tiering::check(config)?;
+    Ok(())
+}
+
+/// Checks a configuration and changes nothing. Returns the data directories that must be
+/// formatted before the node can start.
+///
+/// # Errors
+/// Those of [`check_options`]; a directory that belongs to another node or cluster, or that cannot
+/// be read; partition logs without metadata.
+pub fn check(config: &NodeConfig) -> anyhow::Result<Vec<PathBuf>> {
+    check_options(config)?;
     let (blank, metadata) = (storage::blank(config)?, storage::metadata_dir(config));
     anyhow::ensure!(
         !storage::has_partition_logs(config) || ottla_metadata::recovery::has_raft_log(&metadata)?,

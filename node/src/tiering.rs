@@ -5,6 +5,16 @@ use ottla_tier::{Bucket, BucketOptions, Store, StoreOptions, open_store};
 use std::sync::Arc;
 use std::time::Duration;
 
+/// Validates the options, credentials and keys. Blocks.
+pub(crate) fn check(config: &NodeConfig) -> Result<(), ConfigError> {
+    let mut config = config.clone();
+    // Opening the real directory would create it.
+    if let Some(url) = config.remote_storage_url.as_mut().filter(|it| it.starts_with("file:///")) {
+        url.truncate("file:///".len());
+    }
+    open(&config, None).map(drop)
+}
+
 /// Does not contact the store. `replacement` is used instead of the configured one. Blocks.
 pub(crate) fn open(
     config: &NodeConfig,

@@ -81,7 +81,11 @@ pub(crate) async fn introduce(context: &Context) -> Result<Way, MetadataError> {
                 context.set_abstention(Some(Abstention::MetadataMissing));
             }
             None if round % ROUNDS_PER_REPORT == ROUNDS_PER_REPORT - 1 => {
-                tracing::warn!(heard = answers.len(), "still waiting for the metadata quorum");
+                tracing::warn!(
+                    heard = answers.len(),
+                    "still waiting for the metadata quorum: start a majority of the voters or, if \
+                     their disks are lost, see docs/recovery.md"
+                );
             }
             None => {}
         }

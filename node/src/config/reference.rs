@@ -38,7 +38,7 @@ const LISTENER: &str = "\
 ";
 
 /// Examples for optional options without a default.
-const EXAMPLES: [(&str, &str); 34] = [
+const EXAMPLES: [(&str, &str); 35] = [
     ("advertise", "\"ottla-1.example.net:7401\""),
     ("authentication", "[\"scram\", \"certificate\"]"),
     ("console", "true"),
@@ -64,6 +64,7 @@ const EXAMPLES: [(&str, &str); 34] = [
     ("remote_storage_region", "\"eu-west-1\""),
     ("remote_storage_url", "\"s3://example-logs/production\""),
     ("rest_listen", "\"0.0.0.0:7601\""),
+    ("revision", "\"42\""),
     ("schema_registry_credentials", "\"/etc/ottla/registry-credentials\""),
     ("schema_registry_url", "\"http://localhost:8081\""),
     ("tls_ca", "\"/etc/ottla/certs/ca.pem\""),

@@ -69,7 +69,7 @@ mod tests {
         ] {
             assert!(misspelled(variable).is_some_and(|it| it.contains(suggestion)), "{variable}");
         }
-        let known = "TLS PORT SERVICE_HOST NODES_PORT_7401_TCP BOOTSTRAP \
+        let known = "TLS PORT SERVICE_HOST NODES_PORT_7401_TCP BOOTSTRAP CONFIG PAUSED_NODES \
             CLIENT_ID USER PASSWORD PASSWORD_FILE PROFILE PROFILES TOKEN_FILE FORMAT_JOIN";
         for name in known.split(' ') {
             assert_eq!(misspelled(&format!("OTTLA_{name}")), None);

@@ -10,7 +10,7 @@ mod info;
 mod integrity;
 mod members;
 mod rebalance;
-mod restart;
+pub(crate) mod restart;
 
 use crate::connection::Connection;
 use clap::Subcommand;

@@ -7,14 +7,25 @@ use super::{HEALTH_PATIENCE, WATCH_INTERVAL, WATCH_PATIENCE, name};
 use crate::connection::Connection;
 use crate::unconfirmed::may_pass;
 use anyhow::Context as _;
+use futures::future::select_ok;
 use ottla_cli::failure::diagnose;
 use ottla_cli::output::{self, Format, count};
-use ottla_client::ClientError;
 use ottla_client::v1::CheckRestartResponse;
+use ottla_client::{ClientError, HostPort};
 use ottla_proto::health::abbreviate;
 use serde_json::{Value, json};
 use std::process::ExitCode;
+use std::time::{Duration, Instant};
+use tokio::net::TcpStream;
 use tokio::time::timeout;
+
+/// How long `--service` tolerates an unreachable cluster. An election takes less.
+const OUTAGE_TIMEOUT: Duration = Duration::from_secs(7);
+
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// A load balancer may still send some connections to a dead node.
+const CONNECT_ATTEMPTS: usize = 8;
 
 /// Check whether a node is safe to stop, or has recovered after a restart.
 ///
@@ -42,6 +53,11 @@ pub(crate) struct RestartCheck {
     #[arg(long)]
     wait: bool,
 
+    /// With --wait: a load balancer of the ready nodes, such as a Kubernetes Service. Exit with 1
+    /// once it or the controller has been unreachable for 7 s, as when the cluster is being deleted.
+    #[arg(long, value_name = "HOST:PORT", requires = "wait", conflicts_with = "after")]
+    service: Option<HostPort>,
+
     #[command(flatten)]
     pub(super) connection: Connection,
 }
@@ -62,9 +78,11 @@ async fn poll(args: &RestartCheck) -> anyhow::Result<ExitCode> {
     let mut connection = args.connection.clone();
     connection.timeout =
         connection.timeout.min(if args.wait { WATCH_PATIENCE } else { HEALTH_PATIENCE });
-    let mut printed = None;
+    let (mut printed, mut reached_at) = (None, Instant::now());
     loop {
-        let (passed, may_pass, report) = match check(args.node, &connection).await {
+        let response = check(args.node, &connection).await;
+        let has_controller = response.is_ok();
+        let (passed, may_pass, report) = match response {
             Ok(check) if args.after => (check.recovered, true, render(args, &check)),
             Ok(check) => (check.safe, check.may_pass, render(args, &check)),
             Err(error) if !may_pass(&error) => return Err(error.into()),
@@ -83,8 +101,25 @@ async fn poll(args: &RestartCheck) -> anyhow::Result<ExitCode> {
         if passed || !args.wait || !may_pass {
             return Ok(if passed { ExitCode::SUCCESS } else { ExitCode::FAILURE });
         }
+        if let Some(service) = &args.service {
+            if has_controller && accepts_connections(service).await {
+                reached_at = Instant::now();
+            }
+            anyhow::ensure!(
+                reached_at.elapsed() < OUTAGE_TIMEOUT,
+                "waiting will not help: {service} or the controller is unreachable"
+            );
+        }
         tokio::time::sleep(WATCH_INTERVAL).await;
     }
+}
+
+pub(crate) async fn accepts_connections(service: &HostPort) -> bool {
+    let connect = |_| Box::pin(TcpStream::connect((service.host(), service.port())));
+    matches!(
+        timeout(CONNECT_TIMEOUT, select_ok((0..CONNECT_ATTEMPTS).map(connect))).await,
+        Ok(Ok(_))
+    )
 }
 
 async fn check(
@@ -108,7 +143,7 @@ fn render(args: &RestartCheck, check: &CheckRestartResponse) -> String {
     }
 }
 
-fn impact_text(check: &CheckRestartResponse) -> String {
+pub(crate) fn impact_text(check: &CheckRestartResponse) -> String {
     if check.safe {
         return format!("node {} can be restarted without loss of availability", check.node_id);
     }

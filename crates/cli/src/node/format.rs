@@ -29,14 +29,13 @@ use ottla_cli::failure::diagnose;
 use ottla_cli::flags::duration;
 use ottla_cli::output::{self, Format};
 use ottla_client::v1::ErrorReason;
-use ottla_client::{Client, ClientError, ClientOptions, HostPort, UserChange};
-use ottla_host::Tcp;
+use ottla_client::{ClientError, UserChange};
 use ottla_node::config::NodeConfig;
 use serde_json::json;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
-use std::sync::Arc;
 use std::time::Duration;
+use tokio::signal::unix::{SignalKind, signal};
 
 /// A directory without either of these files is blank (docs/formats.md).
 const META: [&str; 2] = ["meta.properties", "meta.backup"];
@@ -76,13 +75,31 @@ pub(super) struct Args {
     #[arg(long, value_name = "DURATION", default_value = "30s", value_parser = duration)]
     timeout: Duration,
 
+    /// If this node is one of these, change nothing and wait for SIGTERM. In an init container, this
+    /// keeps the node stopped and its volume available to offline commands.
+    #[arg(long, value_name = "NODE[,…]", env = "OTTLA_PAUSED_NODES", value_delimiter = ',')]
+    pause: Vec<u64>,
+
     /// Output format.
     #[arg(long, value_enum, default_value_t)]
     pub(super) format: Format,
 }
 
 pub(super) async fn run(args: &Args) -> anyhow::Result<ExitCode> {
+    // The first process of a container ignores signals that it does not handle.
+    let mut terminate = signal(SignalKind::terminate())?;
+    tokio::select! {
+        result = format(args) => result,
+        _ = terminate.recv() => bail!("terminated; nothing was changed"),
+    }
+}
+
+async fn format(args: &Args) -> anyhow::Result<ExitCode> {
     let config = args.options.load()?;
+    if args.pause.contains(&config.node_id) {
+        diagnose(&format!("node {} is paused for offline commands", config.node_id));
+        return std::future::pending().await;
+    }
     // Only this first data directory holds the metadata log, and with it the node's votes.
     if args.join && is_blank(&config.data_dir)? {
         see_cluster(&config, args.timeout).await.map_err(|error| {
@@ -94,7 +111,8 @@ pub(super) async fn run(args: &Args) -> anyhow::Result<ExitCode> {
                 }
                 _ => format!(
                     "--join requires a response from a majority of the voters of cluster {}; to \
-                     create a new cluster, format without it",
+                     create a new cluster, format without it (with Helm, set foundCluster); if a \
+                     majority of the disks is lost, see docs/recovery.md",
                     config.cluster_id
                 ),
             };
@@ -159,17 +177,7 @@ fn is_blank(dir: &Path) -> anyhow::Result<bool> {
 
 /// Succeeds if the cluster answers and a majority of its voters has confirmed the answer.
 async fn see_cluster(config: &NodeConfig, within: Duration) -> anyhow::Result<()> {
-    let voters = config.voter_addresses()?;
-    let voters: Vec<HostPort> =
-        voters.values().map(|voter| HostPort::new(&*voter.host, voter.port)).collect();
-    let options = ClientOptions {
-        bootstrap_timeout: within,
-        request_timeout: within,
-        ..ClientOptions::default()
-    };
-    let network = ottla_node::network(config, Arc::new(Tcp::default())).await?;
-    let client = Client::connect_over(network, &voters, options).await?;
-    let answer = client.admin().cluster_info().await?;
+    let answer = super::connect(config, within).await?.admin().cluster_info().await?;
     let found = answer.header.unwrap_or_default().cluster_id;
     if found != config.cluster_id {
         bail!("the voters belong to cluster {found}, expected {}", config.cluster_id);

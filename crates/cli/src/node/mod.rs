@@ -7,14 +7,19 @@ mod format;
 mod health;
 mod recover;
 mod reference;
+mod rollout;
 
 use anyhow::bail;
 use clap::Subcommand;
 use ottla_cli::output::Format;
+use ottla_client::{Client, ClientOptions, HostPort};
+use ottla_host::Tcp;
 use ottla_node::config::NodeConfig;
 use std::io::Read;
 use std::path::PathBuf;
 use std::process::ExitCode;
+use std::sync::Arc;
+use std::time::Duration;
 use tokio_util::sync::CancellationToken;
 
 /// Run a cluster node.
@@ -56,6 +61,7 @@ pub(crate) struct Args {
 
 #[derive(Subcommand)]
 enum Command {
+    CheckRollout(Box<rollout::Args>),
     Format(Box<format::Args>),
     Health(health::Args),
     Inventory(Box<recover::InventoryArgs>),
@@ -82,7 +88,7 @@ Examples:
 #[derive(clap::Args)]
 struct Options {
     /// Configuration file (TOML).
-    #[arg(long, value_name = "FILE")]
+    #[arg(long, value_name = "FILE", env = "OTTLA_CONFIG")]
     config: Option<PathBuf>,
 
     /// Node ID: 1 or greater, and unique in the cluster.
@@ -160,6 +166,7 @@ impl Options {
 
 pub(crate) async fn run(args: Args) -> anyhow::Result<ExitCode> {
     match args.command {
+        Some(Command::CheckRollout(args)) => return rollout::run(&args).await,
         Some(Command::Format(args)) => return format::run(&args).await,
         Some(Command::Health(args)) => return health::run(&args).await,
         Some(Command::Reference(args)) => return reference::run(&args),
@@ -178,6 +185,19 @@ pub(crate) async fn run(args: Args) -> anyhow::Result<ExitCode> {
     }
     ottla_node::run(config, stop).await?;
     Ok(ExitCode::SUCCESS)
+}
+
+/// Connects to the voters as the node would.
+async fn connect(config: &NodeConfig, timeout: Duration) -> anyhow::Result<Client> {
+    let voters = config.voter_addresses()?;
+    let voters = Vec::from_iter(voters.values().map(|it| HostPort::new(&*it.host, it.port)));
+    let options = ClientOptions {
+        bootstrap_timeout: timeout,
+        request_timeout: timeout,
+        ..ClientOptions::default()
+    };
+    let network = ottla_node::network(config, Arc::new(Tcp::default())).await?;
+    Ok(Client::connect_over(network, &voters, options).await?)
 }
 
 /// Stops the node when its parent ends. The parent holds the other end of standard input and

@@ -43,6 +43,10 @@ fn a_configuration_is_checked_without_starting_anything() {
     };
     refused(&["--check", "--node-id", "2"], "data");
     refused(&["--check", "--log-level", "a=b=c"], "log_level");
+    let bucket = dir.path().join("bucket");
+    let url = format!("--set=remote_storage_url=file://{}", bucket.display());
+    refused(&["--check", &url, "--set=remote_encryption_keys=missing"], "remote_encryption_keys");
+    assert!(!bucket.exists());
     std::fs::write(&config, format!("retention = 5\n{text}")).expect("written");
     refused(&["--check"], "retention");
 }

@@ -393,6 +393,13 @@ pub(super) const FIXED: &[NodeOption] = &[
          `http_listener`. Default: disabled.",
     ),
     fixed(
+        "revision",
+        NodeValue::Text,
+        NodeDefault::None,
+        "A label for the node's release and configuration, from which `ottla node check-rollout` \
+         knows whether a rollout restarts it.",
+    ),
+    fixed(
         "schema_registry_credentials",
         NodeValue::Text,
         NodeDefault::None,
