@@ -1,6 +1,6 @@
 """A cluster of containers as its clients see it: they are containers on the same network.
 
-Not its job: starting nodes (test_compose.py, test_pods.py).
+Not its job: starting nodes (test_compose.py).
 """
 
 import contextlib

@@ -1,14 +1,12 @@
 """Renders, parses and validates Kubernetes manifests."""
 
-import re
-
 import kubernetes_validate
 import yaml
 
 from system.harness.process import run
 from system.harness.tools import conda
 
-from .engine import DEPLOY, PATIENT, Failed
+from .engine import DEPLOY, Failed
 
 CHART = DEPLOY / "helm/ottla"
 
@@ -19,29 +17,6 @@ RELEASES = ["1.28", "1.37"]
 SECURE = """
 security: {certificates: ottla-certs, passwordSecret: ottla-superuser}
 """
-
-ORDINAL = "metadata.labels['apps.kubernetes.io/pod-index']"
-
-
-def expand(text: str, known: dict[str, str]) -> str:
-    """Replaces $(NAME) as the kubelet does: an unknown name stays."""
-    return re.sub(r"\$\(([A-Z_]+)\)", lambda match: known.get(match[1], match[0]), text)
-
-
-def variables(objects, container, ordinal, host_ip=None):
-    """As a kubelet makes them: $(NAME) is what was said of NAME before."""
-    namespace = objects["StatefulSet", "ottla"]["metadata"]["namespace"]
-    fields = {"metadata.namespace": namespace, ORDINAL: str(ordinal), "status.hostIP": host_ip}
-    found = dict(PATIENT)
-    for source in container["envFrom"]:
-        found.update(objects["ConfigMap", source["configMapRef"]["name"]]["data"])
-    for variable in container["env"]:
-        if "valueFrom" in variable:
-            value = fields[variable["valueFrom"]["fieldRef"]["fieldPath"]]
-        else:
-            value = expand(variable["value"], found)
-        found[variable["name"]] = value
-    return found
 
 
 def helm(*arguments, values=None, **options):
@@ -68,3 +43,9 @@ def check_schemas(objects):
                 kubernetes_validate.validate(one, release, strict=True)
             except kubernetes_validate.ValidationError as error:
                 raise Failed(f"{one['kind']} for {release}: {error}") from error
+
+
+def variables(objects):
+    """The literal variables of a node's container."""
+    [node] = objects["StatefulSet", "ottla"]["spec"]["template"]["spec"]["containers"]
+    return {it["name"]: it["value"] for it in node["env"] if "value" in it}

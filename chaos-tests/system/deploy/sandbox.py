@@ -2,7 +2,7 @@
 
 Each node has a network namespace on a bridge. Clients run either `inside`, on that bridge, or
 `outside`, in a namespace with only a loopback interface and its own /etc/hosts. The outside
-reaches nodes only through `publish`, which stands in for docker-proxy and kube-proxy.
+reaches nodes only through `publish`, which stands in for docker-proxy.
 
 Containers run as their configured user, but have no file system of their own: a volume is a
 directory, and its mount path is replaced in arguments, variables and configuration files.
@@ -133,8 +133,8 @@ class Sandbox:
         host.ip("link set lo up")
         return host
 
-    def add_host(self, *names: str) -> Host:
-        """A host on the bridge. Its names resolve only inside."""
+    def add_host(self, name: str) -> Host:
+        """A host on the bridge. Its name resolves only inside."""
         self.host_count += 1
         host = self._namespaces(self.inside.prefix(), f"10.0.0.{self.host_count}")
         link = f"veth{self.host_count}"
@@ -143,18 +143,9 @@ class Sandbox:
             f"link set {link} master bridge0 up",
         )
         host.ip(f"address add {host.address}/24 dev eth0", "link set eth0 up")
-        for name in names:
-            self._add_name("inside", name, host.address)
+        with (self.directory / "hosts-inside").open("a") as hosts:
+            print(host.address, name, file=hosts)
         return host
-
-    def add_outside_address(self, address: str, name: str | None = None) -> None:
-        self.outside.ip(f"address replace {address}/32 dev lo")
-        if name:
-            self._add_name("outside", name, address)
-
-    def _add_name(self, side: str, name: str, address: str) -> None:
-        with (self.directory / f"hosts-{side}").open("a") as hosts:
-            print(address, name, file=hosts)
 
     def publish(self, address: str, port: int, target: Host, target_port: int) -> None:
         """Forwards connections to an outside address to a port of `target`."""

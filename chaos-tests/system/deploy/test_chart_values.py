@@ -8,7 +8,8 @@ from pathlib import Path
 import pytest
 import yaml  # type: ignore[import-untyped]
 
-from .deployments import Objects
+from system.harness.process import run
+
 from .engine import Failed
 from .manifests import CHART, SECURE, check_schemas, documents, template, variables
 
@@ -19,6 +20,8 @@ REJECTED = {
     "replicas: 2": "must not be fewer than voters",
     "clusterId: no spaces": "clusterId",
     "options: {node_id: 7}": "node_id",
+    "image: {tag: 0.3.0}": "needs Ottla 0.4",
+    "extraEnv: [{name: OTTLA_CLUSTER_ID, value: a}]": "already set OTTLA_CLUSTER_ID",
     "replica: 3": "replica",
     "options: {advertise: 'a:7401'}": "options.advertise would give every pod the same",
     "options: {kafka_advertise: 'a:9092'}": "options.kafka_advertise would give every pod",
@@ -99,27 +102,24 @@ external:
 """
 
 
-def render(values: str) -> Objects:
-    objects: Objects = documents(template(values).stdout)
-    return objects
+def render(values):
+    return documents(template(values).stdout)
 
 
 @pytest.mark.parametrize("values", ADVERTISED)
 def test_advertised(values: str) -> None:
     objects, expected = render(values), ADVERTISED[values]
     stateful_set = objects["StatefulSet", "ottla"]
-    stateful_set["metadata"]["namespace"] = "ottla"
     last = stateful_set["spec"]["replicas"]
-    if ("ConfigMap", "ottla-external") in objects:
-        file = objects["ConfigMap", "ottla-external"]["data"][f"{last}.toml"]
+    annotations = stateful_set["spec"]["template"]["metadata"]["annotations"]
+    if file := annotations.get(f"ottla/external-{last}"):
         listener = tomllib.loads(file)["listeners"]["external"]
     else:
-        container = stateful_set["spec"]["template"]["spec"]["containers"][0]
-        listener = {
-            name.removeprefix("OTTLA_LISTENERS_EXTERNAL_").lower(): value
-            for name, value in variables(objects, container, last, "192.0.2.1").items()
-            if name.startswith("OTTLA_LISTENERS_EXTERNAL_")
-        }
+        listener = {}
+        for name, value in variables(objects).items():
+            if option := name.partition("OTTLA_LISTENERS_EXTERNAL_")[2].lower():
+                value = value.replace("$(HOST_IP)", "192.0.2.1")
+                listener[option] = value.replace("$(OTTLA_NODE_ID)", str(last))
     assert (listener.get("advertise"), listener.get("kafka_advertise")) == expected
     service = objects["Service", f"ottla-{last}-external"]
     ports = [port.get("nodePort", port["port"]) for port in service["spec"]["ports"]]
@@ -130,12 +130,17 @@ def test_options() -> None:
     text = template(SECURE + OPTIONS).stdout
     if "e+" in text:
         raise Failed(f"a number is rendered as a float:\n{text}")
-    data = documents(text)["ConfigMap", "ottla"]["data"]
+    data = variables(documents(text))
     for name, value in yaml.safe_load(OPTIONS)["options"].items():
         expected = "alice,12345678,prometheus" if name == "metrics_users" else str(value).lower()
         assert data[f"OTTLA_{name.upper()}"] == expected
     # A single pod shares its address with no other.
     render("{replicas: 1, voters: 1, kafka: true, options: {kafka_advertise: 'a:9092'}}")
+
+
+def test_ids_can_be_left_to_the_platform():
+    text = template("omitIds: true").stdout
+    assert "runAsNonRoot: true" in text and "65532" not in text
 
 
 def test_annotations() -> None:
@@ -167,13 +172,15 @@ def test_reused_values() -> None:
     """`helm upgrade --reuse-values` renders with the values.yaml of the installed chart."""
     with tempfile.TemporaryDirectory() as directory:
         chart = shutil.copytree(CHART, Path(directory) / "ottla")
-        defaults = yaml.safe_load((chart / "values.yaml").read_text())
+        released = run("git", "show", "ebea149:deploy/helm/ottla/values.yaml", cwd=CHART)
+        defaults = yaml.safe_load(released.stdout)
         del defaults["external"]
         for key in ("clientCertificate", "basicAuth", "user", "serverCA", "serverName"):
             del defaults["monitoring"][key]
         (chart / "values.yaml").write_text(yaml.safe_dump(defaults))
         for values in (
             "{}",
+            "{serviceAccount: {create: true}, podSecurityContext: {runAsUser: 7}}",
             "external: {type: LoadBalancer, host: 'a{id}'}",
             SECURE + "external: {type: NodePort}\nmonitoring: {podMonitor: true, basicAuth: a}",
         ):

@@ -1,11 +1,12 @@
 """What is deployed, without deploying it: everything is parsed, rendered and held against
 the schemas of those who will read it.
 
-Not its job: running any of it (test_compose.py, test_pods.py).
+Not its job: running any of it (test_compose.py, ../kubernetes).
 """
 
 import json
 import pathlib
+import re
 import shutil
 import sys
 import tempfile
@@ -76,13 +77,32 @@ def test_chart():
         raise Failed(f"the chart is for {chart['appVersion']}, which the workspace is not")
 
 
+def plain(values=None):
+    """The chart's objects with their options in a ConfigMap, as overlays expect, and its data."""
+    objects, options = documents(template(values).stdout), {}
+    pod = objects["StatefulSet", "ottla"]["spec"]["template"]
+    # An overlay would not update the revision.
+    del pod["metadata"]["annotations"]
+    for container in pod["spec"]["initContainers"] + pod["spec"]["containers"]:
+        env = container["env"]
+        options |= {it["name"]: it["value"] for it in env if "$(" not in it.get("value", "$(")}
+        container["env"] = [it for it in env if it["name"] not in (*options, "OTTLA_REVISION")]
+        container.setdefault("envFrom", []).insert(0, {"configMapRef": {"name": "ottla"}})
+    return objects, options
+
+
 def test_plain_manifests(pytestconfig):
-    if pytestconfig.getoption("write"):
-        # Helm ends some documents with an empty line.
-        PLAIN.write_text(HEADER + template().stdout.replace("\n\n---\n", "\n---\n"))
-    rendered = documents(template().stdout)
-    if documents(PLAIN.read_text()) != rendered:
-        raise Failed(f"{PLAIN} is not what the chart renders: run with --write")
+    objects, options = plain()
+    files = {
+        PLAIN: yaml.safe_dump_all(
+            objects.values(), sort_keys=False, default_flow_style=None, width=200
+        ),
+        PLAIN.with_suffix(".env"): "".join(f"{name}={it}\n" for name, it in options.items()),
+    }
+    for file, text in files.items():
+        if pytestconfig.getoption("write"):
+            file.write_text(HEADER + text)
+        assert file.read_text() == HEADER + text, "run with --write"
     built = {}
     for overlay in ("base", "found"):
         folder = DEPLOY / "kubernetes" / overlay
@@ -92,27 +112,32 @@ def test_plain_manifests(pytestconfig):
         if strays:
             raise Failed(f"outside of the namespace: {strays}")
     different = [name for name in built["base"] if built["base"][name] != built["found"][name]]
-    if different != [("ConfigMap", "ottla")]:
+    if different != [("ConfigMap", "ottla-startup")]:
         raise Failed(f"a cluster is founded by a ConfigMap alone, not by {different}")
-    join = [built[overlay]["ConfigMap", "ottla"]["data"]["OTTLA_FORMAT_JOIN"] for overlay in built]
+    join = [
+        built[overlay]["ConfigMap", "ottla-startup"]["data"]["OTTLA_FORMAT_JOIN"]
+        for overlay in built
+    ]
     if join != ["true", "false"]:
         raise Failed(f"blank disks: base and found say {join}")
 
 
 def test_secure():
     """The secured manifests are those that the chart renders when it is told to."""
-    wanted = documents(template(SECURE).stdout)
+    wanted, options = plain(SECURE)
     folder = DEPLOY / "kubernetes/secure-found"
-    found = documents(run(conda("kubectl"), "kustomize", folder).stdout)
+    text = run(conda("kubectl"), "kustomize", folder).stdout
+    text, hashed = re.subn(r"name: ottla-\w{10}\b", "name: ottla", text)
+    found = documents(text)
+    assert (hashed, found["ConfigMap", "ottla"]["data"]) == (3, options)
     check_schemas(found)
-    found["ConfigMap", "ottla"]["data"]["OTTLA_FORMAT_JOIN"] = "true"
+    found["ConfigMap", "ottla-startup"]["data"]["OTTLA_FORMAT_JOIN"] = "true"
     for name, one in wanted.items():
         for same in (one, found[name]):
             same["metadata"].pop("namespace", None)
             if "StatefulSet" in name:
-                # The chart has a hash there, and patches come first.
+                # Patches come first.
                 pod = same["spec"]["template"]
-                del pod["metadata"]["annotations"]
                 for container in pod["spec"]["initContainers"] + pod["spec"]["containers"]:
                     container["volumeMounts"].sort(key=lambda mount: mount["name"])
         if one != found[name]:

@@ -1,4 +1,4 @@
-# Default values of the Ottla chart. See docs/operations.md#kubernetes.
+# Default values of the Ottla chart. See docs/kubernetes.md.
 
 image:
   repository: ottla
@@ -30,6 +30,30 @@ options: {}
 
 # Opens port 9092 for Kafka clients inside Kubernetes.
 kafka: false
+# Opens port 7601 for the REST API.
+rest: false
+
+# Secrets of tiered storage. Set the bucket itself in `options`.
+bucket:
+  # With the keys AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY.
+  credentialsSecret: ""
+  # With the encryption keys under the key `keys`.
+  keysSecret: ""
+
+# With OnDelete, a pod gets a change only when you delete it.
+updateStrategy: RollingUpdate
+# Ids of nodes whose next pod waits in its init container, for offline commands.
+pausedNodes: []
+# The Helm revision that skips the safety checks. A rejection prints the number to use.
+skipChecks: 0
+# The pods that run those checks and `helm test`.
+hooks:
+  timeoutSeconds: 120
+  # Default: requests of 50m and 64Mi, and limits of 1 CPU and 512Mi.
+  resources: {}
+  # Override podAnnotations and podLabels, for example to omit a sidecar that never exits.
+  podAnnotations: {}
+  podLabels: {}
 
 # Access from outside Kubernetes: one Service per pod, for the listener `external`.
 # In `host` and in annotations, {id} is replaced by the node id.
@@ -81,7 +105,7 @@ external:
 
 security:
   # Enables TLS and access control: a Secret with `ca.crt`, `tls.crt` and `tls.key`, as cert-manager writes
-  # it. docs/operations.md#security-and-monitoring lists the names that the certificate must cover.
+  # it. docs/kubernetes.md#security-and-monitoring lists the names that the certificate must cover.
   # With "", anyone who can reach the ports has full access.
   certificates: ""
   # To secure a running cluster, go through `tls: allow` and then `accessControl: observe` (docs/security.md).
@@ -101,6 +125,7 @@ listenHost: 0.0.0.0
 clusterDomain: cluster.local
 
 storage:
+  # To change it, follow docs/kubernetes.md#enlarge-the-volumes.
   size: 100Gi
   # "" selects the default StorageClass. Prefer local disks: Ottla replicates the data itself.
   className: ""
@@ -126,7 +151,25 @@ topologyKey: topology.kubernetes.io/zone
 nodeSelector: {}
 tolerations: []
 podAnnotations: {}
+podLabels: {}
 priorityClassName: ""
+
+serviceAccount:
+  create: false
+  # Default: the StatefulSet's name with `create`, and otherwise the namespace's default account.
+  name: ""
+  annotations: {}
+
+# In Kubernetes' syntax. They apply to all containers, including those of the hooks.
+extraEnv: []
+extraVolumes: []
+extraVolumeMounts: []
+
+# Merged into defaults that meet the `restricted` Pod Security Standard, with user and group 65532.
+podSecurityContext: {}
+securityContext: {}
+# Leaves runAsUser, runAsGroup and fsGroup to the platform, as OpenShift requires.
+omitIds: false
 
 # Requires the Prometheus Operator's CRDs and, for the dashboard, Grafana's sidecar.
 monitoring:

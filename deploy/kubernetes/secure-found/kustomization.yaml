@@ -6,5 +6,5 @@ patches:
   - patch: |
       apiVersion: v1
       kind: ConfigMap
-      metadata: {name: ottla, namespace: ottla}
+      metadata: {name: ottla-startup, namespace: ottla}
       data: {OTTLA_FORMAT_JOIN: "false"}

@@ -1,5 +1,5 @@
 # base with TLS and access control. The Secrets `ottla-certs` (ca.crt, tls.crt, tls.key) and
-# `ottla-superuser` (password) come first: docs/operations.md#kubernetes.
+# `ottla-superuser` (password) come first: docs/kubernetes.md.
 #   kubectl apply -k deploy/kubernetes/secure-found     a new cluster, once
 #   kubectl apply -k deploy/kubernetes/secure           when it is healthy, and ever after
 apiVersion: kustomize.config.k8s.io/v1beta1
@@ -29,9 +29,6 @@ patches:
       metadata: {name: ottla, namespace: ottla}
       spec:
         template:
-          metadata:
-            # Pods are replaced when this changes.
-            annotations: {ottla/options: secure}
           spec:
             volumes:
               - name: certificates

@@ -5,9 +5,7 @@
   useHostIP  whether pods advertise the IP address of their Kubernetes node; `host` is then ""
   options    the listener's options, except the advertised addresses
   volumes    volume sources by name, mounted at /etc/ottla/NAME
-
-Defaults are repeated here because `helm upgrade --reuse-values` ignores the values.yaml of a
-newer chart. */ -}}
+  annotations  of the pods, with a configuration file for each node id */ -}}
 {{- define "ottla.external" -}}
 {{- $values := .Values.external | default dict -}}
 {{- if $values.type -}}
@@ -75,7 +73,8 @@ newer chart. */ -}}
 {{- end -}}
 {{- $pods := list -}}
 {{- $seen := list -}}
-{{- range $index := until $replicas -}}
+{{- /* Spare addresses, so that scaling within a multiple of ten restarts no pod. */ -}}
+{{- range $index := until (len .external.hosts | default (mul 10 (div (add $replicas 9) 10)) | int) -}}
   {{- $id := add1 $index -}}
   {{- $host := $.external.host | replace "{id}" (toString $id) -}}
   {{- with $.external.hosts -}}
@@ -85,7 +84,7 @@ newer chart. */ -}}
     {{- if or (has $host (list "0.0.0.0" "[::]")) (not (regexMatch `^([A-Za-z0-9][A-Za-z0-9._-]*|\[[0-9A-Fa-f:.]+\])$` $host)) -}}
       {{- fail (printf "external host %q must be a DNS name, an IPv4 address or an IPv6 address in brackets, without a port; the only placeholder is {id}" $host) -}}
     {{- end -}}
-    {{- if and (not $isNodePort) (has (lower $host) $seen) -}}
+    {{- if and (lt $index $replicas) (not $isNodePort) (has (lower $host) $seen) -}}
       {{- fail (printf "several pods would advertise %s: put {id} in external.host, or list different external.hosts" $host) -}}
     {{- end -}}
     {{- $seen = append $seen (lower $host) -}}
@@ -96,9 +95,23 @@ newer chart. */ -}}
   {{- end -}}
   {{- $pods = append $pods (dict "id" $id "host" $host "ports" $ports) -}}
 {{- end -}}
-{{- $_ := set .external "pods" $pods -}}
+{{- $_ := set .external "pods" (slice $pods 0 $replicas) -}}
+{{- /* Pods share one template and the image has no shell, so each reads the file named after its id. */ -}}
 {{- if not .external.useHostIP -}}
-  {{- $_ := set .external.volumes "external-addresses" (dict "configMap" (dict "name" (print (include "ottla.name" .root) "-external"))) -}}
+  {{- $annotations := dict -}}
+  {{- $items := list -}}
+  {{- range $pod := $pods -}}
+    {{- $lines := list "[listeners.external]" -}}
+    {{- range $.external.ports -}}
+      {{- $lines = append $lines (printf `%sadvertise = "%s:%d"` .prefix $pod.host (get $pod.ports .name)) -}}
+    {{- end -}}
+    {{- $key := print "ottla/external-" .id -}}
+    {{- $_ := set $annotations $key (join "\n" $lines) -}}
+    {{- $field := dict "apiVersion" "v1" "fieldPath" (printf "metadata.annotations['%s']" $key) -}}
+    {{- $items = append $items (dict "path" (print .id ".toml") "fieldRef" $field) -}}
+  {{- end -}}
+  {{- $_ := set .external "annotations" $annotations -}}
+  {{- $_ = set .external.volumes "external-addresses" (dict "downwardAPI" (dict "items" $items)) -}}
 {{- end -}}
 {{- end -}}
 

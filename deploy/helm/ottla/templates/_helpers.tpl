@@ -1,4 +1,5 @@
-{{- /* Names, and what several objects have in common. */ -}}
+{{- /* Names, addresses and options. Templates must accept the absence of any value that an earlier
+chart lacked, because `helm upgrade --reuse-values` ignores a newer values.yaml. */ -}}
 
 {{- define "ottla.name" -}}
 {{- if contains .Chart.Name .Release.Name -}}
@@ -78,12 +79,18 @@ values file as floats, which would print as 1.34217728e+08. */ -}}
 {{- range $name, $value := $external.options -}}
   {{- $_ := set $options (print "listeners_external_" $name) $value -}}
 {{- end -}}
+{{- if .Values.rest -}}
+  {{- $_ := set $options "rest_listen" (print .Values.listenHost ":7601") -}}
+{{- end -}}
+{{- if (.Values.bucket).keysSecret -}}
+  {{- $_ := set $options "remote_encryption_keys" "/etc/ottla/bucket/keys" -}}
+{{- end -}}
 {{- range $name, $value := .Values.options -}}
   {{- $isAddress := regexMatch "^(kafka_|listeners_.+_)advertise$" $name -}}
   {{- if or (eq $name "advertise") (and $isAddress (gt (int $.Values.replicas) 1)) -}}
     {{- fail (printf "options.%s would give every pod the same address; use external.type and external.host" $name) -}}
   {{- end -}}
-  {{- if and $external (or (hasKey $options $name) (regexMatch "^listeners_external_(kafka_)?(listen|advertise)$" $name)) -}}
+  {{- if and $external (or (and (hasPrefix "listeners_" $name) (hasKey $options $name)) (regexMatch "^listeners_external_(kafka_)?(listen|advertise)$" $name)) -}}
     {{- fail (printf "options.%s conflicts with the values under `external`" $name) -}}
   {{- end -}}
   {{- $_ := set $options $name (include "ottla.text" (dict "name" (print "options." $name) "value" $value)) -}}
@@ -103,55 +110,6 @@ values file as floats, which would print as 1.34217728e+08. */ -}}
 {{- toJson $options -}}
 {{- end -}}
 
-{{- define "ottla.image" -}}
-{{ .Values.image.repository }}:{{ .Values.image.tag | default .Chart.AppVersion }}
-{{- end -}}
-
-{{- /* What the node and its formatting are told. A node's id is its pod's ordinal. */ -}}
-{{- define "ottla.env" -}}
-- name: POD_NAMESPACE
-  valueFrom: {fieldRef: {fieldPath: metadata.namespace}}
-- name: OTTLA_NODE_ID
-  valueFrom: {fieldRef: {fieldPath: "metadata.labels['apps.kubernetes.io/pod-index']"}}
-- name: OTTLA_ADVERTISE
-  value: {{ include "ottla.address" (dict "root" . "id" "$(OTTLA_NODE_ID)") }}
-- name: OTTLA_VOTERS
-  value: {{ include "ottla.voters" . }}
-- name: OTTLA_BOOTSTRAP
-  value: {{ include "ottla.bootstrap" . }}
-{{- with .Values.rackFromLabel }}
-- name: OTTLA_RACK
-  valueFrom: {fieldRef: {fieldPath: "metadata.labels['{{ . }}']"}}
-{{- end }}
-{{- $external := include "ottla.external" . | fromJson }}
-{{- if $external.useHostIP }}
-- name: HOST_IP
-  valueFrom: {fieldRef: {fieldPath: status.hostIP}}
-{{- $host := hasPrefix "[" .Values.listenHost | ternary "[$(HOST_IP)]" "$(HOST_IP)" }}
-{{- range $external.ports }}
-- name: OTTLA_LISTENERS_EXTERNAL_{{ upper .prefix }}ADVERTISE
-  value: "{{ $host }}:{{ div .base 10 }}$(OTTLA_NODE_ID)"
-{{- end }}
-{{- end }}
-{{- end -}}
-
-{{- define "ottla.container" -}}
-image: {{ include "ottla.image" . }}
-imagePullPolicy: {{ .Values.image.pullPolicy }}
-env:
-  {{- include "ottla.env" . | nindent 2 }}
-envFrom:
-  - configMapRef: {name: {{ include "ottla.name" . }}}
-securityContext:
-  allowPrivilegeEscalation: false
-  readOnlyRootFilesystem: true
-  capabilities: {drop: [ALL]}
-volumeMounts:
-  - {name: data, mountPath: /var/lib/ottla}
-  {{- if .Values.security.certificates }}
-  - {name: certificates, mountPath: /etc/ottla/certs, readOnly: true}
-  {{- end }}
-  {{- range $name, $_ := (include "ottla.external" . | fromJson).volumes }}
-  - {name: {{ $name }}, mountPath: /etc/ottla/{{ $name }}, readOnly: true}
-  {{- end }}
+{{- define "ottla.serviceAccount" -}}
+{{ (.Values.serviceAccount).name | default (empty (.Values.serviceAccount).create | ternary "" (include "ottla.name" .)) }}
 {{- end -}}

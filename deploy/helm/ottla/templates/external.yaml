@@ -50,22 +50,3 @@ spec:
       {{- end }}
     {{- end }}
 {{- end }}
-{{- if and $external (not $external.useHostIP) }}
----
-# Pods share one template and the image has no shell, so each pod reads its advertised
-# addresses from the file that is named after its id.
-apiVersion: v1
-kind: ConfigMap
-metadata:
-  name: {{ $name }}-external
-  labels:
-    {{- include "ottla.labels" . | nindent 4 }}
-data:
-  {{- range $pod := $external.pods }}
-  {{ int .id }}.toml: |
-    [listeners.external]
-    {{- range $external.ports }}
-    {{ .prefix }}advertise = "{{ $pod.host }}:{{ get $pod.ports .name | int }}"
-    {{- end }}
-  {{- end }}
-{{- end }}

@@ -33,3 +33,6 @@ spec:
     {{- if .Values.kafka }}
     - {name: kafka, port: 9092, targetPort: kafka}
     {{- end }}
+    {{- if .Values.rest }}
+    - {name: rest, port: 7601, targetPort: rest}
+    {{- end }}

@@ -1,0 +1,121 @@
+"""The release `ottla` in the namespace `ottla`, operated as docs/kubernetes.md describes."""
+
+import json
+import os
+import re
+import shutil
+import subprocess
+import time
+from pathlib import Path
+from typing import Any
+
+from system.harness.process import run
+from system.harness.tools import ROOT, binary
+from system.harness.wait import wait_until
+
+from .machine import search_path
+
+CHART = "deploy/helm/ottla"
+
+# Seconds: longer than Helm waits.
+COMMAND_TIMEOUT = 400
+
+
+def blocks(heading: str, language: str = "sh") -> list[str]:
+    manual = (ROOT / "docs/kubernetes.md").read_text()
+    [section] = [it for it in re.split(r"\n##+ ", manual) if it.startswith(f"{heading}\n")]
+    return re.findall(rf"```{language}\n(.*?)```", section, re.DOTALL)
+
+
+class Installation:
+    def __init__(self, folder: Path, kubeconfig: Path, prefix: list[str], image: str) -> None:
+        """`prefix` starts a command in the network of the cluster."""
+        self.folder, self.image = folder, image
+        shutil.copytree(ROOT / "deploy", folder / "deploy")
+        (folder / "bin").mkdir()
+        (folder / "bin/ottla").symlink_to(binary())
+        # The caller's own settings must not redirect a command.
+        unset = [f"-u{name}" for name in os.environ if name.startswith(("HELM_", "OTTLA_"))]
+        self.prefix = [*prefix, "env", *unset, f"--chdir={folder}", f"KUBECONFIG={kubeconfig}"]
+        self.prefix += [f"PATH={folder}/bin:{search_path('helm', 'kubectl')}"]
+        self.prefix += [
+            f"KUBECACHEDIR={folder}/cache",
+            *["NO_PROXY=*", "no_proxy=*"] * bool(prefix),
+        ]
+        repository, _, tag = image.rpartition(":")
+        self.add_values(image={"repository": repository, "tag": tag}, kafka=True)
+        self.add_values(antiAffinity="preferred", resources={"requests": {"cpu": "200m"}})
+
+    def add_values(self, **values: object) -> None:
+        with (self.folder / "ottla.yaml").open("a") as file:
+            file.writelines(f"{name}: {json.dumps(it)}\n" for name, it in values.items())
+
+    def run(self, *command: object, **options: Any) -> subprocess.CompletedProcess[str]:
+        started = time.monotonic()
+        done = run(*self.prefix, *command, timeout=COMMAND_TIMEOUT, **options)
+        if command[0] != "kubectl":
+            print(f"{time.monotonic() - started:4.0f} s", *command)
+        return done
+
+    def follow(self, heading: str, block: int = 0) -> str:
+        """Runs a block of the manual as printed."""
+        return self.run("bash", "-eo", "pipefail", "-c", blocks(heading)[block]).stdout
+
+    def kubectl(self, *arguments: object, **options: Any) -> str:
+        return self.run("kubectl", "-n", "ottla", *arguments, **options).stdout
+
+    def helm(
+        self, command: str, *flags: object, check: bool = True
+    ) -> subprocess.CompletedProcess[str]:
+        chart = {"install": [CHART, "-f", "ottla.yaml"], "upgrade": [CHART, "--reuse-values"]}
+        return self.run(
+            "helm", command, "-n", "ottla", "ottla", *chart.get(command, []), *flags, check=check
+        )
+
+    def revision(self) -> int:
+        return int(json.loads(self.helm("status", "-o", "json").stdout)["version"])
+
+    def ottla(self, *arguments: object, node: int = 2, **options: Any) -> str:
+        return self.kubectl(
+            "exec", "-i", f"ottla-{node}", "--", "ottla", *arguments, **{"input": ""} | options
+        )
+
+    def get(self, kinds: str) -> Any:
+        return json.loads(self.kubectl("get", kinds, "-l=app.kubernetes.io/name=ottla", "-o=json"))[
+            "items"
+        ]
+
+    def pod_ids(self) -> list[str]:
+        return [pod["metadata"]["uid"] for pod in self.get("pods")]
+
+    def container(self, node: int) -> Any:
+        """The status of a node's container; empty if there is none."""
+        path = "-o=jsonpath={.status.containerStatuses[0]}"
+        return json.loads(self.kubectl("get", f"pod/ottla-{node}", path, check=False) or "{}")
+
+    def wait_for_restart(self, node: int) -> None:
+        def is_back() -> bool:
+            status = self.container(node)
+            return bool(status["restartCount"] and status["ready"])
+
+        wait_until(f"the restart of node {node}", is_back, interval=1)
+
+    def wait_healthy(self) -> None:
+        self.kubectl("rollout", "status", "statefulset/ottla", "--timeout=5m")
+        self.ottla("cluster", "health", "--watch", "--exit-when-healthy", "--timeout=3m")
+
+    def assert_rejected(self, reason: str, command: str, *flags: object) -> str:
+        """Helm fails, prints the reason, and changes nothing. Returns its message."""
+
+        def state() -> object:
+            objects = self.get("statefulsets,configmaps,services,pods")
+            return [(it["metadata"]["uid"], it.get("spec"), it.get("data")) for it in objects]
+
+        before, done = state(), self.helm(command, *flags, check=False)
+        print(done.stderr)
+        assert done.returncode and reason in done.stderr
+        assert state() == before
+        if command == "rollback":
+            assert blocks("Change and upgrade")[1].strip() in done.stderr
+            self.follow("Change and upgrade", 1)
+        return done.stderr

@@ -1,0 +1,69 @@
+{{- /* What is installed, as JSON; {} if Helm only renders.
+
+  clusterIds, voters  the values that any pod has
+  replicas, ready     the highest ordinal, and the number of ready pods
+  claim               the spec of the volume claim template
+  hasOldPods          whether a pod reads its options from a ConfigMap, as in chart 0.3
+  isRollingOut        whether a rollout is unfinished
+  wasRestarted        whether a pod comes from `kubectl rollout restart` */ -}}
+{{- define "ottla.live" -}}
+{{- $live := dict -}}
+{{- $name := include "ottla.name" . -}}
+{{- $namespace := .Release.Namespace -}}
+{{- with lookup "v1" "Pod" $namespace "" -}}
+  {{- $live = dict "clusterIds" list "voters" list "replicas" 0 "ready" 0 -}}
+  {{- $specs := list -}}
+  {{- range .items -}}
+    {{- if eq (.spec.subdomain | default "") (print $name "-nodes") -}}
+      {{- $specs = append $specs .spec -}}
+      {{- $_ := set $live "replicas" (splitList "-" .metadata.name | last | atoi | max $live.replicas) -}}
+      {{- if dig "annotations" "kubectl.kubernetes.io/restartedAt" "" .metadata -}}
+        {{- $_ := set $live "wasRestarted" true -}}
+      {{- end -}}
+      {{- if not .metadata.deletionTimestamp -}}
+        {{- range .status.conditions -}}
+          {{- if and (eq .type "Ready") (eq .status "True") -}}
+            {{- $_ := set $live "ready" (add1 $live.ready) -}}
+          {{- end -}}
+        {{- end -}}
+      {{- end -}}
+    {{- end -}}
+  {{- end -}}
+  {{- with lookup "apps/v1" "StatefulSet" $namespace $name -}}
+    {{- $specs = append $specs .spec.template.spec -}}
+    {{- $_ := set $live "replicas" .spec.replicas -}}
+    {{- $_ = set $live "claim" (first .spec.volumeClaimTemplates).spec -}}
+    {{- $_ = set $live "isRollingOut" (ne (toString .status.currentRevision) (toString .status.updateRevision)) -}}
+  {{- end -}}
+  {{- range $specs -}}
+    {{- range .containers -}}
+      {{- $env := dict -}}
+      {{- if and (eq .name "ottla") (has (dict "configMapRef" (dict "name" $name)) (.envFrom | default list)) -}}
+        {{- $_ := set $live "hasOldPods" true -}}
+        {{- $env = (lookup "v1" "ConfigMap" $namespace $name).data | default dict -}}
+      {{- end -}}
+      {{- range .env -}}
+        {{- $_ := set $env .name .value -}}
+      {{- end -}}
+      {{- with $env.OTTLA_CLUSTER_ID -}}
+        {{- $_ := set $live "clusterIds" (append $live.clusterIds .) -}}
+      {{- end -}}
+      {{- with $env.OTTLA_VOTERS -}}
+        {{- $_ := set $live "voters" (splitList "," . | len | toString | append $live.voters) -}}
+      {{- end -}}
+    {{- end -}}
+  {{- end -}}
+{{- end -}}
+{{- toJson $live -}}
+{{- end -}}
+
+{{- /* A quantity in bytes. Kubernetes stores 1024Gi as 1Ti. */ -}}
+{{- define "ottla.bytes" -}}
+{{- $unit := regexFind "[kKMGTP]i?$" . -}}
+{{- $bytes := trimSuffix $unit . | float64 -}}
+{{- range until (get (dict "K" 1 "M" 2 "G" 3 "T" 4 "P" 5) (trunc 1 $unit | upper) | default 0) -}}
+  {{- $bytes = mulf $bytes (hasSuffix "i" $unit | ternary 1024 1000) -}}
+{{- end -}}
+{{- /* A fraction of a byte makes it count in thousandths. */ -}}
+{{- hasSuffix "m" . | ternary (divf (trimSuffix "m" . | float64) 1000) $bytes | int64 -}}
+{{- end -}}
