@@ -15,9 +15,9 @@ from system.deploy.clients import (
     create_topic,
 )
 from system.deploy.manifests import documents
+from system.harness.ports import is_listening
 from system.harness.process import Process
 from system.harness.tools import binary, conda
-from system.harness.wait import wait_until
 
 from .installation import CHART, blocks
 from .load import under_load
@@ -127,7 +127,9 @@ def test_a_bucket_and_extended_pods(site, machine, stack, monkeypatch):
     bucket = site.folder / "minio/example-logs"
     bucket.mkdir(parents=True)
     command = [
-        *machine.host.prefix(),
+        "nsenter",
+        f"--target={machine.host.pid}",
+        "--net",
         conda("minio"),
         "server",
         bucket.parent,
@@ -135,7 +137,9 @@ def test_a_bucket_and_extended_pods(site, machine, stack, monkeypatch):
         address,
     ]
     env = {"MINIO_ROOT_USER": key, "MINIO_ROOT_PASSWORD": secret, "MINIO_UPDATE": "off"}
-    stack.enter_context(Process(command, site.folder / "minio.log", env))
+    minio = stack.enter_context(Process(command, site.folder / "minio.log", env))
+    with machine.host.entered():
+        minio.wait_ready(lambda: is_listening(9000, machine.host.address))
     monkeypatch.setenv("AWS_ACCESS_KEY_ID", key)
     monkeypatch.setenv("AWS_SECRET_ACCESS_KEY", secret)
     site.follow("Tiered storage")
@@ -170,4 +174,4 @@ def test_a_bucket_and_extended_pods(site, machine, stack, monkeypatch):
         )
     site.ottla("bucket", "flush")
     site.ottla("bucket", "verify", "--deep")
-    wait_until("an upload", lambda: list(bucket.rglob("*.manifest")))
+    assert list(bucket.rglob("*.manifest"))
