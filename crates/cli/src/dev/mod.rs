@@ -1,6 +1,7 @@
 //! `ottla dev`: runs a local cluster in the foreground. Each node is a separate process, so
 //! that users can kill it.
 
+mod fixture;
 mod secure;
 
 use anyhow::{Context, bail};
@@ -13,6 +14,7 @@ use serde_json::json;
 use std::path::PathBuf;
 use std::process::ExitCode;
 use std::time::Duration;
+use tempfile::TempDir;
 use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio::time::{Instant, sleep};
 
@@ -61,6 +63,12 @@ pub(crate) struct Args {
     #[arg(long)]
     restart: bool,
 
+    /// Run for a test, on free ports and in a temporary directory. Each line of standard input is a
+    /// command: `kill NODE`, `freeze NODE`, `resume NODE`, `restart NODE` or `leader TOPIC PARTITION`.
+    /// When the input closes, the nodes are killed and their data is deleted.
+    #[arg(long, conflicts_with_all = ["dir", "restart"])]
+    fixture: bool,
+
     /// Output format for addresses and events.
     #[arg(long, value_enum, default_value_t)]
     format: Format,
@@ -69,13 +77,18 @@ pub(crate) struct Args {
 pub(crate) async fn run(args: Args) -> anyhow::Result<ExitCode> {
     // Handle signals before any node is started, so that none is left running.
     let mut stop = StopSignals::new()?;
-    let layout = Layout::open(&args.dir)?;
+    let temporary = args
+        .fixture
+        .then(|| TempDir::with_prefix("ottla-"))
+        .transpose()
+        .context("cannot create a temporary directory")?;
+    let layout = Layout::open(temporary.as_ref().map_or(&args.dir, TempDir::path))?;
     let plan = plan(&args, &layout)?;
     layout.check_stopped(&plan)?;
     if plan.secure {
         secure::make_certificates(&layout)?;
     }
-    let plan = if args.any_port { ports::any(plan)? } else { ports::standard(plan)? };
+    let plan = if args.any_port || args.fixture { plan } else { ports::standard(plan)? };
     // Each node is another process of this binary.
     let program = std::env::current_exe().context("cannot locate the current executable")?;
     let mut dev = Dev { args, cluster: Cluster::start(program, layout, plan)? };
@@ -116,6 +129,15 @@ struct Dev {
 
 impl Dev {
     async fn supervise(&mut self) -> anyhow::Result<()> {
+        if self.args.fixture {
+            return fixture::serve(self).await;
+        }
+        self.wait_until_ready().await?;
+        self.watch().await
+    }
+
+    /// Returns credentials with full access.
+    async fn wait_until_ready(&mut self) -> anyhow::Result<Credentials> {
         self.announce()?;
         let bootstrap = self.cluster.plan.bootstrap();
         let reach = match self.cluster.plan.secure {
@@ -146,7 +168,7 @@ impl Dev {
             }
             Format::Json => output::json(&json!({ "event": "ready", "bootstrap": bootstrap }))?,
         }
-        self.watch().await
+        Ok(reach)
     }
 
     /// Prints all addresses.
@@ -217,6 +239,10 @@ impl Dev {
 
     /// Stops all nodes at once, gracefully if possible.
     async fn stop(&mut self) {
+        if self.args.fixture {
+            self.cluster.stop(Duration::ZERO).await;
+            return;
+        }
         for id in self.cluster.stop(STOP_TIMEOUT).await {
             let seconds = STOP_TIMEOUT.as_secs();
             diagnose(&format!("node {id} did not stop within {seconds} s and was killed"));

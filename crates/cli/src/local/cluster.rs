@@ -1,6 +1,6 @@
 //! The node processes of a local cluster, for `ottla dev` and `ottla-bench`.
 
-use super::{Layout, Plan, Process};
+use super::{Layout, Plan, Process, ports};
 use anyhow::{Context as _, bail};
 use futures::future::{FutureExt as _, join_all, select_all};
 use std::path::PathBuf;
@@ -16,18 +16,21 @@ pub struct Cluster {
     pub plan: Plan,
     /// The running nodes.
     pub nodes: Vec<Process>,
+    _reserved_ports: Vec<tokio::net::TcpSocket>,
 }
 
 impl Cluster {
-    /// Saves the plan and starts its nodes, without waiting until they serve.
+    /// Replaces the ports that are unset or taken, saves the plan and starts its nodes. Does not
+    /// wait until they serve.
     ///
     /// # Errors
     /// A file cannot be written, or `program` cannot be started.
-    pub fn start(program: PathBuf, layout: Layout, plan: Plan) -> anyhow::Result<Self> {
+    pub fn start(program: PathBuf, layout: Layout, mut plan: Plan) -> anyhow::Result<Self> {
+        let _reserved_ports = ports::any(&mut plan)?;
         layout.save(&plan)?;
         let nodes = plan.nodes.iter().map(|node| Process::start(&program, &layout, node));
         let nodes = nodes.collect::<anyhow::Result<_>>()?;
-        Ok(Self { program, layout, plan, nodes })
+        Ok(Self { program, layout, plan, nodes, _reserved_ports })
     }
 
     /// Waits for `ready`.

@@ -21,7 +21,7 @@ use tokio::time::{sleep, timeout};
 const READY_TIMEOUT: Duration = Duration::from_secs(120);
 
 /// How often the cluster is asked whether it is healthy.
-const READY_INTERVAL: Duration = Duration::from_millis(100);
+const READY_INTERVAL: Duration = Duration::from_millis(25);
 
 /// Waits until the cluster reports that it is healthy.
 ///

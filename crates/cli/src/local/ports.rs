@@ -3,6 +3,7 @@
 use super::layout::{NodePlan, Plan};
 use anyhow::{Context, bail};
 use std::net::{Ipv4Addr, TcpListener};
+use tokio::net::TcpSocket;
 
 /// gRPC port of the first node; the others follow.
 const FIRST_GRPC_PORT: u16 = 7401;
@@ -38,27 +39,35 @@ pub fn standard(mut plan: Plan) -> anyhow::Result<Plan> {
     Ok(plan)
 }
 
-/// Keeps the cluster's ports, or chooses free ones if it has none or they are taken.
-pub fn any(mut plan: Plan) -> anyhow::Result<Plan> {
-    let chosen =
-        |node: &NodePlan| [node.grpc_port, node.http_port, node.kafka_port, node.rest_port];
-    let has_ports = plan.nodes.iter().flat_map(chosen).all(|port| port > 0);
-    let is_free = |node: &NodePlan| bind(node.kafka_port).and(bind(node.rest_port)).is_ok();
-    if has_ports && check(&plan).is_ok() && plan.nodes.iter().all(is_free) {
-        return Ok(plan);
-    }
-    // All are held until all are found, so that no port is found twice.
-    let mut held = Vec::new();
-    for node in &mut plan.nodes {
-        for port in
-            [&mut node.grpc_port, &mut node.http_port, &mut node.kafka_port, &mut node.rest_port]
-        {
-            let listener = bind(0).context("cannot find a free port")?;
-            *port = listener.local_addr()?.port();
-            held.push(listener);
+/// Keeps the cluster's ports, and replaces those that are unset or taken.
+///
+/// While the returned sockets are open, the kernel gives the ports to no other process, even if a
+/// node is down. Nodes can still bind them, because the sockets do not listen.
+pub(super) fn any(plan: &mut Plan) -> anyhow::Result<Vec<TcpSocket>> {
+    let ports = plan.nodes.iter_mut().flat_map(|node| {
+        [&mut node.grpc_port, &mut node.http_port, &mut node.kafka_port, &mut node.rest_port]
+    });
+    let (mut reserved, mut missing) = (Vec::new(), Vec::new());
+    for port in ports {
+        match reserve(*port) {
+            Ok(socket) if *port > 0 => reserved.push(socket),
+            _ => missing.push(port),
         }
     }
-    Ok(plan)
+    for port in missing {
+        let socket = reserve(0).context("cannot find a free port")?;
+        *port = socket.local_addr()?.port();
+        reserved.push(socket);
+    }
+    // Only Linux lets two sockets share a port in this way.
+    Ok(if cfg!(target_os = "linux") { reserved } else { Vec::new() })
+}
+
+fn reserve(port: u16) -> std::io::Result<TcpSocket> {
+    let socket = TcpSocket::new_v4()?;
+    socket.set_reuseaddr(true)?;
+    socket.bind((Ipv4Addr::LOCALHOST, port).into())?;
+    Ok(socket)
 }
 
 fn check(plan: &Plan) -> anyhow::Result<()> {
@@ -85,7 +94,8 @@ mod tests {
 
     #[test]
     fn a_port_in_use_is_named_or_avoided() {
-        let before = any(Plan::new("c".to_owned(), 2)).expect("four ports");
+        let mut before = Plan::new("c".to_owned(), 2);
+        let _reserved = any(&mut before).expect("free ports");
         let [first, second] = before.nodes.as_slice() else { panic!("two nodes") };
         let ports = [first.grpc_port, first.http_port, second.grpc_port, second.http_port];
         assert!((1..4).all(|n| !ports[..n].contains(&ports[n])), "{ports:?}");
@@ -94,13 +104,10 @@ mod tests {
         let error = check(&before).expect_err("in use").to_string();
         assert!(error.contains(&format!("port {} (HTTP of node 2)", second.http_port)), "{error}");
         assert!(error.contains("--any-port"), "{error}");
-        let after = any(before.clone()).expect("others");
+        let mut after = before.clone();
+        any(&mut after).expect("another port");
         assert_ne!(after.nodes[1].http_port, second.http_port);
-    }
-
-    #[test]
-    fn ports_that_are_free_are_kept() {
-        let before = any(Plan::new("c".to_owned(), 1)).expect("two ports");
-        assert_eq!(any(before.clone()).expect("free"), before);
+        after.nodes[1].http_port = second.http_port;
+        assert_eq!(after, before, "free ports are kept");
     }
 }

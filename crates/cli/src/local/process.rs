@@ -2,6 +2,8 @@
 
 use super::layout::{Layout, NodePlan};
 use anyhow::Context;
+use nix::sys::signal::{SIGCONT, SIGSTOP, kill};
+use nix::unistd::Pid;
 use std::fs::{self, File};
 use std::io::{Read, Seek, SeekFrom};
 use std::path::{Path, PathBuf};
@@ -104,16 +106,8 @@ impl Process {
     }
 
     /// Pauses it (SIGSTOP), with its connections open, or resumes it (SIGCONT).
-    pub async fn freeze(&self, frozen: bool) -> std::io::Result<()> {
-        let signal = if frozen { "STOP" } else { "CONT" };
-        let pid = self.pid.to_string();
-        let sent = Command::new("kill").args(["-s", signal, &pid]).status().await?;
-        if !sent.success() {
-            return Err(std::io::Error::other(format!(
-                "cannot signal process {pid} with SIG{signal}"
-            )));
-        }
-        Ok(())
+    pub fn freeze(&self, frozen: bool) -> std::io::Result<()> {
+        Ok(kill(Pid::from_raw(self.pid.cast_signed()), if frozen { SIGSTOP } else { SIGCONT })?)
     }
 
     /// The end of its output in this run.

@@ -2,7 +2,7 @@
 //! directory of its own.
 
 use anyhow::{Context, ensure};
-use ottla_cli::local::{Cluster, Layout, NodePlan, Plan, ports, until_healthy};
+use ottla_cli::local::{Cluster, Layout, NodePlan, Plan, until_healthy};
 use ottla_client::{Admin, Client, ClientOptions, Credentials, HostPort, NewTopic, v1};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -82,14 +82,14 @@ pub(super) struct Seen {
 }
 
 impl LocalCluster {
-    /// Starts nodes in an empty directory, on free ports, and waits until the cluster is
+    /// Starts nodes in an empty directory, on free and waits until the cluster is
     /// healthy.
     pub(super) async fn start(dir: &Path, nodes: u16) -> anyhow::Result<Self> {
         let own = std::env::current_exe().context("cannot locate the current executable")?;
         let program = own.with_file_name("ottla");
         ensure!(program.exists(), "cannot run nodes: {} does not exist", program.display());
         let layout = Layout::open(dir)?;
-        let plan = ports::any(Plan::new(uuid::Uuid::new_v4().to_string(), nodes))?;
+        let plan = Plan::new(uuid::Uuid::new_v4().to_string(), nodes);
         let mut cluster = Cluster::start(program, layout, plan)?;
         let bootstrap = cluster.plan.bootstrap();
         cluster.wait_for(until_healthy(&bootstrap)).await?;
@@ -129,10 +129,10 @@ impl LocalCluster {
     }
 
     /// Pauses a node (SIGSTOP), or resumes it.
-    pub(super) async fn freeze(&self, node_id: u64, frozen: bool) -> anyhow::Result<()> {
+    pub(super) fn freeze(&self, node_id: u64, frozen: bool) -> anyhow::Result<()> {
         let process = self.cluster.nodes.iter().find(|process| process.node.node_id == node_id);
         let process = process.with_context(|| format!("node {node_id} is not running"))?;
-        process.freeze(frozen).await.with_context(|| format!("cannot signal node {node_id}"))
+        process.freeze(frozen).with_context(|| format!("cannot signal node {node_id}"))
     }
 
     /// Stops a node gracefully.

@@ -150,10 +150,10 @@ impl Bench<'_> {
     async fn freeze(&self, writers: &Writers, round: u32) -> anyhow::Result<Duration> {
         let node = u64::from(round % u32::from(self.args.nodes)) + 1;
         let everywhere: Vec<u32> = (0..self.args.partitions).collect();
-        self.cluster.freeze(node, true).await?;
+        self.cluster.freeze(node, true)?;
         let frozen = Instant::now();
         let times = writers.acknowledged_since(frozen, &everywhere).await;
-        self.cluster.freeze(node, false).await?;
+        self.cluster.freeze(node, false)?;
         self.whole_again().await?;
         self.leaders_go_home().await?;
         Ok(times?.into_iter().max().map_or(Duration::ZERO, |last| last - frozen))
