@@ -2,25 +2,17 @@
 
 import os
 import signal
-import sys
-import tempfile
 from collections.abc import Generator, Iterator
 from contextlib import ExitStack
 from pathlib import Path
 
 import pytest
-from generate import generate
 
 from system.harness.dev import DevCluster
 
 Report = pytest.TestReport | pytest.CollectReport
 
 PARTS = pytest.StashKey[set[str]]()
-
-# Other conftest.py files import the gRPC stubs, possibly before any hook has run.
-STUBS = tempfile.TemporaryDirectory()
-generate(STUBS.name)
-sys.path.append(STUBS.name)
 
 
 def pytest_addoption(parser: pytest.Parser) -> None:
@@ -43,7 +35,6 @@ def pytest_configure(config: pytest.Config) -> None:
         signal.signal(signal.SIGHUP, signal.default_int_handler)
     direct = os.environ.get("no_proxy", os.environ.get("NO_PROXY", ""))
     os.environ["no_proxy"] = os.environ["NO_PROXY"] = f"127.0.0.1,localhost,{direct}".strip(",")
-    config.add_cleanup(STUBS.cleanup)
 
 
 @pytest.hookimpl(tryfirst=True)

@@ -15,26 +15,20 @@ at most one SMS per interval. The cluster pushes all `order.*` notifications to 
 import argparse
 import json
 import os
-import signal
 import sys
 import time
 from http import HTTPStatus
 from http.server import BaseHTTPRequestHandler, HTTPServer
 
-from cluster import BOOTSTRAP, Cluster, OttlaError
-from ottla.v1 import share_service_pb2 as shares
-from ottla.v1 import topic_service_pb2 as topics
-from ottla.v1.types_pb2 import RecordFilter
-from rest import send
+import ottla
 from standardwebhooks import Webhook, WebhookVerificationError
-from worker import Worker
 
 TOPIC = "notifications"
 
 BINDINGS = {
-    "email": RecordFilter(value=json.dumps({"channels": ["email"]})),
-    "sms": RecordFilter(value=json.dumps({"channels": ["sms"]})),
-    "webhook": RecordFilter(pattern="order.*"),
+    "email": ottla.Filter(value={"channels": ["email"]}),
+    "sms": ottla.Filter(value={"channels": ["sms"]}),
+    "webhook": ottla.Filter(pattern="order.*"),
 }
 
 MAX_WEBHOOK_BYTES = 8 * 1024 * 1024
@@ -42,40 +36,25 @@ MAX_WEBHOOK_BYTES = 8 * 1024 * 1024
 
 def setup(url: str) -> None:
     """Does the same as `ottla topic create` and `ottla queue bind`, `set` and `push`."""
-    cluster = Cluster(BOOTSTRAP)
-
-    def call(service: str, method: str, request: object) -> None:
-        cluster.ask_any(
-            lambda node, seconds: getattr(getattr(node, service), method)(request, timeout=seconds)
-        )
-
-    try:
-        topic = topics.CreateTopicRequest(name=TOPIC, partitions=1, request_id=os.urandom(16))
-        call("topics", "CreateTopic", topic)
-    except OttlaError as error:
-        if error.reason != "TOPIC_ALREADY_EXISTS":
-            raise
-    for queue, binding in BINDINGS.items():
-        options = shares.ShareGroupOptions(priorities=True)
-        call(
-            "shares", "AlterShareGroup", shares.AlterShareGroupRequest(group=queue, options=options)
-        )
-        bind = shares.BindShareGroupRequest(group=queue, topic=TOPIC, add=[binding], replace=True)
-        call("shares", "BindShareGroup", bind)
-    push = shares.Push(url=url, secrets=[os.environ["WEBHOOK_SECRET"]])
-    call("shares", "AlterPush", shares.AlterPushRequest(group="webhook", push=push))
+    with ottla.Client() as client:
+        client.create_topic(TOPIC, partitions=1, exist_ok=True)
+        for queue, binding in BINDINGS.items():
+            client.configure_queue(queue, priorities=True)
+            client.bind_queue(queue, TOPIC, binding, replace=True)
+        client.set_push("webhook", url, secret=os.environ["WEBHOOK_SECRET"])
 
 
 def publish() -> None:
     """Writes each notification once, whatever the number of its channels."""
-    records = []
-    for notification in map(json.loads, sys.stdin):
-        headers = {
-            "ottla-routing-key": notification["kind"],
-            "ottla-priority": str(notification.get("priority", 0)),
-        }
-        records.append({"key": notification["user"], "json": notification, "headers": headers})
-    send(TOPIC, *records)
+    with ottla.Client() as client, client.producer() as producer:
+        for notification in map(json.loads, sys.stdin):
+            headers = {
+                "ottla-routing-key": notification["kind"],
+                "ottla-priority": str(notification.get("priority", 0)),
+            }
+            producer.send(
+                TOPIC, json.dumps(notification), key=notification["user"], headers=headers
+            )
 
 
 def report(event: str, **fields: object) -> None:
@@ -86,24 +65,23 @@ def report(event: str, **fields: object) -> None:
 def deliver(channel: str, interval: float) -> None:
     # This limit is per process. Several workers would keep it in a shared store.
     blocked_until: dict[str, float] = {}
-    with Worker(Cluster(BOOTSTRAP), group=channel) as worker:
-        signal.signal(signal.SIGTERM, lambda *_: worker.stop())
-        for job in worker.jobs():
-            user, now = job.record.key.decode(errors="replace"), time.monotonic()
-            blocked_until = {name: end for name, end in blocked_until.items() if end > now}
-            # The binding guarantees a JSON object.
-            text = json.loads(job.record.value).get("text")
-            if not text:
-                worker.reject(job, "the notification has no text")
-            elif user in blocked_until:
-                # Unlike sleeping, this does not delay other users. Unlike `release`, it does not
-                # use up a delivery.
-                report("postponed", text=text)
-                worker.postpone(job, blocked_until[user] - now)
-            else:
-                report("sent", user=user, text=text, deliveries=job.deliveries, at=now)
-                blocked_until[user] = now + interval
-                worker.accept(job)
+
+    def handle(job: ottla.Job) -> None:
+        nonlocal blocked_until
+        user, now = (job.key or b"").decode(errors="replace"), time.monotonic()
+        blocked_until = {name: end for name, end in blocked_until.items() if end > now}
+        # The binding guarantees a JSON object.
+        if not (text := job.json().get("text")):
+            raise ottla.Reject("the notification has no text")
+        if user in blocked_until:
+            # Unlike sleeping, this does not delay other users.
+            report("postponed", text=text)
+            raise ottla.Postpone(blocked_until[user] - now)
+        report("sent", user=user, text=text, deliveries=job.deliveries, at=now)
+        blocked_until[user] = now + interval
+
+    with ottla.Client() as client:
+        client.worker(channel).run(handle)
 
 
 class Receiver(BaseHTTPRequestHandler):

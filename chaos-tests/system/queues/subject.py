@@ -1,14 +1,14 @@
 """Ottla's side of a comparison, and the tally of its results."""
 
-import os
 import queue
 from collections.abc import Sequence
 from dataclasses import dataclass, field
+from typing import Any
 
-from cluster import Cluster
+import grpc
+import ottla
 from ottla.v1 import log_service_pb2 as log
 from ottla.v1 import share_service_pb2 as shares
-from ottla.v1 import topic_service_pb2 as topics
 from ottla.v1 import types_pb2 as types
 
 from system.harness.wait import TIMEOUT
@@ -54,28 +54,33 @@ class Ottla:
     """A single node. Topics have one partition, so a message's offset is its index."""
 
     def __init__(self, address: str) -> None:
-        self.cluster = Cluster(address)
-        self.node = self.cluster.node(address)
+        self.client, self.channel = ottla.Client(address), grpc.insecure_channel(address)
+
+    def rpc(self, kind: str, method: str, response: Any) -> Any:
+        """For the calls that pass filters as they are, without a client in between."""
+        return getattr(self.channel, kind)(
+            f"/ottla.v1.{method}", lambda it: it.SerializeToString(), response.FromString
+        )
 
     def create_topic(self, name: str) -> None:
-        request = topics.CreateTopicRequest(name=name, partitions=1, request_id=os.urandom(16))
-        self.cluster.ask_any(lambda node, _: node.topics.CreateTopic(request, timeout=TIMEOUT))
+        self.client.create_topic(name, partitions=1)
 
     def produce(self, topic: str, records: list[types.Record]) -> None:
-        request = log.ProduceRequest(topic=topic, records=types.RecordSet(records=records))
-        self.cluster.ask_leader(
-            topic,
-            0,
-            lambda node, _: node.log.Produce(request, timeout=TIMEOUT),
-            again=lambda error: not error.indefinite,
-        )
+        with self.client.producer() as producer:
+            for it in records:
+                headers = [(header.name.decode(), header.value) for header in it.headers]
+                producer.send(
+                    topic, it.value, key=it.key if it.HasField("key") else None, headers=headers
+                )
 
     def fetch(self, topic: str, record_filter: types.RecordFilter, end: int) -> list[int]:
         """Returns the matching offsets below `end`."""
         offsets, position = [], 0
         while position < end:
             request = log.FetchRequest(topic=topic, offset=position, filter=record_filter)
-            response = self.node.log.Fetch(request, timeout=TIMEOUT)
+            response = self.rpc("unary_unary", "LogService/Fetch", log.FetchResponse)(
+                request, timeout=TIMEOUT
+            )
             assert response.filtered and response.next_offset > position, response
             offsets += [found.offset for found in response.records.records]
             position = response.next_offset
@@ -89,13 +94,17 @@ class Ottla:
         remove: Sequence[types.RecordFilter] = (),
     ) -> None:
         request = shares.BindShareGroupRequest(group=group, topic=topic, add=add, remove=remove)
-        self.cluster.ask_any(lambda node, _: node.shares.BindShareGroup(request, timeout=TIMEOUT))
+        self.rpc("unary_unary", "ShareGroupService/BindShareGroup", shares.BindShareGroupResponse)(
+            request, timeout=TIMEOUT
+        )
 
     def jobs_before(self, group: str, end: int) -> list[int]:
         """Returns the offsets that a queue delivers before the job at `end`."""
         requests: queue.SimpleQueue[shares.WorkRequest | None] = queue.SimpleQueue()
         requests.put(shares.WorkRequest(start=shares.WorkStart(group=group), add_credit=2 * end))
-        stream = self.node.shares.Work(iter(requests.get, None), timeout=TIMEOUT)
+        stream = self.rpc("stream_stream", "ShareGroupService/Work", shares.WorkResponse)(
+            iter(requests.get, None), timeout=TIMEOUT
+        )
         offsets: list[int] = []
         try:
             while end not in offsets:

@@ -1,6 +1,6 @@
 """Each class creates one kind of state. `check` verifies and uses it; `finish` ends it."""
 
-from cluster import Cluster as GrpcClient
+import ottla
 from confluent_kafka import (
     Consumer,
     KafkaError,
@@ -8,7 +8,6 @@ from confluent_kafka import (
     Producer,
     TopicPartition,
 )
-from worker import Worker
 
 from system.harness.cluster import Cluster
 from system.harness.wait import TIMEOUT, wait_until
@@ -99,13 +98,15 @@ class Transactions(State):
 
 class Queue(State):
     def join(self):
-        return Worker(GrpcClient(self.cluster.bootstrap), self.name)
+        return self.stack.enter_context(ottla.Client(self.cluster.bootstrap)).worker(
+            self.name, topics=[self.name]
+        )
 
     def work(self):
         with self.join() as worker:
             job = worker.take(TIMEOUT)
-            assert worker.accept(job)
-            return job.record.value.decode()
+            job.accept()
+            return job.text()
 
     def counts(self):
         queue = self.cli.json("queue", "describe", self.name)
@@ -128,7 +129,7 @@ class Lease(Queue):
         assert self.counts() == (0, 1, 0)
 
     def finish(self):
-        assert self.worker.accept(self.job)
+        self.job.accept()
         assert self.counts() == (0, 0, 0)
 
 

@@ -6,21 +6,20 @@ python patterns/direct_routing.py send failed 'order 17'
 """
 
 import sys
+import uuid
 
-from cluster import BOOTSTRAP, Cluster
-from ottla.v1.types_pb2 import RecordFilter
-from rest import send
-from worker import Worker
+import ottla
 
-match sys.argv[1:]:
-    case ["send", key, text]:
-        send("payments", {"key": key, "value": text})
-    case ["listen", *keys] if keys:
-        filters = [RecordFilter(key=key) for key in keys]
-        with Worker.temporary(Cluster(BOOTSTRAP), "payments", *filters) as worker:
-            print("listening", flush=True)
-            for job in worker.jobs():
-                print(f"{job.record.key.decode()}: {job.record.value.decode()}", flush=True)
-                worker.accept(job)
-    case _:
-        sys.exit(__doc__)
+with ottla.Client() as client:
+    match sys.argv[1:]:
+        case ["send", key, text]:
+            client.send("payments", f"{key}: {text}", key=key)
+        case ["listen", *keys] if keys:
+            filters = [ottla.Filter(key=key) for key in keys]
+            with client.worker(
+                f"payments-{uuid.uuid4()}", temporary={"payments": filters}
+            ) as worker:
+                print("listening", flush=True)
+                worker.run(lambda job: print(job.text(), flush=True))
+        case _:
+            sys.exit(__doc__)

@@ -6,19 +6,18 @@ python patterns/publish_subscribe.py send 'version 2 is out'
 """
 
 import sys
+import uuid
 
-from cluster import BOOTSTRAP, Cluster
-from rest import send
-from worker import Worker
+import ottla
 
-match sys.argv[1:]:
-    case ["send", *texts] if texts:
-        send("news", *({"value": text} for text in texts))
-    case ["listen"]:
-        with Worker.temporary(Cluster(BOOTSTRAP), "news") as worker:
-            print("listening", flush=True)
-            for job in worker.jobs():
-                print(job.record.value.decode(), flush=True)
-                worker.accept(job)
-    case _:
-        sys.exit(__doc__)
+with ottla.Client() as client:
+    match sys.argv[1:]:
+        case ["send", *texts] if texts:
+            for text in texts:
+                client.send("news", text)
+        case ["listen"]:
+            with client.worker(f"news-{uuid.uuid4()}", temporary={"news": []}) as worker:
+                print("listening", flush=True)
+                worker.run(lambda job: print(job.text(), flush=True))
+        case _:
+            sys.exit(__doc__)

@@ -8,22 +8,21 @@ python patterns/topic_routing.py send eu.fr.delivered 'parcel 17'
 """
 
 import sys
+import uuid
 
-from cluster import BOOTSTRAP, Cluster
-from ottla.v1.types_pb2 import RecordFilter
-from rest import send
-from worker import Worker
+import ottla
 
-match sys.argv[1:]:
-    case ["send", routing_key, text]:
-        # With this header, the record's key remains free to choose the partition.
-        send("shipments", {"headers": {"ottla-routing-key": routing_key}, "value": text})
-    case ["listen", *patterns] if patterns:
-        filters = [RecordFilter(pattern=pattern) for pattern in patterns]
-        with Worker.temporary(Cluster(BOOTSTRAP), "shipments", *filters) as worker:
-            print("listening", flush=True)
-            for job in worker.jobs():
-                print(job.record.value.decode(), flush=True)
-                worker.accept(job)
-    case _:
-        sys.exit(__doc__)
+with ottla.Client() as client:
+    match sys.argv[1:]:
+        case ["send", routing_key, text]:
+            # With this header, the record's key remains free to choose the partition.
+            client.send("shipments", text, headers={"ottla-routing-key": routing_key})
+        case ["listen", *patterns] if patterns:
+            filters = [ottla.Filter(pattern=pattern) for pattern in patterns]
+            with client.worker(
+                f"shipments-{uuid.uuid4()}", temporary={"shipments": filters}
+            ) as worker:
+                print("listening", flush=True)
+                worker.run(lambda job: print(job.text(), flush=True))
+        case _:
+            sys.exit(__doc__)

@@ -8,23 +8,23 @@ python patterns/work_queue.py send 5 1 1 1      # the seconds that each task tak
 import sys
 import time
 
-from cluster import BOOTSTRAP, Cluster
-from rest import send
-from worker import Worker
+import ottla
 
-match sys.argv[1:]:
-    case ["send", *durations] if durations:
-        send("tasks", *({"value": seconds} for seconds in durations))
-    case ["work"]:
-        with Worker(Cluster(BOOTSTRAP), "tasks") as worker:
-            for job in worker.jobs():
-                task = job.record.value.decode(errors="replace")
-                print(f"started {task}, delivery {job.deliveries}", flush=True)
-                try:
-                    time.sleep(float(task))
-                except (ValueError, OverflowError) as error:
-                    worker.reject(job, str(error))
-                else:
-                    worker.accept(job)
-    case _:
-        sys.exit(__doc__)
+
+def work(job: ottla.Job) -> None:
+    try:
+        print(f"started {job.text()}, delivery {job.deliveries}", flush=True)
+        time.sleep(float(job.text()))
+    except (ValueError, OverflowError) as error:
+        raise ottla.Reject(error) from error
+
+
+with ottla.Client() as client:
+    match sys.argv[1:]:
+        case ["send", *durations] if durations:
+            for seconds in durations:
+                client.send("tasks", seconds)
+        case ["work"]:
+            client.worker("tasks").run(work)
+        case _:
+            sys.exit(__doc__)

@@ -1,5 +1,5 @@
 //! A member alone, and members against a real coordinator's groups.
 
 mod property;
-mod stories;
+mod scenarios;
 mod world;

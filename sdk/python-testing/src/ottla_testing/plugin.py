@@ -1,0 +1,36 @@
+"""The pytest fixture `ottla_cluster`, and its marker."""
+
+import os
+from collections.abc import Iterator
+
+import pytest
+
+from . import Cluster
+
+LOG_LINES = 20
+
+# What a client would otherwise inherit from the developer's own environment.
+LOGIN_VARIABLES = ("OTTLA_TLS_", "OTTLA_USER", "OTTLA_PASSWORD", "OTTLA_TOKEN_", "OTTLA_PROFILE")
+
+
+def pytest_configure(config: pytest.Config) -> None:
+    config.addinivalue_line("markers", "ottla(nodes, secure, options): configures ottla_cluster")
+
+
+@pytest.fixture
+def ottla_cluster(
+    request: pytest.FixtureRequest, monkeypatch: pytest.MonkeyPatch
+) -> Iterator[Cluster]:
+    """A new cluster, which `OTTLA_BOOTSTRAP` names during the test."""
+    marker = request.node.get_closest_marker("ottla")
+    failures = request.session.testsfailed
+    with Cluster(*marker.args, **marker.kwargs) if marker else Cluster() as cluster:
+        for name in [it for it in os.environ if it.startswith(LOGIN_VARIABLES)]:
+            monkeypatch.delenv(name)
+        for name, value in cluster.env.items():
+            monkeypatch.setenv(name, value)
+        yield cluster
+        if request.session.testsfailed > failures:
+            for number, node in cluster.nodes.items():
+                lines = node.log.read_text(errors="replace").splitlines()
+                print(f"the log of node {number} ends with:", *lines[-LOG_LINES:], sep="\n")

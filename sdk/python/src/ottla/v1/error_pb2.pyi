@@ -1,0 +1,209 @@
+# mypy: ignore-errors
+from ottla.v1 import types_pb2 as _types_pb2
+from google.protobuf.internal import containers as _containers
+from google.protobuf.internal import enum_type_wrapper as _enum_type_wrapper
+from google.protobuf import descriptor as _descriptor
+from google.protobuf import message as _message
+from typing import ClassVar as _ClassVar, Mapping as _Mapping, Optional as _Optional, Union as _Union
+
+DESCRIPTOR: _descriptor.FileDescriptor
+
+class ErrorReason(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
+    __slots__ = ()
+    ERROR_REASON_UNSPECIFIED: _ClassVar[ErrorReason]
+    ERROR_REASON_INVALID_REQUEST: _ClassVar[ErrorReason]
+    ERROR_REASON_INVALID_TOPIC_NAME: _ClassVar[ErrorReason]
+    ERROR_REASON_INVALID_PARTITIONS: _ClassVar[ErrorReason]
+    ERROR_REASON_INVALID_REPLICATION_FACTOR: _ClassVar[ErrorReason]
+    ERROR_REASON_INVALID_CONFIG: _ClassVar[ErrorReason]
+    ERROR_REASON_INVALID_ACKS: _ClassVar[ErrorReason]
+    ERROR_REASON_RECORD_TOO_LARGE: _ClassVar[ErrorReason]
+    ERROR_REASON_CORRUPT_BATCH: _ClassVar[ErrorReason]
+    ERROR_REASON_TOPIC_ALREADY_EXISTS: _ClassVar[ErrorReason]
+    ERROR_REASON_OFFSET_OUT_OF_RANGE: _ClassVar[ErrorReason]
+    ERROR_REASON_WRONG_CLUSTER: _ClassVar[ErrorReason]
+    ERROR_REASON_INVALID_RECORD: _ClassVar[ErrorReason]
+    ERROR_REASON_INVALID_REPLICA_ASSIGNMENT: _ClassVar[ErrorReason]
+    ERROR_REASON_INVALID_TIMESTAMP: _ClassVar[ErrorReason]
+    ERROR_REASON_USER_ALREADY_EXISTS: _ClassVar[ErrorReason]
+    ERROR_REASON_UNKNOWN_TOPIC: _ClassVar[ErrorReason]
+    ERROR_REASON_UNKNOWN_PARTITION: _ClassVar[ErrorReason]
+    ERROR_REASON_UNKNOWN_NODE: _ClassVar[ErrorReason]
+    ERROR_REASON_UNKNOWN_USER: _ClassVar[ErrorReason]
+    ERROR_REASON_UNKNOWN_TRANSACTIONAL_ID: _ClassVar[ErrorReason]
+    ERROR_REASON_NOT_LEADER: _ClassVar[ErrorReason]
+    ERROR_REASON_NOT_CONTROLLER: _ClassVar[ErrorReason]
+    ERROR_REASON_LEADER_NOT_AVAILABLE: _ClassVar[ErrorReason]
+    ERROR_REASON_CONTROLLER_NOT_AVAILABLE: _ClassVar[ErrorReason]
+    ERROR_REASON_FENCED_LEADER_EPOCH: _ClassVar[ErrorReason]
+    ERROR_REASON_UNKNOWN_LEADER_EPOCH: _ClassVar[ErrorReason]
+    ERROR_REASON_OFFSET_NOT_AVAILABLE: _ClassVar[ErrorReason]
+    ERROR_REASON_NOT_ENOUGH_REPLICAS: _ClassVar[ErrorReason]
+    ERROR_REASON_NOT_ENOUGH_REPLICAS_AFTER_APPEND: _ClassVar[ErrorReason]
+    ERROR_REASON_REQUEST_TIMED_OUT: _ClassVar[ErrorReason]
+    ERROR_REASON_LEADERSHIP_LOST: _ClassVar[ErrorReason]
+    ERROR_REASON_PARTITION_OFFLINE: _ClassVar[ErrorReason]
+    ERROR_REASON_DISK_FULL: _ClassVar[ErrorReason]
+    ERROR_REASON_OVERLOADED: _ClassVar[ErrorReason]
+    ERROR_REASON_SHUTTING_DOWN: _ClassVar[ErrorReason]
+    ERROR_REASON_STALE_BROKER_EPOCH: _ClassVar[ErrorReason]
+    ERROR_REASON_DUPLICATE_BROKER_REGISTRATION: _ClassVar[ErrorReason]
+    ERROR_REASON_BROKER_NOT_REGISTERED: _ClassVar[ErrorReason]
+    ERROR_REASON_INVALID_UPDATE_VERSION: _ClassVar[ErrorReason]
+    ERROR_REASON_INELIGIBLE_REPLICA: _ClassVar[ErrorReason]
+    ERROR_REASON_BLANK_DISK_OF_KNOWN_VOTER: _ClassVar[ErrorReason]
+    ERROR_REASON_NEW_LEADER_ELECTED: _ClassVar[ErrorReason]
+    ERROR_REASON_NODE_REMOVED: _ClassVar[ErrorReason]
+    ERROR_REASON_OUT_OF_ORDER_SEQUENCE: _ClassVar[ErrorReason]
+    ERROR_REASON_INVALID_PRODUCER_EPOCH: _ClassVar[ErrorReason]
+    ERROR_REASON_TRANSACTION_COORDINATOR_FENCED: _ClassVar[ErrorReason]
+    ERROR_REASON_INVALID_TRANSACTION_STATE: _ClassVar[ErrorReason]
+    ERROR_REASON_PRODUCER_FENCED: _ClassVar[ErrorReason]
+    ERROR_REASON_UNKNOWN_PRODUCER_ID: _ClassVar[ErrorReason]
+    ERROR_REASON_TRANSACTION_TIMED_OUT: _ClassVar[ErrorReason]
+    ERROR_REASON_INVALID_TRANSACTION_TIMEOUT: _ClassVar[ErrorReason]
+    ERROR_REASON_MEMBERSHIP_CHANGE_RUNNING: _ClassVar[ErrorReason]
+    ERROR_REASON_LEARNER_BEHIND: _ClassVar[ErrorReason]
+    ERROR_REASON_TOO_FEW_VOTERS: _ClassVar[ErrorReason]
+    ERROR_REASON_NODE_IN_USE: _ClassVar[ErrorReason]
+    ERROR_REASON_UNSUPPORTED_FEATURE_LEVEL: _ClassVar[ErrorReason]
+    ERROR_REASON_FEATURE_LEVEL_TOO_LOW: _ClassVar[ErrorReason]
+    ERROR_REASON_INTERNAL: _ClassVar[ErrorReason]
+    ERROR_REASON_NOT_COORDINATOR: _ClassVar[ErrorReason]
+    ERROR_REASON_COORDINATOR_NOT_AVAILABLE: _ClassVar[ErrorReason]
+    ERROR_REASON_UNKNOWN_GROUP: _ClassVar[ErrorReason]
+    ERROR_REASON_UNKNOWN_MEMBER: _ClassVar[ErrorReason]
+    ERROR_REASON_FENCED_MEMBER_EPOCH: _ClassVar[ErrorReason]
+    ERROR_REASON_STALE_MEMBER_EPOCH: _ClassVar[ErrorReason]
+    ERROR_REASON_UNRELEASED_INSTANCE: _ClassVar[ErrorReason]
+    ERROR_REASON_FENCED_INSTANCE: _ClassVar[ErrorReason]
+    ERROR_REASON_GROUP_NOT_EMPTY: _ClassVar[ErrorReason]
+    ERROR_REASON_GROUP_FULL: _ClassVar[ErrorReason]
+    ERROR_REASON_INVALID_SUBSCRIPTION: _ClassVar[ErrorReason]
+    ERROR_REASON_OFFSET_METADATA_TOO_LARGE: _ClassVar[ErrorReason]
+    ERROR_REASON_JOB_NOT_LEASED: _ClassVar[ErrorReason]
+    ERROR_REASON_AUTHENTICATION_FAILED: _ClassVar[ErrorReason]
+    ERROR_REASON_ACCESS_DENIED: _ClassVar[ErrorReason]
+    ERROR_REASON_TOPIC_READ_ONLY: _ClassVar[ErrorReason]
+    ERROR_REASON_UNKNOWN_MIRROR: _ClassVar[ErrorReason]
+    ERROR_REASON_MIRROR_ALREADY_EXISTS: _ClassVar[ErrorReason]
+    ERROR_REASON_MIRROR_NOT_READY: _ClassVar[ErrorReason]
+    ERROR_REASON_SOURCE_UNAVAILABLE: _ClassVar[ErrorReason]
+    ERROR_REASON_REMOTE_STORAGE_UNAVAILABLE: _ClassVar[ErrorReason]
+    ERROR_REASON_REMOTE_OBJECT_CORRUPT: _ClassVar[ErrorReason]
+ERROR_REASON_UNSPECIFIED: ErrorReason
+ERROR_REASON_INVALID_REQUEST: ErrorReason
+ERROR_REASON_INVALID_TOPIC_NAME: ErrorReason
+ERROR_REASON_INVALID_PARTITIONS: ErrorReason
+ERROR_REASON_INVALID_REPLICATION_FACTOR: ErrorReason
+ERROR_REASON_INVALID_CONFIG: ErrorReason
+ERROR_REASON_INVALID_ACKS: ErrorReason
+ERROR_REASON_RECORD_TOO_LARGE: ErrorReason
+ERROR_REASON_CORRUPT_BATCH: ErrorReason
+ERROR_REASON_TOPIC_ALREADY_EXISTS: ErrorReason
+ERROR_REASON_OFFSET_OUT_OF_RANGE: ErrorReason
+ERROR_REASON_WRONG_CLUSTER: ErrorReason
+ERROR_REASON_INVALID_RECORD: ErrorReason
+ERROR_REASON_INVALID_REPLICA_ASSIGNMENT: ErrorReason
+ERROR_REASON_INVALID_TIMESTAMP: ErrorReason
+ERROR_REASON_USER_ALREADY_EXISTS: ErrorReason
+ERROR_REASON_UNKNOWN_TOPIC: ErrorReason
+ERROR_REASON_UNKNOWN_PARTITION: ErrorReason
+ERROR_REASON_UNKNOWN_NODE: ErrorReason
+ERROR_REASON_UNKNOWN_USER: ErrorReason
+ERROR_REASON_UNKNOWN_TRANSACTIONAL_ID: ErrorReason
+ERROR_REASON_NOT_LEADER: ErrorReason
+ERROR_REASON_NOT_CONTROLLER: ErrorReason
+ERROR_REASON_LEADER_NOT_AVAILABLE: ErrorReason
+ERROR_REASON_CONTROLLER_NOT_AVAILABLE: ErrorReason
+ERROR_REASON_FENCED_LEADER_EPOCH: ErrorReason
+ERROR_REASON_UNKNOWN_LEADER_EPOCH: ErrorReason
+ERROR_REASON_OFFSET_NOT_AVAILABLE: ErrorReason
+ERROR_REASON_NOT_ENOUGH_REPLICAS: ErrorReason
+ERROR_REASON_NOT_ENOUGH_REPLICAS_AFTER_APPEND: ErrorReason
+ERROR_REASON_REQUEST_TIMED_OUT: ErrorReason
+ERROR_REASON_LEADERSHIP_LOST: ErrorReason
+ERROR_REASON_PARTITION_OFFLINE: ErrorReason
+ERROR_REASON_DISK_FULL: ErrorReason
+ERROR_REASON_OVERLOADED: ErrorReason
+ERROR_REASON_SHUTTING_DOWN: ErrorReason
+ERROR_REASON_STALE_BROKER_EPOCH: ErrorReason
+ERROR_REASON_DUPLICATE_BROKER_REGISTRATION: ErrorReason
+ERROR_REASON_BROKER_NOT_REGISTERED: ErrorReason
+ERROR_REASON_INVALID_UPDATE_VERSION: ErrorReason
+ERROR_REASON_INELIGIBLE_REPLICA: ErrorReason
+ERROR_REASON_BLANK_DISK_OF_KNOWN_VOTER: ErrorReason
+ERROR_REASON_NEW_LEADER_ELECTED: ErrorReason
+ERROR_REASON_NODE_REMOVED: ErrorReason
+ERROR_REASON_OUT_OF_ORDER_SEQUENCE: ErrorReason
+ERROR_REASON_INVALID_PRODUCER_EPOCH: ErrorReason
+ERROR_REASON_TRANSACTION_COORDINATOR_FENCED: ErrorReason
+ERROR_REASON_INVALID_TRANSACTION_STATE: ErrorReason
+ERROR_REASON_PRODUCER_FENCED: ErrorReason
+ERROR_REASON_UNKNOWN_PRODUCER_ID: ErrorReason
+ERROR_REASON_TRANSACTION_TIMED_OUT: ErrorReason
+ERROR_REASON_INVALID_TRANSACTION_TIMEOUT: ErrorReason
+ERROR_REASON_MEMBERSHIP_CHANGE_RUNNING: ErrorReason
+ERROR_REASON_LEARNER_BEHIND: ErrorReason
+ERROR_REASON_TOO_FEW_VOTERS: ErrorReason
+ERROR_REASON_NODE_IN_USE: ErrorReason
+ERROR_REASON_UNSUPPORTED_FEATURE_LEVEL: ErrorReason
+ERROR_REASON_FEATURE_LEVEL_TOO_LOW: ErrorReason
+ERROR_REASON_INTERNAL: ErrorReason
+ERROR_REASON_NOT_COORDINATOR: ErrorReason
+ERROR_REASON_COORDINATOR_NOT_AVAILABLE: ErrorReason
+ERROR_REASON_UNKNOWN_GROUP: ErrorReason
+ERROR_REASON_UNKNOWN_MEMBER: ErrorReason
+ERROR_REASON_FENCED_MEMBER_EPOCH: ErrorReason
+ERROR_REASON_STALE_MEMBER_EPOCH: ErrorReason
+ERROR_REASON_UNRELEASED_INSTANCE: ErrorReason
+ERROR_REASON_FENCED_INSTANCE: ErrorReason
+ERROR_REASON_GROUP_NOT_EMPTY: ErrorReason
+ERROR_REASON_GROUP_FULL: ErrorReason
+ERROR_REASON_INVALID_SUBSCRIPTION: ErrorReason
+ERROR_REASON_OFFSET_METADATA_TOO_LARGE: ErrorReason
+ERROR_REASON_JOB_NOT_LEASED: ErrorReason
+ERROR_REASON_AUTHENTICATION_FAILED: ErrorReason
+ERROR_REASON_ACCESS_DENIED: ErrorReason
+ERROR_REASON_TOPIC_READ_ONLY: ErrorReason
+ERROR_REASON_UNKNOWN_MIRROR: ErrorReason
+ERROR_REASON_MIRROR_ALREADY_EXISTS: ErrorReason
+ERROR_REASON_MIRROR_NOT_READY: ErrorReason
+ERROR_REASON_SOURCE_UNAVAILABLE: ErrorReason
+ERROR_REASON_REMOTE_STORAGE_UNAVAILABLE: ErrorReason
+ERROR_REASON_REMOTE_OBJECT_CORRUPT: ErrorReason
+
+class Error(_message.Message):
+    __slots__ = ("reason", "message", "retriable", "indefinite", "metadata", "leader", "retry_after_ms")
+    class MetadataEntry(_message.Message):
+        __slots__ = ("key", "value")
+        KEY_FIELD_NUMBER: _ClassVar[int]
+        VALUE_FIELD_NUMBER: _ClassVar[int]
+        key: str
+        value: str
+        def __init__(self, key: _Optional[str] = ..., value: _Optional[str] = ...) -> None: ...
+    REASON_FIELD_NUMBER: _ClassVar[int]
+    MESSAGE_FIELD_NUMBER: _ClassVar[int]
+    RETRIABLE_FIELD_NUMBER: _ClassVar[int]
+    INDEFINITE_FIELD_NUMBER: _ClassVar[int]
+    METADATA_FIELD_NUMBER: _ClassVar[int]
+    LEADER_FIELD_NUMBER: _ClassVar[int]
+    RETRY_AFTER_MS_FIELD_NUMBER: _ClassVar[int]
+    reason: ErrorReason
+    message: str
+    retriable: bool
+    indefinite: bool
+    metadata: _containers.ScalarMap[str, str]
+    leader: LeaderHint
+    retry_after_ms: int
+    def __init__(self, reason: _Optional[_Union[ErrorReason, str]] = ..., message: _Optional[str] = ..., retriable: bool = ..., indefinite: bool = ..., metadata: _Optional[_Mapping[str, str]] = ..., leader: _Optional[_Union[LeaderHint, _Mapping]] = ..., retry_after_ms: _Optional[int] = ...) -> None: ...
+
+class LeaderHint(_message.Message):
+    __slots__ = ("node_id", "leader_epoch", "endpoint")
+    NODE_ID_FIELD_NUMBER: _ClassVar[int]
+    LEADER_EPOCH_FIELD_NUMBER: _ClassVar[int]
+    ENDPOINT_FIELD_NUMBER: _ClassVar[int]
+    node_id: int
+    leader_epoch: int
+    endpoint: _types_pb2.Endpoint
+    def __init__(self, node_id: _Optional[int] = ..., leader_epoch: _Optional[int] = ..., endpoint: _Optional[_Union[_types_pb2.Endpoint, _Mapping]] = ...) -> None: ...
