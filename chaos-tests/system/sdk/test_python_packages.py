@@ -136,3 +136,12 @@ def test_an_ordinary_user_logs_in(stack):
     for login in {"user": "shop", "password": "wrong"}, {"token": lambda: "forged"}:
         with pytest.raises(ottla.AuthenticationError):
             connect(**login).list_topics()
+
+
+def test_buffered_records_are_written_at_exit(node, client, topic):
+    login = "ottla.Credentials(tls=False, token=lambda: 'unused')"
+    code = (
+        f"import ottla; ottla.Client(credentials={login}).producer(linger=60).send('{topic}', '')"
+    )
+    run(sys.executable, "-c", code, env=SOURCES | node.env)
+    assert client.end_offsets(topic) == [1]

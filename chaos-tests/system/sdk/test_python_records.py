@@ -1,8 +1,10 @@
 """The producer, the consumer and the transactions of the Python package."""
 
 import asyncio
+import contextlib
 import json
 from itertools import islice
+from unittest import mock
 
 import confluent_kafka
 import ottla
@@ -125,6 +127,8 @@ def test_only_processed_records_are_committed(client, topic):
     with pytest.raises(ZeroDivisionError), client.consumer(topic, group=topic) as consumer:
         assert texts(consumer, 2) == ["a", "b"]
         raise ZeroDivisionError
+    with contextlib.closing(client.consumer(topic, group=topic)) as consumer:
+        assert consumer.poll()[0].text() == "b"
     with client.consumer(topic, group=topic) as consumer:
         assert texts(consumer, 1) == ["b"]
     with client.consumer(topic, group=topic, auto_commit=False) as consumer:
@@ -200,3 +204,25 @@ def test_a_cancelled_poll_loses_nothing(node, topic):
             assert (await anext(aiter(consumer))).text() == "a"
 
     asyncio.run(main())
+
+
+@pytest.mark.quick
+def test_an_invalid_record_fails_no_other(client, topic):
+    client.alter_topic(topic, {"cleanup.policy": "compact"})
+    with pytest.raises(ottla.InvalidRequestError), client.producer(linger=TIMEOUT) as producer:
+        deliveries = [producer.send(topic, "", key=key) for key in ("a", None, "b")]
+    assert [it.result().offset for it in deliveries[::2]] == [0, 1]
+
+
+@pytest.mark.quick
+def test_an_interrupted_send_does_not_block_a_flush(client, topic):
+    producer = client.producer()
+    producer.send(topic, "a").result()
+    with (
+        mock.patch.object(client._core.cluster.runtime, "soon", side_effect=KeyboardInterrupt),
+        pytest.raises(KeyboardInterrupt),
+    ):
+        producer.send(topic, "b")
+    last = producer.send(topic, "c")
+    producer.flush()
+    assert last.result().offset == 2

@@ -2,6 +2,7 @@
 
 import asyncio
 import functools
+import inspect
 import math
 from collections.abc import AsyncIterator, Awaitable, Callable, Coroutine
 from contextlib import asynccontextmanager
@@ -26,7 +27,7 @@ from ._batch import Delivery
 from ._consumer import ConsumerCore
 from ._producer import ProducerCore
 from ._types import Data, Headers, Position, Record, require_positive
-from ._worker import BaseJob, WorkerCore
+from ._worker import MIN_TAKE_TIMEOUT, BaseJob, WorkerCore
 from .v1.share_service_pb2 import VERDICT_ACCEPT, VERDICT_REJECT, VERDICT_RELEASE, VERDICT_RETURN
 
 
@@ -40,22 +41,25 @@ class _Resource:
         if isinstance(self._core, ConsumerCore | WorkerCore):
             try:
                 await self._call(self._core.open())
-            except BaseException as error:
-                await self.__aexit__(error)
+            except BaseException:
+                await self._close(False)
                 raise
         return self
 
     async def __aexit__(self, error: object, *_: object) -> None:
+        await self._close(error is None)
+
+    async def _close(self, is_clean: bool) -> None:
         try:
             if self._core.cluster.runtime.is_running:
-                await self._call(self._core.close(error is None))
+                await self._call(self._core.close(is_clean))
         finally:
             if isinstance(self._core, ClientCore):
                 self._core.shut_down()
 
     async def close(self) -> None:
-        """Does the same as the end of a `with` block."""
-        await self.__aexit__(None)
+        """Like the end of a `with` block, but does not commit the last records of a consumer."""
+        await self._close(not isinstance(self._core, ConsumerCore))
 
 
 def _method(
@@ -136,9 +140,10 @@ class AsyncProducer(BaseProducer, _Resource):
         An exception aborts the transaction, and rewinds the consumer to its committed offsets.
         """
         source = consumer._core if consumer else None
+        self._transactions.check(source)
         with self._only_transaction():
             try:
-                await self._call(self._transactions.begin(source))
+                await self._call(self._transactions.begin())
                 yield
                 await self._call(self._transactions.commit(source))
             except BaseException:
@@ -173,6 +178,7 @@ class AsyncWorker(BaseWorker, _Resource):
 
     async def take(self, timeout: float | None = None) -> AsyncJob | None:
         """Leases one job. Returns None after the timeout, or once the worker is stopped."""
+        timeout = None if timeout is None else max(timeout, MIN_TAKE_TIMEOUT)
         taker = self._core.take()
         try:
             async with asyncio.timeout(timeout):
@@ -206,7 +212,12 @@ class AsyncWorker(BaseWorker, _Resource):
             try:
                 async for job in self:
                     try:
-                        await handler(job)
+                        if inspect.isawaitable(result := handler(job)):
+                            await result
+                    except asyncio.CancelledError:
+                        if (task := asyncio.current_task()) and task.cancelling():
+                            raise
+                        job._conclude(RuntimeError("the handler awaited a cancelled task"))
                     except Exception as error:  # noqa: BLE001
                         job._conclude(error)
                     else:

@@ -43,15 +43,18 @@ class ClientCore(Admin):
             self._children = [it for it in self._children if not it.is_closed] + [child]
 
     async def close(self, is_clean: bool) -> None:
-        failure = None
+        failure, has_lost_output = None, False
         try:
             # Producers first, so that no input is committed before its output is written.
             for child in sorted(self._children, key=lambda it: not isinstance(it, ProducerCore)):
+                if isinstance(child, ConsumerCore) and has_lost_output:
+                    child.auto_commit = False
                 try:
-                    # Only a consumer's own `close` confirms that its last records were processed.
+                    # Only a consumer's own `with` block confirms that its last records were processed.
                     await child.close(is_clean and not isinstance(child, ConsumerCore))
                 except OttlaError as error:
                     failure = failure or error
+                has_lost_output |= isinstance(child, ProducerCore) and bool(child.first_error)
         finally:
             self.cluster.transport.close()
         if failure:

@@ -38,10 +38,10 @@ class Receipt:
 class Batch:
     def __init__(self, topic: str, partition: int) -> None:
         self.request = ProduceRequest(topic=topic, partition=partition)
-        self.add = self.request.records.records.add
+        self.records = self.request.records.records
         self.receipt = Receipt(topic, partition)
         self.created_at = monotonic()
-        self.count = self.size = 0
+        self.size = 0
         self.is_sealed = False
 
 

@@ -50,7 +50,7 @@ class Buffer:
     # Set in the I/O thread when a chunk is gone, or a revoked partition is no longer busy.
     progress: asyncio.Event = field(default_factory=asyncio.Event)
     _chunks: deque[Chunk] = field(default_factory=deque)
-    _error: Exception | None = None
+    _errors: dict[Cursor, Exception] = field(default_factory=dict)
     _waiter: Future[None] | None = None
     _lock: threading.RLock = field(default_factory=threading.RLock)
 
@@ -71,9 +71,8 @@ class Buffer:
         with self._lock:
             self.mark_processed()
             self.polled_at = now_ms()
-            if error := self._error:
-                self._error = None
-                raise error
+            if self._errors:
+                raise self._errors.popitem()[1]
             taken: list[Record] = []
             while self._chunks and len(taken) < limit and self.polled_at < self.lease:
                 chunk = self._chunks[0]
@@ -110,14 +109,20 @@ class Buffer:
         if cursor.task:
             cursor.task.cancel()
         with self._lock:
+            self._errors.pop(cursor, None)
             for chunk in self._chunks:
                 if chunk.cursor is cursor:
                     self._free(chunk)
             self._chunks = deque(it for it in self._chunks if it.cursor is not cursor)
 
-    def wake(self, error: Exception | None = None) -> None:
+    def fail(self, cursor: Cursor, error: Exception) -> None:
         """The next `take` raises the error."""
         with self._lock:
-            waiter, self._waiter, self._error = self._waiter, None, self._error or error
+            self._errors[cursor] = error
+        self.wake()
+
+    def wake(self) -> None:
+        with self._lock:
+            waiter, self._waiter = self._waiter, None
         if waiter:
             waiter.set_result(None)

@@ -53,7 +53,7 @@ class ConsumerCore:
 
         Args:
             pattern: Also subscribes the group to the topics that match this regular expression.
-            start: Where to start in a partition without a committed offset.
+            start: Where to start in a partition without a committed offset, once it is assigned.
             auto_commit: Commits a record once the application asks for the next one.
             read_committed: Omits open and aborted transactions.
             skip_deleted: Continues after records that retention deleted before they were read.
@@ -259,7 +259,7 @@ class ConsumerCore:
                 is_gone = isinstance(error, NotFoundError)
                 if not (error.retriable or cursor.chunks or is_gone and self.group):
                     error.metadata |= {"topic": topic, "partition": str(number)}
-                    buffer.wake(error)
+                    buffer.fail(cursor, error)
                     if is_gone:
                         del self._cursors[cursor.partition]
                         return

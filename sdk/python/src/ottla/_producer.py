@@ -1,6 +1,7 @@
 """The idempotent producer. Each partition has at most one batch in flight."""
 
 import asyncio
+import math
 import random
 import threading
 from collections import deque
@@ -22,6 +23,9 @@ from .v1.producer_service_pb2 import InitProducerIdRequest, InitProducerIdRespon
 # Upper bounds of the bytes that framing and bookkeeping add.
 RECORD_OVERHEAD = 96
 HEADER_OVERHEAD = 64
+
+# One record may be the cause, so the batch is split.
+RECORD_ERRORS = ("RECORD_TOO_LARGE", "INVALID_RECORD", "INVALID_TIMESTAMP")
 
 MAX_RECORD_BYTES = 65 * 1024 * 1024
 MAX_EPOCH = 32_767
@@ -108,6 +112,9 @@ class ProducerCore:
         topic = self._topics.get(name)
         if not topic or partition is not None and not 0 <= partition < topic.partitions:
             return runtime.submit(self._load(name, partition or 0))
+        if topic.expires_at + METADATA_MAX_AGE < monotonic():
+            # Only an active producer refreshes in the background.
+            return runtime.submit(self._refresh(name))
         if type(value) is not bytes:
             value = _encode(value)
         if type(key) is not bytes:
@@ -150,17 +157,19 @@ class ProducerCore:
             batch = lane.batches[-1] if lane.batches else None
             if not batch or batch.is_sealed or batch.size + size > topic.batch_bytes:
                 batch = Batch(name, partition)
-            batch.add(key=key, value=value, headers=listed, timestamp_ms=timestamp_ms)
-            if not batch.count:
-                lane.batches.append(batch)
-                self.has_records = True
-                runtime.soon(self._wake, name, lane)
             if is_keyless:
                 topic.keyless = batch
-            batch.count += 1
+            # KeyboardInterrupt can end this method after any call. That leaves at most a record
+            # without a delivery, or a lane that the next flush wakes.
+            index = len(batch.records)
+            batch.records.add(key=key, value=value, headers=listed, timestamp_ms=timestamp_ms)
             batch.size += size
             self._buffered += size
-            return Delivery(batch.receipt, batch.count - 1)
+            if not index:
+                self.has_records = True
+                lane.batches.append(batch)
+                runtime.soon(self._wake, name, lane)
+            return Delivery(batch.receipt, index)
 
     async def _load(self, name: str, partition: int = 0) -> None:
         try:
@@ -187,6 +196,7 @@ class ProducerCore:
             await self._load(name)
         except OttlaError as error:
             log.debug("cannot refresh topic %s: %s", name, error)
+            self._topics[name].expires_at = monotonic()
 
     def _wake(self, name: str, lane: Lane) -> None:
         if self._topics[name].expires_at < monotonic():
@@ -219,7 +229,9 @@ class ProducerCore:
         batch.receipt.outcomes.set_result(outcomes)
         if errors := [it for _, it in outcomes if isinstance(it, OttlaError)]:
             log.info("a write to %s failed: %s", batch.receipt.topic, errors[0])
-            topic.expires_at, self.first_error = 0, self.first_error or errors[0]
+            self.first_error = self.first_error or errors[0]
+            if not errors[0].retriable:
+                topic.expires_at = -math.inf
             self._failures = [it for it in self._failures if it.unreported_error()]
             if len(self._failures) >= MAX_REMEMBERED_FAILURES:
                 # One failure that counts as unreported stands for all that are forgotten.
@@ -255,7 +267,7 @@ class ProducerCore:
                     lane.place, lane.needs_own_id = None, True
                 if not error.indefinite:
                     return await self._write(lane, request, deadline)
-            if not isinstance(error, RecordTooLargeError) or error.indefinite or len(records) == 1:
+            if error.reason not in RECORD_ERRORS or error.indefinite or len(records) == 1:
                 return [(len(records), error.with_traceback(None))]
             outcomes: Outcomes = []
             for half in records[: len(records) // 2], records[len(records) // 2 :]:
@@ -292,6 +304,7 @@ class ProducerCore:
                 if lane.batches:
                     lane.batches[0].is_sealed = True
                     lane.hurry.set()
+                    self._wake(lane.batches[0].receipt.topic, lane)
 
     async def flush(self) -> None:
         """Waits for all records sent so far. Raises a failure that no delivery has raised yet."""
@@ -325,12 +338,14 @@ class ProducerCore:
                 lane.task.cancel()
                 lane.task = None
             while lane.batches:
-                self._complete(lane, [(lane.batches[0].count, error)])
+                self._complete(lane, [(len(lane.batches[0].records), error)])
         self._failures = []
 
     async def close(self, is_clean: bool) -> None:
         self.is_closed = True
         self.stop_accepting()
+        if self._buffered and not is_clean:
+            log.info("writing the buffered records, for up to %g s", self.delivery_timeout)
         try:
             await self.flush()
         except OttlaError as error:

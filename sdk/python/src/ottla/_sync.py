@@ -29,7 +29,7 @@ from ._batch import Delivery
 from ._consumer import ConsumerCore
 from ._producer import ProducerCore
 from ._types import Data, Headers, Position, Record, require_positive
-from ._worker import BaseJob, WorkerCore
+from ._worker import MIN_TAKE_TIMEOUT, BaseJob, WorkerCore
 from .v1.share_service_pb2 import VERDICT_ACCEPT, VERDICT_REJECT, VERDICT_RELEASE, VERDICT_RETURN
 
 
@@ -47,22 +47,25 @@ class _Resource:
         if isinstance(self._core, ConsumerCore | WorkerCore):
             try:
                 self._call(self._core.open())
-            except BaseException as error:
-                self.__exit__(error)
+            except BaseException:
+                self._close(False)
                 raise
         return self
 
     def __exit__(self, error: object, *_: object) -> None:
+        self._close(error is None)
+
+    def _close(self, is_clean: bool) -> None:
         try:
             if self._core.cluster.runtime.is_running:
-                self._call(self._core.close(error is None))
+                self._call(self._core.close(is_clean))
         finally:
             if isinstance(self._core, ClientCore):
                 self._core.shut_down()
 
     def close(self) -> None:
-        """Does the same as the end of a `with` block."""
-        self.__exit__(None)
+        """Like the end of a `with` block, but does not commit the last records of a consumer."""
+        self._close(not isinstance(self._core, ConsumerCore))
 
 
 def _method(
@@ -136,9 +139,10 @@ class Producer(BaseProducer, _Resource):
         An exception aborts the transaction, and rewinds the consumer to its committed offsets.
         """
         source = consumer._core if consumer else None
+        self._transactions.check(source)
         with self._only_transaction():
             try:
-                self._call(self._transactions.begin(source))
+                self._call(self._transactions.begin())
                 yield
                 self._call(self._transactions.commit(source))
             except BaseException:
@@ -173,6 +177,7 @@ class Worker(BaseWorker, _Resource):
 
     def take(self, timeout: float | None = None) -> Job | None:
         """Leases one job. Returns None after the timeout, or once the worker is stopped."""
+        timeout = None if timeout is None else max(timeout, MIN_TAKE_TIMEOUT)
         taker = self._core.take()
         try:
             lease = taker.result(timeout)

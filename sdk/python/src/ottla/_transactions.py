@@ -29,11 +29,15 @@ class Transactions:
         self._identity, self._is_settled = response.producer, True
         return response.producer
 
-    async def begin(self, consumer: ConsumerCore | None) -> None:
+    def check(self, consumer: ConsumerCore | None) -> None:
         if not self._id:
             raise RuntimeError("transactions need a producer with a `transactional_id`")
         if consumer and (consumer.auto_commit or not consumer.group):
             raise ValueError("a transaction needs a consumer with a group and auto_commit=False")
+        if consumer and consumer.cluster is not self._producer.cluster:
+            raise ValueError("the consumer and the producer must belong to the same client")
+
+    async def begin(self) -> None:
         try:
             identity = self._is_settled and self._identity or await self._initialize()
         except OttlaError as error:
@@ -74,8 +78,6 @@ class Transactions:
         self._is_settled = True
 
     async def abort(self, consumer: ConsumerCore | None) -> None:
-        if not self._id:
-            return
         self._producer.discard(
             OttlaError("the transaction was aborted", reason="TRANSACTION_ABORTED")
         )

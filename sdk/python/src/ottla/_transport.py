@@ -9,7 +9,8 @@ import base64
 import os
 import queue
 import threading
-from collections.abc import AsyncGenerator, Callable
+from collections.abc import AsyncGenerator, Callable, Iterator
+from contextlib import contextmanager
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any, TypeVar
@@ -17,7 +18,7 @@ from typing import Any, TypeVar
 import grpc
 from google.protobuf.message import Message
 
-from ._errors import AuthenticationError, UnavailableError, from_status
+from ._errors import AuthenticationError, OttlaError, UnavailableError, from_status
 from ._runtime import Runtime
 
 M = TypeVar("M", bound=Message)
@@ -78,6 +79,15 @@ def method_of(request: Message) -> str:
     return f"/{service.full_name}/{request.DESCRIPTOR.name.removesuffix('Request')}"
 
 
+@contextmanager
+def _local_failures() -> Iterator[None]:
+    """Background tasks report only this package's errors to those who wait for them."""
+    try:
+        yield
+    except (RuntimeError, ValueError) as error:
+        raise OttlaError(f"cannot start a request: {error}", indefinite=True) from error
+
+
 class Transport:
     def __init__(
         self, runtime: Runtime, credentials: Credentials, client_id: str, silence_timeout: float
@@ -122,7 +132,11 @@ class Transport:
         headers, login = {"ottla-client-id": self.client_id}, self._credentials
         if login.token:
             try:
-                token = (await asyncio.to_thread(login.token)).strip()
+                # Thread pools stop with the main thread, before the last flush.
+                has_pool = threading.main_thread().is_alive()
+                token = (
+                    await asyncio.to_thread(login.token) if has_pool else login.token()
+                ).strip()
             except Exception as error:
                 raise AuthenticationError(f"no token: {error!r}", retriable=True) from error
             if not (token.isascii() and token.isprintable()):
@@ -136,7 +150,8 @@ class Transport:
     async def call(self, address: str, request: Message, kind: type[M], timeout: float) -> M:
         method, done = method_of(request), asyncio.Event()
         rpc: Any = self._channel(address, method).unary_unary(method, None, kind.FromString)
-        call = rpc.future(request.SerializeToString(), timeout, await self._headers())
+        with _local_failures():
+            call = rpc.future(request.SerializeToString(), timeout, await self._headers())
         call.add_done_callback(lambda _: self._runtime.soon(done.set))
         try:
             await done.wait()
@@ -154,7 +169,8 @@ class Transport:
         method = method_of(first)
         requests.put(first.SerializeToString())
         rpc: Any = self._channel(address, method).stream_stream(method, None, kind.FromString)
-        call = rpc(iter(requests.get, None), metadata=await self._headers())
+        with _local_failures():
+            call = rpc(iter(requests.get, None), metadata=await self._headers())
         responses: asyncio.Queue[M | Exception] = asyncio.Queue()
 
         def receive() -> None:

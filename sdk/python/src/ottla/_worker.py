@@ -16,6 +16,9 @@ from ._runtime import log, promise, wait_for_event
 from ._types import Filter, Record, encode_filters, milliseconds
 from .v1 import share_service_pb2 as wire
 
+# Seconds. No job is prefetched, so a take needs a round trip.
+MIN_TAKE_TIMEOUT = 0.25
+
 RENEWALS_PER_LEASE = 3
 MAX_CAUSE_CHARACTERS = 1_000
 
