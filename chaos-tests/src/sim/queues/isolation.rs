@@ -45,7 +45,11 @@ pub(super) async fn create(client: &Client, plan: Plan) -> anyhow::Result<()> {
     }
     let url = Some(format!("http://{}:{RECEIVER_PORT}", turmoil::lookup(CLIENT)));
     let secrets = vec![format!("whsec_{}", "A".repeat(32))];
-    Ok(admin.alter_push(PUSHED, Some(v1::Push { url, secrets, ..Default::default() })).await?)
+    // Few enough for the hanging jobs to occupy them all.
+    let max_concurrency = rand::random::<bool>().then_some(2);
+    Ok(admin
+        .alter_push(PUSHED, Some(v1::Push { url, secrets, max_concurrency, ..Default::default() }))
+        .await?)
 }
 
 pub(super) async fn run(shared: &Shared, client: &Client, plan: Plan) -> anyhow::Result<()> {
