@@ -98,6 +98,11 @@ def test_a_stuck_rollout_affects_one_pod(site, machine):
         site.helm("upgrade", "--set=clusterId=ottla,options.max_connections=900", "--wait")
         site.wait_healthy()
 
+        site.helm("upgrade", "--set=options.max_connections=901")
+        second = site.helm("upgrade", "--set=resources.requests.cpu=100", check=False)
+        assert "a pod is being replaced" in second.stderr
+        site.wait_healthy()
+
 
 def test_only_drained_nodes_are_removed(site):
     site.follow("Install")

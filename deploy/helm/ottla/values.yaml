@@ -19,7 +19,7 @@ foundCluster: false
 # `ottla cluster remove` for the highest ids.
 replicas: 3
 
-# The number of initial voters, 3 or 5: nodes 1 to `voters`. Do not change it after the first start; use
+# The number of initial voters, 1, 3 or 5: nodes 1 to `voters`. Do not change it after the first start; use
 # `ottla cluster add` and `ottla cluster remove` instead.
 voters: 3
 

@@ -4,7 +4,9 @@
   replicas, ready     the highest ordinal, and the number of ready pods
   claim               the spec of the volume claim template
   hasOldPods          whether a pod reads its options from a ConfigMap, as in chart 0.3
-  isRollingOut        whether a rollout is unfinished
+  revision            that of the pod template
+  isRollingOut        whether Kubernetes is replacing a pod, or still has to
+  isStuck             whether a pod has failed, or has not been ready for a minute
   wasRestarted        whether a pod comes from `kubectl rollout restart` */ -}}
 {{- define "ottla.live" -}}
 {{- $live := dict -}}
@@ -20,12 +22,21 @@
       {{- if dig "annotations" "kubectl.kubernetes.io/restartedAt" "" .metadata -}}
         {{- $_ := set $live "wasRestarted" true -}}
       {{- end -}}
-      {{- if not .metadata.deletionTimestamp -}}
-        {{- range .status.conditions -}}
-          {{- if and (eq .type "Ready") (eq .status "True") -}}
-            {{- $_ := set $live "ready" (add1 $live.ready) -}}
-          {{- end -}}
+      {{- $ready := dict "status" "False" "lastTransitionTime" .metadata.creationTimestamp -}}
+      {{- range .status.conditions -}}
+        {{- $ready = eq .type "Ready" | ternary . $ready -}}
+      {{- end -}}
+      {{- if ne $ready.status "True" -}}
+        {{- $isDeleted := .metadata.deletionTimestamp -}}
+        {{- $isStuck := (toDate "2006-01-02T15:04:05Z07:00" $ready.lastTransitionTime).Before (dateModify "-1m" now) -}}
+        {{- range concat (.status.initContainerStatuses | default list) (.status.containerStatuses | default list) -}}
+          {{- $isStuck = or $isStuck (regexMatch "BackOff|Err" (dig "state" "waiting" "reason" "" .)) (and (not $isDeleted) (gt (int .restartCount) 0)) -}}
         {{- end -}}
+        {{- $_ := set $live "isStuck" (or $live.isStuck $isStuck) -}}
+      {{- else if .metadata.deletionTimestamp -}}
+        {{- $_ := set $live "isRollingOut" true -}}
+      {{- else -}}
+        {{- $_ := set $live "ready" (add1 $live.ready) -}}
       {{- end -}}
     {{- end -}}
   {{- end -}}
@@ -33,7 +44,11 @@
     {{- $specs = append $specs .spec.template.spec -}}
     {{- $_ := set $live "replicas" .spec.replicas -}}
     {{- $_ = set $live "claim" (first .spec.volumeClaimTemplates).spec -}}
-    {{- $_ = set $live "isRollingOut" (ne (toString .status.currentRevision) (toString .status.updateRevision)) -}}
+    {{- $_ = set $live "revision" (dig "annotations" "ottla/revision" "" .spec.template.metadata) -}}
+    {{- $isUpdated := and (eq (int .status.observedGeneration) (int .metadata.generation)) (ge (int .status.updatedReplicas) (int .status.replicas)) -}}
+    {{- if and (not $isUpdated) (eq .spec.updateStrategy.type "RollingUpdate") -}}
+      {{- $_ = set $live "isRollingOut" true -}}
+    {{- end -}}
   {{- end -}}
   {{- range $specs -}}
     {{- range .containers -}}

@@ -81,6 +81,10 @@ spec:
     {{- if and $live.voters (not (has (int .Values.voters | toString) $live.voters)) -}}
       {{- fail (printf "voters must stay %s: change the quorum with `ottla cluster add` and `ottla cluster remove`. %s" (first $live.voters) $override) -}}
     {{- end -}}
+    {{- /* The pod that is being replaced would get this change too, together with the last one. */ -}}
+    {{- if and $live.isRollingOut $live.claim (not $live.isStuck) (eq $restarts $revision) (ne $live.revision (include "ottla.revision" .)) -}}
+      {{- fail (printf "a pod is being replaced: wait for `kubectl -n %s rollout status statefulset/%s`, or for a minute if it is stuck. %s" .Release.Namespace (include "ottla.name" .) $override) -}}
+    {{- end -}}
     {{- with $live.claim -}}
       {{- $size := .resources.requests.storage -}}
       {{- $class := .storageClassName | default "" -}}

@@ -31,7 +31,7 @@ impl Node {
     }
 
     pub(super) fn is_catching_up(&self) -> bool {
-        self.is_ready() && !self.restart.recovered
+        self.restart.in_quorum && !self.restart.recovered
     }
 }
 
