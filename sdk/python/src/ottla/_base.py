@@ -15,7 +15,7 @@ from ._cluster import Cluster
 from ._consumer import ConsumerCore
 from ._errors import OttlaError
 from ._producer import ProducerCore
-from ._runtime import Runtime
+from ._runtime import Runtime, log
 from ._transactions import Transactions
 from ._transport import Credentials, Transport
 from ._types import TopicPartition, require_positive
@@ -66,6 +66,11 @@ class ClientCore(Admin):
 
     def _close_at_exit(self) -> None:
         if self.cluster.runtime.is_running:
+            try:
+                # gRPC needs new threads, and hangs where Python forbids them at exit.
+                threading.Thread().start()
+            except RuntimeError:
+                return log.error("a client was not closed, so any buffered records are lost")
             self.cluster.runtime.submit(self.close(False)).result()
 
 
