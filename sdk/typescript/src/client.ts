@@ -1,0 +1,115 @@
+import { Admin } from "./admin.js";
+import { Cluster } from "./cluster.js";
+import { Consumer, type ConsumerOptions } from "./consumer/consumer.js";
+import { credentialsFromEnv, type Credentials } from "./credentials.js";
+import { ClosedError } from "./errors.js";
+import { defaultLogger, type Logger } from "./logger.js";
+import type { SendOptions } from "./producer/accumulator.js";
+import { Producer, type ProducerOptions } from "./producer/producer.js";
+import type { Data, Position } from "./record.js";
+import { Transport } from "./transport.js";
+import { rejectUnknown, requireIntegers } from "./validate.js";
+import { Worker, type WorkerOptions } from "./worker/worker.js";
+
+export interface ClientOptions {
+  /** `HOST:PORT` of some nodes. Default: `OTTLA_BOOTSTRAP`, or `127.0.0.1:7401`. */
+  bootstrap?: string | readonly string[];
+  /** Default: `credentialsFromEnv()`. */
+  credentials?: Credentials;
+  /** Identifies the application for quotas. */
+  clientId?: string;
+  /** How long a request is retried. Writes have `deliveryTimeoutMs` instead. Default: 30 s. */
+  timeoutMs?: number;
+  /** When a node counts as frozen. It must cover the transfer of a batch. Default: 6 s. */
+  silenceTimeoutMs?: number;
+  /** Default: warnings and errors go to the console. */
+  logger?: Logger;
+}
+
+type Resource = Producer | Consumer | Worker;
+
+function parseAddresses(bootstrap: string | readonly string[]): string[] {
+  const addresses = String(bootstrap)
+    .split(",")
+    .map((it) => it.trim());
+  if (!addresses.every((it) => Number(/^[^/\s]+:(\d+)$/.exec(it)?.[1]) < 2 ** 16)) {
+    throw new TypeError(`expected addresses of the form HOST:PORT, not "${bootstrap}"`);
+  }
+  return addresses;
+}
+
+/** The connections to a cluster, which are opened on first use. */
+export class Client extends Admin implements AsyncDisposable {
+  readonly #resources = new Set<Resource>();
+  #producer?: Producer;
+  #closing?: Promise<void>;
+
+  constructor(options: ClientOptions = {}) {
+    if (typeof options !== "object") throw new TypeError("expected options, such as { bootstrap }");
+    const {
+      bootstrap = process.env.OTTLA_BOOTSTRAP || "127.0.0.1:7401",
+      credentials = credentialsFromEnv(),
+      clientId = "ottla-typescript",
+      timeoutMs = 30_000,
+      silenceTimeoutMs = 6_000,
+      logger = defaultLogger,
+      ...rest
+    } = options;
+    rejectUnknown(rest);
+    requireIntegers(1, { timeoutMs, silenceTimeoutMs });
+    const transport = new Transport(credentials, clientId, silenceTimeoutMs);
+    super(new Cluster(transport, parseAddresses(bootstrap), timeoutMs, logger));
+  }
+
+  #adopt<T extends Resource>(create: (onClose: () => void) => T): T {
+    if (this.#closing) throw new ClosedError("the client is closed");
+    const resource = create(() => this.#resources.delete(resource));
+    this.#resources.add(resource);
+    return resource;
+  }
+
+  /** Writes a record, and waits until all in-sync replicas have it. Concurrent calls are batched. */
+  async send(topic: string, value: Data, options?: SendOptions): Promise<Position> {
+    this.#producer ??= this.producer({ lingerMs: 0 });
+    return this.#producer.send(topic, value, options);
+  }
+
+  producer(options: ProducerOptions = {}): Producer {
+    return this.#adopt((onClose) => new Producer(this.cluster, options, onClose));
+  }
+
+  /** Creates a consumer. Without a group, it reads all partitions and commits nothing. */
+  consumer(topics: string | readonly string[], options: ConsumerOptions = {}): Consumer {
+    return this.#adopt((onClose) => new Consumer(this.cluster, [topics].flat(), options, onClose));
+  }
+
+  worker(queue: string, options: WorkerOptions = {}): Worker {
+    return this.#adopt((onClose) => new Worker(this.cluster, queue, options, onClose));
+  }
+
+  /** Closes the client's producers, consumers and workers, and then its connections. */
+  close(): Promise<void> {
+    return (this.#closing ??= this.#close());
+  }
+
+  async #close(): Promise<void> {
+    const producers = [...this.#resources].filter((it) => it instanceof Producer);
+    const readers = [...this.#resources].filter((it) => !(it instanceof Producer)) as (
+      | Consumer
+      | Worker
+    )[];
+    for (const reader of readers) reader.stop();
+    // Producers first, so that the last commit follows the output of its records.
+    const results = await Promise.allSettled(producers.map((it) => it.close()));
+    if (results.some((it) => it.status === "rejected")) {
+      for (const reader of readers) if (reader instanceof Consumer) reader.disableAutoCommit();
+    }
+    results.push(...(await Promise.allSettled(readers.map((it) => it.close()))));
+    this.cluster.close();
+    for (const result of results) if (result.status === "rejected") throw result.reason;
+  }
+
+  [Symbol.asyncDispose](): Promise<void> {
+    return this.close();
+  }
+}

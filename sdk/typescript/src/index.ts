@@ -1,0 +1,26 @@
+/// <reference lib="esnext.disposable" preserve="true" />
+/// <reference types="node" preserve="true" />
+
+export type { PushOptions, QueueOptions, TopicConfig, TopicOptions } from "./admin.js";
+export type { Cancellable } from "./async.js";
+export { Client, type ClientOptions } from "./client.js";
+export type { Consumer, ConsumerOptions, PollOptions } from "./consumer/consumer.js";
+export { credentialsFromEnv, type Credentials } from "./credentials.js";
+export * from "./errors.js";
+export type { Filter } from "./filter.js";
+export type { DescribeShareGroupResponse } from "./generated/ottla/v1/share_service_pb.js";
+export type { DescribeTopicResponse } from "./generated/ottla/v1/topic_service_pb.js";
+export type { Logger } from "./logger.js";
+export type { SendOptions } from "./producer/accumulator.js";
+export { partitionForKey } from "./producer/partitioner.js";
+export type { Producer, ProducerOptions } from "./producer/producer.js";
+export type { Transaction, TransactionOptions } from "./producer/transactions.js";
+export type { ConsumedRecord, Data, Headers, Position, TopicPartition } from "./record.js";
+export type { Job } from "./worker/job.js";
+export {
+  Postpone,
+  Reject,
+  type RunOptions,
+  type Worker,
+  type WorkerOptions,
+} from "./worker/worker.js";

@@ -1,0 +1,96 @@
+import type { Cancellable } from "../async.js";
+import type { Cluster } from "../cluster.js";
+import { ClosedError } from "../errors.js";
+import type { Data, Position } from "../record.js";
+import { rejectUnknown, requireIntegers } from "../validate.js";
+import { Accumulator, type SendOptions } from "./accumulator.js";
+import { TransactionManager, type Transaction, type TransactionOptions } from "./transactions.js";
+
+export interface ProducerOptions {
+  /** How long a batch waits for more records. Default: 5 ms. */
+  lingerMs?: number;
+  /** Default: 1 MiB, or the topic's limit if that is lower. */
+  batchBytes?: number;
+  /** Limits unacknowledged records. The last one may exceed it. Default: 32 MiB. */
+  bufferBytes?: number;
+  /** How long a record is retried. Default: 120 s. */
+  deliveryTimeoutMs?: number;
+  /** Enables transactions, and fences earlier producers with this ID. */
+  transactionalId?: string;
+  /** Default: 60 s. */
+  transactionTimeoutMs?: number;
+}
+
+async function outsideTransaction(): Promise<never> {
+  throw new TypeError("a transactional producer writes only through `transaction()`");
+}
+
+/** Writes each record once, in the order of the calls within each partition. */
+export class Producer implements AsyncDisposable {
+  readonly #records: Accumulator;
+  readonly #transactions?: TransactionManager;
+  #closing?: Promise<void>;
+
+  constructor(
+    cluster: Cluster,
+    options: ProducerOptions,
+    private readonly onClose: () => void,
+  ) {
+    const {
+      lingerMs = 5,
+      batchBytes = 1024 * 1024,
+      bufferBytes = 32 * 1024 * 1024,
+      deliveryTimeoutMs = 120_000,
+      transactionalId,
+      transactionTimeoutMs = 60_000,
+      ...rest
+    } = options;
+    rejectUnknown(rest);
+    requireIntegers(0, { lingerMs });
+    requireIntegers(1, { batchBytes, bufferBytes, deliveryTimeoutMs, transactionTimeoutMs });
+    if (lingerMs >= deliveryTimeoutMs)
+      throw new RangeError("lingerMs must be less than deliveryTimeoutMs");
+    const settings = { lingerMs, batchBytes, bufferBytes, deliveryTimeoutMs, transactionalId };
+    this.#records = new Accumulator(cluster, settings);
+    if (transactionalId)
+      this.#transactions = new TransactionManager(cluster, settings, transactionTimeoutMs);
+  }
+
+  /** Resolves when all in-sync replicas have the record. An abort does not withdraw it. */
+  send(topic: string, value: Data, options?: SendOptions): Promise<Position> {
+    return this.#transactions ? outsideTransaction() : this.#records.send(topic, value, options);
+  }
+
+  /** Buffers a record, and waits while the buffer is over half full. `flush` reports a failure. */
+  enqueue(topic: string, value: Data, options?: SendOptions): Promise<void> {
+    return this.#transactions ? outsideTransaction() : this.#records.enqueue(topic, value, options);
+  }
+
+  /** Waits for all records so far. Rejects if an enqueued record has failed since the last flush. */
+  flush({ signal }: Cancellable = {}): Promise<void> {
+    return this.#records.flush(signal);
+  }
+
+  /** Commits the records of `body` atomically, or aborts them if it throws. */
+  async transaction<T>(
+    body: (transaction: Transaction) => T | Promise<T>,
+    options: TransactionOptions = {},
+  ): Promise<T> {
+    if (this.#closing) throw new ClosedError("the producer is closed");
+    if (!this.#transactions)
+      throw new TypeError("transactions need a producer with a `transactionalId`");
+    return this.#transactions.run(body, options);
+  }
+
+  /** Flushes, or waits for the open transaction. */
+  close(): Promise<void> {
+    return (this.#closing ??= this.#records
+      .close()
+      .finally(() => Promise.allSettled([this.#transactions?.running]))
+      .finally(this.onClose));
+  }
+
+  [Symbol.asyncDispose](): Promise<void> {
+    return this.close();
+  }
+}

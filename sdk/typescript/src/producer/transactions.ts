@@ -1,0 +1,115 @@
+import { checkSignal, type Cancellable } from "../async.js";
+import type { Cluster } from "../cluster.js";
+import type { Consumer } from "../consumer/consumer.js";
+import { OttlaError } from "../errors.js";
+import {
+  TransactionService,
+  type ProducerIdentity,
+} from "../generated/ottla/v1/transaction_service_pb.js";
+import { request } from "../transport.js";
+import { rejectUnknown } from "../validate.js";
+import { Accumulator, type Settings } from "./accumulator.js";
+import type { Producer } from "./producer.js";
+
+/** Writes records in one transaction, and rejects them once that has ended. */
+export type Transaction = Pick<Producer, "send" | "enqueue">;
+
+export interface TransactionOptions extends Cancellable {
+  /** Commits the records that this consumer has returned. An abort rewinds it. */
+  consumer?: Consumer;
+}
+
+/** Runs the transactions of one producer, one at a time. */
+export class TransactionManager {
+  running?: Promise<unknown>;
+  #identity?: ProducerIdentity;
+  /** The coordinator has this identity, and no open transaction. */
+  #isSettled = false;
+
+  constructor(
+    private readonly cluster: Cluster,
+    private readonly settings: Settings,
+    private readonly timeoutMs: number,
+  ) {}
+
+  run<T>(
+    body: (transaction: Transaction) => T | Promise<T>,
+    options: TransactionOptions,
+  ): Promise<T> {
+    const { consumer, signal, ...rest } = options;
+    // A consumer in place of the options would silently commit no offsets.
+    if ("poll" in options) throw new TypeError("pass the consumer as { consumer }");
+    rejectUnknown(rest);
+    if (this.running) throw new TypeError("this producer already has an open transaction");
+    if (consumer && (consumer.member().autoCommit || consumer.member().cluster !== this.cluster)) {
+      throw new TypeError(
+        "a transaction needs a consumer of the same client with `autoCommit: false`",
+      );
+    }
+    return (this.running = this.#run(body, consumer, signal).finally(
+      () => (this.running = undefined),
+    ));
+  }
+
+  async #run<T>(
+    body: (transaction: Transaction) => T | Promise<T>,
+    consumer?: Consumer,
+    signal?: AbortSignal,
+  ): Promise<T> {
+    const { transactionalId, deliveryTimeoutMs } = this.settings;
+    const member = consumer?.member();
+    let records: Accumulator | undefined;
+    let isCommitting = false;
+    try {
+      const producer = await this.#settle(signal);
+      checkSignal(signal);
+      this.#isSettled = false;
+      records = new Accumulator(this.cluster, this.settings, producer);
+      const result = await body({
+        send: records.send.bind(records),
+        enqueue: records.enqueue.bind(records),
+      });
+      await records.close(signal);
+      const { producerId, producerEpoch } = producer;
+      const hasOffsets = await member?.commit({ transactionalId, producerId, producerEpoch });
+      if (records.hasRecords || hasOffsets) {
+        isCommitting = true;
+        const sent = request(TransactionService.method.endTransaction, {
+          transactionalId,
+          producer,
+          commit: true,
+        });
+        const deadline = performance.now() + deliveryTimeoutMs;
+        this.#identity = (await this.cluster.call(sent, { deadline, signal })).producer;
+      }
+      this.#isSettled = true;
+      return result;
+    } catch (error) {
+      records?.abort(error);
+      member?.rewind();
+      if (records) {
+        await this.#settle().catch((cause) =>
+          this.cluster.log.warn(`cannot abort the transaction of ${transactionalId}: ${cause}`),
+        );
+      }
+      // Whatever was written, only `EndTransaction` can make it visible.
+      throw error instanceof OttlaError && error.indefinite && !isCommitting
+        ? error.with({ indefinite: false })
+        : error;
+    }
+  }
+
+  /** Initializes the producer if necessary, which aborts an open transaction and fences its writes. */
+  async #settle(signal?: AbortSignal): Promise<ProducerIdentity> {
+    if (!this.#isSettled) {
+      const sent = request(TransactionService.method.initTransactions, {
+        transactionalId: this.settings.transactionalId,
+        timeoutMs: this.timeoutMs,
+        expected: this.#identity,
+      });
+      this.#identity = (await this.cluster.call(sent, { signal })).producer;
+      this.#isSettled = true;
+    }
+    return this.#identity!;
+  }
+}

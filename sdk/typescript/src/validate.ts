@@ -1,0 +1,27 @@
+import { inspect } from "node:util";
+
+// Node fires longer timers immediately.
+const MAX_INTEGER = 2 ** 31 - 1;
+
+/** Checks each option that is set. */
+export function requireIntegers(min: number, options: Record<string, number | undefined>): void {
+  for (const [name, value] of Object.entries(options)) {
+    if (value !== undefined && !(Number.isInteger(value) && value >= min && value <= MAX_INTEGER)) {
+      throw new RangeError(
+        `${name} must be an integer from ${min} to ${MAX_INTEGER}, not ${inspect(value)}`,
+      );
+    }
+  }
+}
+
+/** Takes the rest of destructured options, so that a misspelled option is not ignored. */
+export function rejectUnknown(rest: object): void {
+  const [name] = Object.keys(rest);
+  if (name !== undefined) throw new TypeError(`unknown option \`${name}\``);
+}
+
+export function requireName(name: string): string {
+  if (typeof name !== "string" || !name)
+    throw new TypeError(`expected a name, not ${inspect(name)}`);
+  return name;
+}

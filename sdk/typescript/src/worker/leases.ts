@@ -1,0 +1,116 @@
+import { create } from "@bufbuild/protobuf";
+import { leaseClock } from "../clock.js";
+import { LeaseLostError, type OttlaError } from "../errors.js";
+import {
+  SettlementSchema,
+  Verdict,
+  type SharedJob,
+} from "../generated/ottla/v1/share_service_pb.js";
+import type { Logger } from "../logger.js";
+import type { Session } from "./session.js";
+
+const RENEWALS_PER_LEASE = 3;
+const MAX_CAUSE_CHARACTERS = 1_000;
+
+export interface Lease {
+  readonly job: SharedJob;
+  readonly lost: AbortController;
+  /** A conservative estimate of the expiry, as a time of `leaseClock`. */
+  validUntil: number;
+  renewalsInFlight: number;
+}
+
+export function requireDelay(delayMs: number): void {
+  if (!Number.isFinite(delayMs) || delayMs < 0 || delayMs > Number.MAX_SAFE_INTEGER) {
+    throw new RangeError(`delayMs must be a non-negative number, not ${delayMs}`);
+  }
+}
+
+/** Renews the leases of a worker until they are settled or lost. */
+export class Leases {
+  readonly held = new Set<Lease>();
+  #durationMs = 0;
+  #timer?: NodeJS.Timeout;
+  #lastTick = 0;
+  #previousTick = 0;
+
+  constructor(
+    private readonly session: Session,
+    private readonly log: Logger,
+  ) {}
+
+  setDuration(durationMs: number): void {
+    this.#durationMs = durationMs;
+    this.#lastTick ||= leaseClock();
+    clearInterval(this.#timer);
+    this.#timer = setInterval(() => this.#tick(), durationMs / RENEWALS_PER_LEASE);
+    this.#tick();
+  }
+
+  #tick(): void {
+    this.#previousTick = this.#lastTick;
+    this.#lastTick = leaseClock();
+    for (const lease of this.held) {
+      if (lease.renewalsInFlight) continue;
+      this.renew(lease).catch((error) => this.log.info(`cannot renew a lease: ${error}`));
+    }
+  }
+
+  add(job: SharedJob): Lease {
+    // The job may have waited in the socket while the event loop was blocked. The loop reads
+    // sockets between any two ticks, so the job arrived after the tick before the last.
+    const validUntil = this.#previousTick + this.#durationMs;
+    const lease = { job, lost: new AbortController(), validUntil, renewalsInFlight: 0 };
+    this.held.add(lease);
+    return lease;
+  }
+
+  async renew(lease: Lease): Promise<void> {
+    const validUntil = leaseClock() + this.#durationMs;
+    lease.renewalsInFlight++;
+    try {
+      await this.settle(lease, Verdict.EXTEND);
+      lease.validUntil = validUntil;
+    } catch (error) {
+      if (error instanceof LeaseLostError && this.held.delete(lease)) lease.lost.abort(error);
+      throw error;
+    } finally {
+      lease.renewalsInFlight--;
+    }
+  }
+
+  async settle(lease: Lease, verdict: Verdict, cause = "", delayMs?: number): Promise<void> {
+    if (delayMs !== undefined) requireDelay(delayMs);
+    if (!this.held.has(lease))
+      throw lease.lost.signal.reason ?? new LeaseLostError("the job is already settled");
+    const { topic, partition, record, deliveries, leaseId } = lease.job;
+    const settlement = create(SettlementSchema, {
+      topic,
+      partition,
+      offset: record!.offset,
+      deliveries,
+      leaseId,
+      verdict,
+      cause: String(cause).slice(0, MAX_CAUSE_CHARACTERS),
+      pauseMs: delayMs === undefined ? undefined : BigInt(Math.ceil(delayMs)),
+    });
+    if (verdict !== Verdict.EXTEND) this.held.delete(lease);
+    await this.session.settle(settlement);
+  }
+
+  /** Settles a job without waiting, unless the application has settled it. */
+  conclude(lease: Lease, verdict: Verdict, cause?: string, delayMs?: number): void {
+    if (!this.held.has(lease) && !lease.lost.signal.aborted) return;
+    const { topic, partition, record } = lease.job;
+    this.settle(lease, verdict, cause, delayMs).catch((error) =>
+      this.log.warn(`job ${record!.offset} of ${topic}-${partition} may run again: ${error}`),
+    );
+  }
+
+  loseAll(error: OttlaError): void {
+    clearInterval(this.#timer);
+    const leases = [...this.held];
+    this.held.clear();
+    for (const lease of leases) lease.lost.abort(error);
+  }
+}

@@ -1,0 +1,76 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { OffsetOutOfRangeError } from "ottla";
+import { setup, texts } from "./setup.js";
+
+test("only processed records are committed", async (t) => {
+  const { client, write } = await setup(t);
+  await write("a", "b", "c", "d", "e");
+  await assert.rejects(async () => {
+    await using consumer = client.consumer("t", { group: "g" });
+    for await (const record of consumer) if (record.text() === "b") throw new SyntaxError();
+  }, SyntaxError);
+  {
+    await using consumer = client.consumer("t", { group: "g" });
+    for await (const record of consumer) {
+      assert.equal(record.text(), "b");
+      consumer.stop();
+    }
+  }
+  {
+    await using consumer = client.consumer([], { group: "g", pattern: "t+", autoCommit: false });
+    assert.deepEqual(await texts(consumer, 1), ["c"]);
+    await consumer.commit();
+    await texts(consumer, 2);
+  }
+  assert.deepEqual(await texts(client.consumer("t", { group: "g" }), 1), ["d"]);
+});
+
+test("a cancelled poll loses nothing", async (t) => {
+  const { client, write } = await setup(t);
+  await write("old");
+  const consumer = client.consumer("t", { start: "latest", bufferBytes: 1 });
+  assert.deepEqual(await consumer.poll({ timeoutMs: 0 }), []);
+  const poll = consumer.poll({ signal: AbortSignal.timeout(20) });
+  await assert.rejects(consumer.poll(), /already being polled/);
+  await assert.rejects(poll, { name: "AbortError", indefinite: false });
+  for (const value of "abc") await write(value);
+  assert.deepEqual(await texts(consumer, 3), ["a", "b", "c"]);
+});
+
+test("deleted records are skipped only on request", async (t) => {
+  const { client, cli, write } = await setup(t);
+  await write("a", "b", "c");
+  cli("topic delete-records t --partition=0 --before=2");
+  const [strict, lenient] = [client.consumer("t"), client.consumer("t", { skipDeleted: true })];
+  for (const it of [strict, lenient]) await it.seek({ topic: "t", partition: 0, offset: 0n });
+  await assert.rejects(
+    strict.poll(),
+    (it) => it instanceof OffsetOutOfRangeError && it.metadata.log_start_offset === "2",
+  );
+  assert.deepEqual(await texts(lenient, 1), ["c"]);
+});
+
+test("a member follows its new subscription", async (t) => {
+  const { client, write } = await setup(t);
+  await client.createTopic("other", { partitions: 1 });
+  await Promise.all([write("a"), client.send("other", '["b"]')]);
+  const consumer = client.consumer("t", { group: "g", instanceId: "static" });
+  await consumer.poll();
+  consumer.subscribe("other");
+  assert.deepEqual((await consumer.poll())[0]?.json(), ["b"]);
+  assert.deepEqual(consumer.assignment, [{ topic: "other", partition: 0 }]);
+});
+
+test("after a blocked event loop, the records of a lost partition are not delivered", async (t) => {
+  const { client, runBlocking, write } = await setup(t, {
+    options: { group_session_timeout_ms: 4000 },
+  });
+  await write("a", "b", "c");
+  const consumer = client.consumer("t", { group: "g" });
+  assert.deepEqual(await texts(consumer, 1), ["a"]);
+  runBlocking(`const other = client.consumer("t", { group: "g" });
+    await other.poll({ maxRecords: 2 });
+    await other.commit()`);
+  assert.deepEqual(await texts(consumer, 1), ["c"]);
+});

@@ -1,0 +1,97 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { BufferFullError, ClosedError, NotFoundError, RecordTooLargeError } from "ottla";
+import { setup, texts } from "./setup.js";
+
+test("a bad record fails alone, and the others keep their order", async (t) => {
+  const { client } = await setup(t);
+  await client.alterTopic("t", { "max.message.bytes": 2000 });
+  const reused = Buffer.from("a");
+  const results = await Promise.allSettled([
+    client.send("t", reused),
+    client.send("t", "future", { timestampMs: Date.now() * 1000 }),
+    client.send("t", reused.fill("b")),
+    client.send("t", "x".repeat(3000)),
+    client.send("t", "nowhere", { partition: 1 }),
+    client.send("t", "negative", { partition: -1 }),
+    client.send("t", undefined as never),
+    client.send("t", "c"),
+  ]);
+  assert.deepEqual(
+    results.map((it) => (it.status === "fulfilled" ? it.value.offset : it.reason.name)),
+    [
+      0n,
+      "InvalidRequestError",
+      1n,
+      "RecordTooLargeError",
+      "NotFoundError",
+      "RangeError",
+      "TypeError",
+      2n,
+    ],
+  );
+  assert.deepEqual(await texts(client.consumer("t"), 3), ["a", "b", "c"]);
+});
+
+test("flush and close report the failures of enqueued records", async (t) => {
+  const { client } = await setup(t);
+  const producer = client.producer();
+  await producer.enqueue("missing", "a");
+  await Promise.all(
+    [producer.flush(), producer.flush()].map((it) => assert.rejects(it, NotFoundError)),
+  );
+  await producer.flush();
+  await producer.enqueue("t", Buffer.alloc(2_000_000));
+  await assert.rejects(client.close(), RecordTooLargeError);
+  await assert.rejects(producer.send("t", "late"), ClosedError);
+});
+
+test("the buffer is bounded, and an abort says whether the record may be written", async (t) => {
+  const { cluster, client } = await setup(t);
+  const producer = client.producer({ bufferBytes: 10_000 });
+  await assert.rejects(producer.send("t", "", { signal: AbortSignal.abort() }), {
+    name: "AbortError",
+    indefinite: false,
+  });
+  {
+    await using _ = await cluster.freeze(1);
+    for (const method of ["enqueue", "send"] as const) {
+      const sent = producer[method]("t", Buffer.alloc(6_000), { signal: AbortSignal.timeout(50) });
+      await assert.rejects(sent, { name: "AbortError", indefinite: true });
+    }
+    await assert.rejects(producer.send("t", ""), BufferFullError);
+  }
+  await producer.flush();
+  for (let n = 0; n < 50; n++) await producer.enqueue("t", Buffer.alloc(1_000));
+  await producer.flush();
+  assert.deepEqual(await client.endOffsets("t"), [52n]);
+});
+
+test("the record after a timeout is not taken for a duplicate", async (t) => {
+  const { cluster, client, write } = await setup(t);
+  await write("warm-up");
+  const producer = client.producer({ deliveryTimeoutMs: 5_000 });
+  await producer.send("t", "first");
+  {
+    await using _ = await cluster.freeze(1);
+    await assert.rejects(producer.send("t", "unknown"), {
+      name: "DeadlineExceededError",
+      indefinite: true,
+      retriable: true,
+    });
+  }
+  await write("recovered");
+  const consumer = client.consumer("t");
+  await consumer.seek(await producer.send("t", "next"));
+  assert.deepEqual(await texts(consumer, 1), ["next"]);
+});
+
+test("a null header value differs from an empty one", async (t) => {
+  const { client } = await setup(t);
+  await client.send("t", null, { headers: { none: null, empty: "" } });
+  const [record] = await client.consumer("t").poll();
+  assert.deepEqual(
+    ["none", "empty", "absent"].map((it) => record?.header(it)),
+    [null, Buffer.alloc(0), undefined],
+  );
+});
