@@ -1,0 +1,110 @@
+"""The tests of the npm packages, and their tarballs outside the checkout."""
+
+import functools
+import os
+import re
+import shutil
+import signal
+from pathlib import Path
+
+import pytest
+from ottla_testing import Cluster
+
+from system.harness.process import LineProcess, run, stop
+from system.harness.tools import BUILD_TIMEOUT, ROOT, binary
+from system.harness.wait import wait_until
+
+pytestmark = pytest.mark.sdk
+
+PACKAGES = "typescript", "typescript-testing"
+
+
+@functools.cache
+def build(package):
+    for command in ["ci", "--no-audit", "--prefer-offline"], ["run", "build"]:
+        run("npm", *command, cwd=ROOT / "sdk" / package, timeout=BUILD_TIMEOUT)
+
+
+def driver():
+    build("typescript")
+    return ["node", ROOT / "sdk/conformance/driver.mjs"]
+
+
+def blocks(package, language):
+    readme = (ROOT / "sdk" / package / "README.md").read_text()
+    return re.findall(rf"```{language}\n(.*?)```", readme, re.DOTALL)
+
+
+def save(path, code):
+    path.write_text(code)
+    return path
+
+
+@pytest.fixture(scope="module")
+def project(tmp_path_factory):
+    """An empty project, after the READMEs' commands ran on a fresh copy of the sources."""
+    checkout, folder = map(tmp_path_factory.mktemp, ("checkout", "project"))
+    built = shutil.ignore_patterns("node_modules", "dist", "generated")
+    for path in "sdk", "proto/proto":
+        shutil.copytree(ROOT / path, checkout / path, ignore=built)
+    save(folder / "package.json", "{}")
+    env = os.environ | {"CHECKOUT": str(checkout), "OTTLA": str(binary())}
+    for package in PACKAGES:
+        run("bash", "-ec", *blocks(package, "sh"), cwd=folder, env=env, timeout=BUILD_TIMEOUT)
+    shutil.rmtree(checkout)
+    return folder
+
+
+def test_the_node_tests_pass():
+    for package in PACKAGES:
+        build(package)
+    env = os.environ | {"OTTLA": str(binary())}
+    run("npm", "test", cwd=ROOT / "sdk/typescript", env=env, timeout=BUILD_TIMEOUT)
+
+
+def test_the_examples_of_the_readme_run(project, stack):
+    cluster = stack.enter_context(Cluster(secure=True, binary=binary()))
+    write, read, work, copy = (
+        save(project / f"example-{number}.mjs", code)
+        for number, code in enumerate(blocks("typescript", "js"))
+    )
+    for example in write, read, copy:
+        assert not run("node", example, env=os.environ | cluster.env).stderr
+    worker = stack.enter_context(LineProcess(["node", work], env=cluster.env))
+    assert len(set(worker.take(1_001))) == 1_001
+    stop(worker)
+    assert worker.returncode == 0
+
+
+def test_the_examples_match_the_installed_types(project):
+    build("typescript")
+    tools = ROOT / "sdk/typescript/node_modules"
+    examples = [code for package in PACKAGES for code in blocks(package, "js")]
+    files = [save(project / f"typed-{number}.mts", code) for number, code in enumerate(examples)]
+    flags = "--noEmit", "--strict", "--module", "nodenext", "--target", "es2022"
+    run(tools / ".bin/tsc", *flags, "--typeRoots", tools / "@types", *files, cwd=project)
+
+
+def test_the_bundled_binary_runs_in_parallel(project):
+    for name in "ab":
+        save(project / f"{name}.test.mjs", *blocks("typescript-testing", "js"))
+    flags = "--test", "--test-concurrency=2", "--test-reporter=tap"
+    assert "# pass 2" in run(shutil.which("node"), *flags, cwd=project, env={}).stdout
+
+
+@pytest.mark.parametrize("is_killed", [True, False], ids=["killed", "not closed"])
+def test_no_cluster_outlives_its_runner(project, stack, is_killed):
+    code = """import { Cluster } from "ottla-testing";
+        const cluster = await Cluster.start();
+        await cluster.freeze(1);
+        console.log(cluster.nodes.get(1).log);
+        process.stdin.resume();"""
+    runner = stack.enter_context(LineProcess(["setsid", "node", save(project / "run.mjs", code)]))
+    directory = Path(runner.next()).parent
+    process = Path("/proc", (directory / "pid").read_text().strip())
+    assert process.exists()
+    if is_killed:
+        os.killpg(runner.pid, signal.SIGKILL)
+    else:
+        assert runner.finish() == 0
+    wait_until("the cleanup", lambda: directory.parent.exists() or process.exists(), False)
