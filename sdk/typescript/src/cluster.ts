@@ -135,13 +135,20 @@ export class Cluster {
   ): Promise<R> {
     const { route, deadline = this.deadline(), signal } = options;
     using scope = new Scope(this.#lifetime.signal, signal);
-    if (route) void this.#watchRoute(route, address, scope);
+    if (route) void this.#watchRoute(route, address, scope, sent.method.name === "Fetch");
     const timeoutMs = Math.min(MAX_ATTEMPT_TIMEOUT_MS, deadline - performance.now());
     return await this.transport.call(address, sent, timeoutMs, scope.signal);
   }
 
-  async #watchRoute(route: Route, address: string, attempt: Scope): Promise<void> {
+  async #watchRoute(
+    route: Route,
+    address: string,
+    attempt: Scope,
+    isLongPoll: boolean,
+  ): Promise<void> {
     while (await sleep(ROUTE_CHECK_INTERVAL_MS, attempt.signal)) {
+      // The node may be frozen, so the lookup should go to another one.
+      if (!isLongPoll) this.avoid(address);
       try {
         if ((await route(performance.now() - ROUTE_CHECK_INTERVAL_MS)) !== address) attempt.abort();
       } catch (error) {
