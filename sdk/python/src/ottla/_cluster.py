@@ -151,6 +151,9 @@ class Cluster:
             while True:
                 since = monotonic()
                 await asyncio.sleep(ROUTE_CHECK_INTERVAL)
+                # A frozen node cannot name its successor. Only a fetch is slow by design.
+                if request.DESCRIPTOR.name != "FetchRequest":
+                    self.avoid(address)
                 try:
                     if await route(since) != address:
                         return

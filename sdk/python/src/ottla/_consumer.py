@@ -4,7 +4,7 @@ import asyncio
 import math
 from concurrent.futures import Future
 from time import monotonic
-from typing import Literal
+from typing import Literal, NamedTuple, Self
 
 from ._buffer import Buffer, Chunk, Cursor
 from ._cluster import Cluster
@@ -32,6 +32,17 @@ CHUNKS_PER_PARTITION = 2
 DECODED_RECORD_OVERHEAD = 96
 
 POSITIONS = {"earliest": wire.OFFSET_POSITION_EARLIEST, "latest": wire.OFFSET_POSITION_LATEST}
+
+
+class SizedFetch(NamedTuple):
+    """`ByteSize` would serialize the response again, which costs more than decoding its records."""
+
+    response: wire.FetchResponse
+    size: int
+
+    @classmethod
+    def FromString(cls, data: bytes) -> Self:
+        return cls(wire.FetchResponse.FromString(data), len(data))
 
 
 class ConsumerCore:
@@ -228,21 +239,16 @@ class ConsumerCore:
                 share = self._buffer_bytes // (CHUNKS_PER_PARTITION * len(self._cursors))
                 request.offset, request.max_bytes = offset, min(MAX_FETCH_BYTES, share + 1)
                 deadline = monotonic() + FETCH_WAIT + self.cluster.timeout
-                response = await self.cluster.call(
-                    request, wire.FetchResponse, route, deadline=deadline
+                response, size = await self.cluster.call(
+                    request, SizedFetch, route, deadline=deadline
                 )
                 if response.next_offset > offset:
                     offset, records = response.next_offset, response.records.records
-                    buffer.add(
-                        Chunk(
-                            cursor,
-                            records,
-                            offset,
-                            response.ByteSize() + DECODED_RECORD_OVERHEAD * len(records),
-                        )
-                    )
+                    size += DECODED_RECORD_OVERHEAD * len(records)
+                    buffer.add(Chunk(cursor, records, offset, size))
                     del records
                 pause = response.throttle_ms / 1000
+                # Otherwise an idle partition would keep its last records in memory.
                 del response
                 await asyncio.sleep(pause)
             except OttlaError as error:

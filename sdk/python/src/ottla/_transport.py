@@ -13,7 +13,7 @@ from collections.abc import AsyncGenerator, Callable, Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass, field
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import Any, Protocol, Self, TypeVar
 
 import grpc
 from google.protobuf.message import Message
@@ -21,7 +21,13 @@ from google.protobuf.message import Message
 from ._errors import AuthenticationError, OttlaError, UnavailableError, from_status
 from ._runtime import Runtime
 
-M = TypeVar("M", bound=Message)
+
+class Response(Protocol):
+    @classmethod
+    def FromString(cls, data: bytes, /) -> Self: ...
+
+
+M = TypeVar("M", bound=Response)
 
 MAX_MESSAGE_BYTES = 100 * 1024 * 1024
 
