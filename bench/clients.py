@@ -69,6 +69,12 @@ def python() -> None:
     )
 
 
+def typescript() -> None:
+    for step in ["ci"], ["run", "build"]:
+        run("npm", *step, cwd=ROOT / "sdk/typescript", timeout=BUILD_TIMEOUT)
+    compare(["node", ROOT / "bench/sdk/node.mjs"], ["kafkajs"])
+
+
 def fixture() -> None:
     def start(nodes: int) -> float:
         command = [binary(release=True), "dev", "--fixture", f"--nodes={nodes}"]
@@ -83,7 +89,7 @@ def fixture() -> None:
 
 
 def main() -> None:
-    parts = {part.__name__: part for part in (python, fixture)}
+    parts = {part.__name__: part for part in (python, typescript, fixture)}
     parser = argparse.ArgumentParser(
         description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter
     )

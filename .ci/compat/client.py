@@ -6,8 +6,10 @@ Every entry of the released API must still exist unchanged, unless accepted.txt 
 
 import json
 import os
+import re
 import subprocess
 import sys
+from functools import partial
 from pathlib import Path
 
 from public_api import Json, PublicApi
@@ -58,9 +60,17 @@ def document(tree: Path) -> dict[str, Json]:
 
 def main() -> None:
     release = Path(output(ROOT / ".ci" / "release-tree", *sys.argv[1:], cwd=ROOT).strip())
-    released, current = (
-        PublicApi(document(tree), "ottla_client").entries for tree in (release, ROOT)
+    before, after = (PublicApi(document(tree), "ottla_client") for tree in (release, ROOT))
+    if hidden := sorted(name for name in after.names.values() if name.startswith("_::")):
+        sys.exit(f"{CLIENT} must export the types in its signatures: {', '.join(hidden)}")
+    # Exporting a type gives it a name, which breaks nothing.
+    new_names = sorted(
+        set(after.names.values()) - set(before.names.values()), key=len, reverse=True
     )
+    exported = {f"_::{name.rpartition('::')[2]}": name for name in new_names}
+    rename = partial(re.sub, r"\b_::\w+", lambda it: exported.get(it[0], it[0]))
+    released = {rename(item): rename(text) for item, text in before.entries.items()}
+    current = after.entries
     if "ottla_client::Client::connect" not in released:
         sys.exit("the API of the release was not read correctly")
     changed = {item for item in released if current.get(item) != released[item]}

@@ -33,7 +33,7 @@ type AnyAttempt<'a> = BoxFuture<'a, Result<Result<AnyResponse, ClientError>, Sta
 pub(crate) const QUESTION_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Connections with TLS, with these files.
-async fn secure(files: TlsFiles) -> Result<Arc<dyn Network>, ClientError> {
+pub(crate) async fn secure(files: TlsFiles) -> Result<Arc<dyn Network>, ClientError> {
     let tls = Tls::open(files).await;
     let tls = tls.map_err(|error| ClientError::InvalidArgument(error.to_string()))?;
     Ok(ottla_tls::outgoing(Arc::new(Tcp::default()), tls, Plain::Refused))
@@ -137,7 +137,7 @@ impl Client {
         Self::connect_with(network, None, bootstrap, options).await
     }
 
-    async fn connect_with(
+    pub(crate) async fn connect_with(
         network: Arc<dyn Network>,
         login: Option<&Login>,
         bootstrap: &[HostPort],

@@ -1,6 +1,6 @@
 //! The Rust client for Ottla, a Kafka-compatible replicated log and work queue.
 //!
-//! - [`Client`] connects to a cluster.
+//! - [`Client::builder`] connects to a cluster.
 //! - [`Producer`] writes records, optionally in transactions.
 //! - [`Consumer`] reads records, standalone or as a member of a consumer group.
 //! - [`PartitionReader`] reads a single partition.
@@ -71,6 +71,7 @@ mod admin;
 mod backoff;
 mod backup;
 mod bucket;
+mod builder;
 mod channel;
 mod client;
 mod connect;
@@ -101,6 +102,8 @@ mod unknown_topic;
 
 pub use access::UserChange;
 pub use admin::{Admin, Elected, Election, Grown, NewTopic, Probe, TopicChange, TopicDescription};
+pub use builder::ClientBuilder;
+pub use bytes::Bytes;
 pub use client::Client;
 pub use connect::{DEFAULT_BOOTSTRAP, connect};
 pub use consumer::{
@@ -117,11 +120,11 @@ pub use mirrors::MirrorVerification;
 pub use offsets::Extent;
 pub use options::ClientOptions;
 pub use ottla_commitlog::format::{Compression, Record, RecordHeader};
-pub use ottla_proto::v1;
-pub use ottla_tls::{OwnFiles, TlsFiles};
-pub use ottla_trace::Tracer;
+pub use ottla_proto::{ApiError, Leader, LeaderEpoch, NodeId, TopicId, v1};
+pub use ottla_tls::{ClientAuth, OwnFiles, TlsFiles, TlsOptions};
 #[cfg(feature = "otlp")]
 pub use ottla_trace::{ExportError, Exporter};
+pub use ottla_trace::{Side, Span, Tracer};
 pub use producer::{
     Acks, Delivered, Delivery, Partitioner, Producer, ProducerOptions, ProducerRecord,
     ProducerStats, TopicProducer, Transaction, TransactionError, TrySendError, TrySendReason,
@@ -130,3 +133,18 @@ pub use producer::{
 pub use queue::{Job, Jobs, WorkQueue};
 pub use reassign::Reassigned;
 pub use settings::ConfigChange;
+
+/// The types of a custom network, for [`Client::connect_over`].
+pub mod network {
+    pub use ottla_host::{Accept, Listener, Network, Peer, Socket, Stream};
+}
+
+/// The result of adding partitions to a topic.
+pub type AddedPartitions = Grown;
+
+/// A listing that may lack the entries of some nodes.
+pub type PartialListing<T> = Reached<T>;
+
+#[cfg(doctest)]
+#[doc = include_str!("../README.md")]
+struct Readme;

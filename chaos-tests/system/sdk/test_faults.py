@@ -16,10 +16,15 @@ from system.harness.loop import Loop
 from system.harness.process import LineProcess, run
 from system.harness.tools import ROOT, binary
 from system.harness.wait import wait_until
+from system.sdk.test_typescript import driver as typescript_driver
 
 pytestmark = pytest.mark.sdk
 
-DRIVERS = {"python": lambda: [sys.executable, ROOT / "sdk/conformance/driver.py"]}
+DRIVERS = {
+    "python": lambda: [sys.executable, ROOT / "sdk/conformance/driver.py"],
+    "rust": lambda: [binary("ottla-chaos", example="conformance_driver")],
+    "typescript": typescript_driver,
+}
 PARTITIONS = 4
 
 

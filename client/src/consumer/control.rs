@@ -23,8 +23,14 @@ impl Consumer {
 
     /// Returns `true` if auto-commit is enabled.
     #[must_use]
-    pub fn commits_by_itself(&self) -> bool {
+    pub fn auto_commits(&self) -> bool {
         self.shared.options.auto_commit.is_some()
+    }
+
+    /// The earlier name of [`auto_commits`](Self::auto_commits).
+    #[must_use]
+    pub fn commits_by_itself(&self) -> bool {
+        self.auto_commits()
     }
 
     /// The consumer's group, if it has one.

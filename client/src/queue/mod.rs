@@ -110,9 +110,15 @@ impl WorkQueue {
 
     /// Sets the maximum number of jobs this worker holds concurrently. Defaults to 10.
     #[must_use]
-    pub fn at_once(mut self, jobs: usize) -> Self {
+    pub fn concurrency(mut self, jobs: usize) -> Self {
         self.at_once = jobs.max(1);
         self
+    }
+
+    /// The earlier name of [`concurrency`](Self::concurrency).
+    #[must_use]
+    pub fn at_once(self, jobs: usize) -> Self {
+        self.concurrency(jobs)
     }
 
     /// Sets how long this worker's leases last without a renewal, from a second to a day. Defaults to

@@ -1,7 +1,6 @@
 //! The binary's allocator, mimalloc: how long it keeps free memory, and its page size.
 
 use libmimalloc_sys::{mi_option_set, mi_option_t, mi_option_use_numa_nodes};
-use nix::sys::prctl::set_thp_disable;
 use std::ffi::c_long;
 
 #[global_allocator]
@@ -26,7 +25,8 @@ pub fn configure() {
 /// and half as much again under load, and is no faster.
 fn take_small_pages() {
     // A system that does not know this call has no huge pages.
-    let _ = set_thp_disable(true);
+    #[cfg(target_os = "linux")]
+    let _ = nix::sys::prctl::set_thp_disable(true);
 }
 
 /// Keeps free memory for longer, unless `MIMALLOC_PURGE_DELAY` is set.
@@ -53,6 +53,7 @@ mod tests {
     }
 
     #[test]
+    #[cfg(target_os = "linux")]
     fn pages_are_small() {
         take_small_pages();
         assert_eq!(nix::sys::prctl::get_thp_disable(), Ok(true));

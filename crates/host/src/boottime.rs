@@ -1,17 +1,28 @@
 //! The clock of leases.
 
-use nix::time::{ClockId, clock_gettime};
 use std::time::Duration;
 
-/// Time since the machine booted, with the time that it was suspended. A lease ends by this
-/// clock: `Instant` and tokio's clock stand still while a machine sleeps, and other machines
-/// do not.
+/// A monotonic time that includes suspension. Leases need it, because `Instant` stops while a Linux
+/// or macOS machine sleeps, and other machines do not.
 ///
 /// # Panics
-/// Never on Linux, which has had this clock since 2.6.39.
+/// Never: these systems always have the clock.
 #[must_use]
 pub fn boottime() -> Duration {
-    clock_gettime(ClockId::CLOCK_BOOTTIME).expect("Linux has this clock").into()
+    cfg_select! {
+        any(target_os = "linux", target_os = "android") => {
+            nix::time::ClockId::CLOCK_BOOTTIME.now().expect("Linux has this clock").into()
+        }
+        unix => {
+            // On macOS, this one continues during sleep.
+            nix::time::ClockId::CLOCK_MONOTONIC.now().expect("POSIX requires this clock").into()
+        }
+        _ => {
+            // On Windows, `Instant` does.
+            static START: std::sync::OnceLock<std::time::Instant> = std::sync::OnceLock::new();
+            START.get_or_init(std::time::Instant::now).elapsed()
+        }
+    }
 }
 
 #[cfg(test)]

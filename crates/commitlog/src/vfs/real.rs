@@ -142,6 +142,9 @@ impl VfsFile for RealFile {
     }
 
     fn drop_clean_cache(&self) -> io::Result<()> {
-        Ok(rustix::fs::fadvise(&self.0, 0, None, rustix::fs::Advice::DontNeed)?)
+        // macOS has no such call: see docs/operations.md#install.
+        #[cfg(not(target_vendor = "apple"))]
+        rustix::fs::fadvise(&self.0, 0, None, rustix::fs::Advice::DontNeed)?;
+        Ok(())
     }
 }
