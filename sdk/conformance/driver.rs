@@ -1,5 +1,7 @@
 //! The Rust client's driver for the fault tests. See README.md.
 
+#![expect(clippy::print_stdout, reason = "the test reads the output")]
+
 use anyhow::{Context as _, bail};
 use ottla_client::processing::exactly_once;
 use ottla_client::{

@@ -30,7 +30,7 @@ fn rust_files() -> Vec<PathBuf> {
     let mut pending: Vec<_> = crates().iter().map(|krate| root().join(&krate.folder)).collect();
     let mut files = Vec::new();
     while let Some(path) = pending.pop() {
-        if path.is_dir() && !path.ends_with("target") {
+        if path.is_dir() && !path.ends_with("target") && !path.ends_with("node_modules") {
             let entries = std::fs::read_dir(&path).expect("a readable directory");
             pending.extend(entries.map(|entry| entry.expect("a directory entry").path()));
         } else if path.extension().is_some_and(|extension| extension == "rs") {
