@@ -30,7 +30,7 @@ fn rust_files() -> Vec<PathBuf> {
     let mut pending: Vec<_> = crates().iter().map(|krate| root().join(&krate.folder)).collect();
     let mut files = Vec::new();
     while let Some(path) = pending.pop() {
-        if path.is_dir() && !path.ends_with("target") && !path.ends_with("node_modules") {
+        if path.is_dir() && !path.ends_with("target") {
             let entries = std::fs::read_dir(&path).expect("a readable directory");
             pending.extend(entries.map(|entry| entry.expect("a directory entry").path()));
         } else if path.extension().is_some_and(|extension| extension == "rs") {
@@ -90,9 +90,6 @@ fn the_client_guide_cites_existing_tests() {
     let mut known: Vec<String> = functions().into_iter().collect();
     known.extend(rust_files().iter().map(|path| path.to_string_lossy().into_owned()));
     known.extend(crates().iter().map(|krate| krate.name.clone()));
-    let python = root().join("chaos-tests/system/examples/test_records.py");
-    known.push(read(&python));
-    known.push(python.to_string_lossy().into_owned());
     assert_eq!(shown_by("True. Shown by `cargo test -p x a_b`,\n`c`.\n\n`d`"), ["a_b", "c"]);
     let named = shown_by(&page);
     assert!(named.len() > 30, "{named:?}");
