@@ -48,6 +48,24 @@ export function abortError(signal: AbortSignal, indefinite: boolean): AbortError
   });
 }
 
+// Waits share a listener, because Node warns about more than ten, and adds each in linear time.
+const abortCallbacks = new WeakMap<AbortSignal, Set<() => void>>();
+
+function notifyAborted(this: AbortSignal): void {
+  for (const callback of abortCallbacks.get(this)!) callback();
+}
+
+/** Calls back when the signal aborts. Returns a function to cancel. */
+export function onAbort(signal: AbortSignal, callback: () => void): () => void {
+  const callbacks = abortCallbacks.get(signal) ?? new Set();
+  if (!callbacks.size) signal.addEventListener("abort", notifyAborted);
+  abortCallbacks.set(signal, callbacks.add(callback));
+  return () => {
+    callbacks.delete(callback);
+    if (!callbacks.size) signal.removeEventListener("abort", notifyAborted);
+  };
+}
+
 /** Ends the wait when the signal aborts. The work itself continues. */
 export function abortable<T>(
   work: Promise<T>,
@@ -57,9 +75,8 @@ export function abortable<T>(
   if (!signal) return work;
   return new Promise((resolve, reject) => {
     const abort = () => reject(abortError(signal, indefinite));
-    signal.addEventListener("abort", abort, { once: true });
     if (signal.aborted) abort();
-    void work.then(resolve, reject).finally(() => signal.removeEventListener("abort", abort));
+    void work.then(resolve, reject).finally(onAbort(signal, abort));
   });
 }
 

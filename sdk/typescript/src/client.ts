@@ -57,7 +57,7 @@ export class Client extends Admin implements AsyncDisposable {
     } = options;
     rejectUnknown(rest);
     requireIntegers(1, { timeoutMs, silenceTimeoutMs });
-    const transport = new Transport(credentials, clientId, silenceTimeoutMs);
+    const transport = new Transport(credentials, clientId, silenceTimeoutMs, timeoutMs);
     super(new Cluster(transport, parseAddresses(bootstrap), timeoutMs, logger));
   }
 

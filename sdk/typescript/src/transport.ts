@@ -7,7 +7,7 @@ import type { DescMessage, DescMethod, MessageInitShape, MessageShape } from "@b
 import * as grpc from "@grpc/grpc-js";
 import { abortable, checkSignal, Deferred } from "./async.js";
 import { authorization, validateCredentials, type Credentials } from "./credentials.js";
-import { UnavailableError, type OttlaError } from "./errors.js";
+import { AuthenticationError, UnavailableError, type OttlaError } from "./errors.js";
 import { fromStatus } from "./status.js";
 
 const MAX_MESSAGE_BYTES = 100 * 1024 * 1024;
@@ -60,6 +60,7 @@ export class Transport {
     credentials: Credentials,
     readonly clientId: string,
     private readonly silenceTimeoutMs: number,
+    private readonly tokenTimeoutMs: number,
   ) {
     if (!/^[ -~]{0,255}$/.test(clientId)) {
       throw new TypeError("clientId must have at most 255 printable ASCII characters");
@@ -121,7 +122,15 @@ export class Transport {
   async #headers(signal: AbortSignal): Promise<grpc.Metadata> {
     const headers = new grpc.Metadata();
     headers.set("ottla-client-id", this.clientId);
-    const login = await abortable(authorization(this.#credentials), signal);
+    const result = new Deferred<string | undefined>();
+    authorization(this.#credentials).then(result.resolve, result.reject);
+    // Heartbeats and streams have no other deadline before they are sent.
+    const expire = () =>
+      result.reject(
+        new AuthenticationError("the token function did not return in time", { retriable: true }),
+      );
+    const timer = this.#credentials.token && setTimeout(expire, this.tokenTimeoutMs);
+    const login = await abortable(result.promise, signal).finally(() => clearTimeout(timer));
     if (login) headers.set("authorization", login);
     return headers;
   }

@@ -1,5 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { getEventListeners } from "node:events";
 import { readFileSync } from "node:fs";
 import { dirname } from "node:path";
 import { AccessDeniedError, AuthenticationError, Client } from "ottla";
@@ -77,4 +78,23 @@ test("a process exits after it closes a client that is still connecting", async 
   runBlocking(`const patient = new Client({ silenceTimeoutMs: 1_000_000 });
     await patient.listTopics({ signal: AbortSignal.timeout(200) }).catch(() => {});
     await patient.close()`);
+});
+
+test("concurrent writes share one listener on their signal", async (t) => {
+  const { client } = await setup(t);
+  const { signal } = new AbortController();
+  const writes = Array.from({ length: 20 }, () => client.send("t", "", { signal }));
+  assert.equal(getEventListeners(signal, "abort").length, 1);
+  await Promise.all(writes);
+  await client.close();
+  assert.equal(getEventListeners(signal, "abort").length, 0);
+});
+
+test("a token function that never returns does not hang a worker", async (t) => {
+  const { connect } = await setup(t);
+  let calls = 0;
+  // The first call is for metadata, and the second for the stream, which has no deadline.
+  const token = () => (calls++ ? new Promise<string>(() => {}) : "unchecked");
+  const client = connect({ credentials: { tls: false, token }, timeoutMs: 3_000 });
+  await assert.rejects(client.worker("t").open(), /token function did not return/);
 });

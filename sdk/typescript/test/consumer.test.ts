@@ -74,3 +74,28 @@ test("after a blocked event loop, the records of a lost partition are not delive
     await other.commit()`);
   assert.deepEqual(await texts(consumer, 1), ["c"]);
 });
+
+test("a delayed commit omits the records that were returned after the call", async (t) => {
+  const { cluster, client, write } = await setup(t);
+  await write("a", "b", "c", "d");
+  const consumer = client.consumer("t", { group: "g", autoCommit: false });
+  await texts(consumer, 1);
+  await cluster.freeze(1);
+  const commits = [consumer.commit(), consumer.commit()];
+  await texts(consumer, 3);
+  await Promise.all([...commits, cluster.resume(1)]);
+  await consumer.close();
+  assert.deepEqual(await texts(client.consumer("t", { group: "g" }), 1), ["b"]);
+});
+
+test("a deleted topic does not hide the new partitions of another", async (t) => {
+  const { client } = await setup(t);
+  await client.createTopic("deleted", { partitions: 1 });
+  const consumer = client.consumer(["deleted", "t"]);
+  await consumer.open();
+  await client.deleteTopic("deleted");
+  await assert.rejects(consumer.poll(), { name: "NotFoundError" });
+  await client.createPartitions("t", 2);
+  await client.send("t", "new", { partition: 1 });
+  assert.deepEqual(await texts(consumer, 1), ["new"]);
+});

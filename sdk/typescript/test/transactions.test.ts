@@ -66,3 +66,43 @@ test("a transaction fails once its partitions are lost", async (t) => {
     PartitionsLostError,
   );
 });
+
+test("a transaction does not commit the records of a concurrent poll", async (t) => {
+  const { client, write } = await setup(t);
+  await write("a", "b", "c");
+  const consumer = client.consumer("t", { group: "g", autoCommit: false });
+  const producer = client.producer({ transactionalId: "id" });
+  await consumer.poll({ maxRecords: 1 });
+  const before = consumer.poll({ maxRecords: 1 });
+  await assert.rejects(
+    producer.transaction(() => before, { consumer }),
+    /during a poll/,
+  );
+  await before;
+  const running = producer.transaction((it) => it.send("t", "copy"), { consumer });
+  await assert.rejects(consumer.poll(), /starts or ends/);
+  await running;
+  const [inside] = await producer.transaction(() => consumer.poll({ maxRecords: 1 }), { consumer });
+  assert.equal(inside?.text(), "c");
+  await assert.rejects(
+    producer.transaction(() => void consumer.poll({ timeoutMs: 60_000 }), { consumer }),
+    /during a poll/,
+  );
+});
+
+test("a signal ends a transaction while the cluster is frozen", { timeout: 60_000 }, async (t) => {
+  const { cluster, client } = await setup(t);
+  const producer = client.producer({ transactionalId: "id" });
+  const controller = new AbortController();
+  const body = async (transaction: Transaction) => {
+    await transaction.send("t", "aborted");
+    await cluster.freeze(1);
+    await Promise.all([transaction.send("t", "unanswered"), controller.abort()]);
+  };
+  await assert.rejects(producer.transaction(body, { signal: controller.signal }), {
+    name: "AbortError",
+    indefinite: false,
+  });
+  await Promise.all([producer.transaction((it) => it.send("t", "next")), cluster.resume(1)]);
+  assert.deepEqual(await texts(client.consumer("t"), 1), ["next"]);
+});

@@ -59,6 +59,7 @@ export class Consumer implements AsyncIterable<ConsumedRecord>, AsyncDisposable 
   #closing?: Promise<void>;
   #isStopped = false;
   #isPolling = false;
+  #isLocked = false;
   #yieldAt = 0;
 
   constructor(
@@ -134,9 +135,12 @@ export class Consumer implements AsyncIterable<ConsumedRecord>, AsyncDisposable 
 
   async #rediscover(): Promise<void> {
     while (await sleep(DISCOVERY_INTERVAL_MS, this.#lifetime.signal)) {
-      await this.#fetcher
-        .discover(this.topics, false, this.#lifetime.signal)
-        .catch((error) => this.cluster.log.info(`cannot look for new partitions: ${error}`));
+      // One at a time, so that a deleted topic does not hide the later ones.
+      for (const topic of this.topics) {
+        await this.#fetcher
+          .discover([topic], false, this.#lifetime.signal)
+          .catch((error) => this.cluster.log.info(`cannot look for new partitions: ${error}`));
+      }
     }
   }
 
@@ -146,6 +150,7 @@ export class Consumer implements AsyncIterable<ConsumedRecord>, AsyncDisposable 
     requireIntegers(0, { timeoutMs });
     // The second poll would mark the records of the first as processed.
     if (this.#isPolling) throw new TypeError("this consumer is already being polled");
+    if (this.#isLocked) throw new TypeError("cannot poll while a transaction starts or ends");
     const { buffer } = this.#fetcher;
     buffer.markProcessed();
     this.#isPolling = true;
@@ -175,7 +180,8 @@ export class Consumer implements AsyncIterable<ConsumedRecord>, AsyncDisposable 
     return {
       next: async () => {
         const now = leaseClock();
-        const canSkipPoll = now < this.#yieldAt && !this.#isStopped && !this.#isPolling;
+        const canSkipPoll =
+          now < this.#yieldAt && !this.#isStopped && !this.#isPolling && !this.#isLocked;
         const value =
           (canSkipPoll && this.#fetcher.buffer.take(1, now)[0]) ||
           (await this.poll({ maxRecords: 1 }))[0];
@@ -216,6 +222,17 @@ export class Consumer implements AsyncIterable<ConsumedRecord>, AsyncDisposable 
     if (this.#closing) throw new ClosedError("the consumer is closed");
     if (!this.#member) throw new TypeError("this needs a consumer with a `group`");
     return this.#member;
+  }
+
+  /** @internal Rejects polls, whose records a transaction would commit without their output. */
+  lock(): void {
+    if (this.#isPolling) throw new TypeError("a transaction cannot start or end during a poll");
+    this.#isLocked = true;
+  }
+
+  /** @internal */
+  unlock(): void {
+    this.#isLocked = false;
   }
 
   /** @internal */

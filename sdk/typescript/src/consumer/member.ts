@@ -168,8 +168,12 @@ export class GroupMember {
   /** Commits all delivered records. Returns whether any offset changed. */
   commit(transaction?: TransactionIdentity): Promise<boolean> {
     this.fetcher.buffer.markProcessed();
+    // The application may poll again while this commit waits for an earlier one.
+    const limits = this.autoCommit
+      ? undefined
+      : new Map(Array.from(this.fetcher.cursors.values(), (it) => [it, it.processed]));
     return this.#commits.run(async () => {
-      const hasOffsets = await this.#commitProcessed(transaction);
+      const hasOffsets = await this.#commitProcessed(transaction, limits);
       if (!this.#hasLostRecords) return hasOffsets;
       this.#hasLostRecords = false;
       throw new PartitionsLostError("partitions with uncommitted records were reassigned", {
@@ -178,10 +182,17 @@ export class GroupMember {
     });
   }
 
-  async #commitProcessed(transaction?: TransactionIdentity): Promise<boolean> {
+  async #commitProcessed(
+    transaction?: TransactionIdentity,
+    limits?: Map<Cursor, bigint>,
+  ): Promise<boolean> {
     const due = [...this.fetcher.cursors.values()]
-      .filter((it) => it.processed !== UNKNOWN && it.processed !== it.committed)
-      .map((cursor) => ({ ...cursor.partition, offset: cursor.processed, cursor }));
+      .map((cursor) => {
+        const limit = limits ? (limits.get(cursor) ?? UNKNOWN) : cursor.processed;
+        const offset = limit < cursor.processed ? limit : cursor.processed;
+        return { ...cursor.partition, offset, cursor };
+      })
+      .filter((it) => it.offset !== UNKNOWN && it.offset !== it.cursor.committed);
     const currentEpoch = () => {
       if (due.every((it) => this.#owns(it.cursor))) return this.#state.epoch;
       throw new PartitionsLostError("the member lost its partitions during a commit");

@@ -87,6 +87,7 @@ export class Producer implements AsyncDisposable {
     return (this.#closing ??= this.#records
       .close()
       .finally(() => Promise.allSettled([this.#transactions?.running]))
+      .finally(() => this.#transactions?.aborting)
       .finally(this.onClose));
   }
 

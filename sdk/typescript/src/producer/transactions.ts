@@ -1,4 +1,4 @@
-import { checkSignal, type Cancellable } from "../async.js";
+import { abortable, checkSignal, onAbort, type Cancellable } from "../async.js";
 import type { Cluster } from "../cluster.js";
 import type { Consumer } from "../consumer/consumer.js";
 import { OttlaError } from "../errors.js";
@@ -22,6 +22,8 @@ export interface TransactionOptions extends Cancellable {
 /** Runs the transactions of one producer, one at a time. */
 export class TransactionManager {
   running?: Promise<unknown>;
+  /** The abort of a failed transaction, which continues after a signal has ended the call. */
+  aborting: Promise<unknown> = Promise.resolve();
   #identity?: ProducerIdentity;
   /** The coordinator has this identity, and no open transaction. */
   #isSettled = false;
@@ -60,15 +62,20 @@ export class TransactionManager {
     const member = consumer?.member();
     let records: Accumulator | undefined;
     let isCommitting = false;
+    consumer?.lock();
+    const detach = signal && onAbort(signal, () => records?.abort(signal.reason));
     try {
+      await abortable(this.aborting, signal);
       const producer = await this.#settle(signal);
       checkSignal(signal);
       this.#isSettled = false;
       records = new Accumulator(this.cluster, this.settings, producer);
+      consumer?.unlock();
       const result = await body({
         send: records.send.bind(records),
         enqueue: records.enqueue.bind(records),
       });
+      consumer?.lock();
       await records.close(signal);
       const { producerId, producerEpoch } = producer;
       const hasOffsets = await member?.commit({ transactionalId, producerId, producerEpoch });
@@ -88,14 +95,18 @@ export class TransactionManager {
       records?.abort(error);
       member?.rewind();
       if (records) {
-        await this.#settle().catch((cause) =>
+        this.aborting = this.#settle().catch((cause) =>
           this.cluster.log.warn(`cannot abort the transaction of ${transactionalId}: ${cause}`),
         );
+        await abortable(this.aborting, signal).catch(() => {});
       }
       // Whatever was written, only `EndTransaction` can make it visible.
       throw error instanceof OttlaError && error.indefinite && !isCommitting
         ? error.with({ indefinite: false })
         : error;
+    } finally {
+      detach?.();
+      consumer?.unlock();
     }
   }
 
