@@ -31,6 +31,7 @@ const CONTROL: [(&str, &str); 4] = [
 ];
 
 /// Renames the control headers of a failed record's copy, so that they have no effect.
+#[cfg(feature = "grpc")]
 pub fn disable_control<H>(headers: &mut Vec<H>, name: impl Fn(&mut H) -> &mut prost::bytes::Bytes) {
     for (active, inert) in CONTROL {
         if headers.iter_mut().any(|header| *name(header) == active) {
