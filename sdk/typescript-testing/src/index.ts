@@ -45,7 +45,10 @@ export class Cluster implements AsyncDisposable {
       secure,
       options,
       binary = process.env.OTTLA || fileURLToPath(BUNDLED),
+      ...rest
     } = settings;
+    const [unknown] = Object.keys(rest);
+    if (unknown !== undefined) throw new TypeError(`unknown option \`${unknown}\``);
     const env = Object.fromEntries(
       Object.entries(process.env).filter(([it]) => !it.startsWith("OTTLA_")),
     );

@@ -19,4 +19,5 @@ test("a failed command leaves the cluster usable until it is closed", async (t) 
 test("a failed start says why", async () => {
   await assert.rejects(Cluster.start({ binary: "./missing" }), /cannot run ottla.*ENOENT/);
   await assert.rejects(Cluster.start({ nodes: -1 }), /--nodes/);
+  await assert.rejects(Cluster.start({ node: 3 } as never), /unknown option `node`/);
 });
