@@ -89,3 +89,17 @@ test("after a blocked event loop, no job with an expired lease starts", async (t
   await worker.run(handle, { concurrency: 2 });
   assert.deepEqual(seen, ["a", "c"]);
 });
+
+test("a job's signal aborts when its lease expires without a response", async (t) => {
+  const { cluster, client, write } = await setup(t);
+  await write("settled", "held");
+  const worker = client.worker("t", { leaseMs: 3_000 });
+  const settled = (await worker.take())!;
+  await settled.accept();
+  const { signal } = (await worker.take())!;
+  const aborted = once(signal, "abort", { signal: AbortSignal.timeout(20_000) });
+  await using _ = await cluster.freeze(1);
+  await aborted;
+  assert.ok(signal.reason instanceof LeaseLostError);
+  assert.ok(!settled.signal.aborted);
+});

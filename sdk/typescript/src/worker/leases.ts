@@ -18,6 +18,7 @@ export interface Lease {
   /** A conservative estimate of the expiry, as a time of `leaseClock`. */
   validUntil: number;
   renewalsInFlight: number;
+  expiry?: NodeJS.Timeout;
 }
 
 export function requireDelay(delayMs: number): void {
@@ -62,7 +63,21 @@ export class Leases {
     const validUntil = this.#previousTick + this.#durationMs;
     const lease = { job, lost: new AbortController(), validUntil, renewalsInFlight: 0 };
     this.held.add(lease);
+    // `validUntil` can be two ticks early, which would abort jobs whose leases are intact.
+    this.#expireAfter(lease, this.#durationMs);
     return lease;
+  }
+
+  /** An expired lease is still renewed and can be settled, because a failover may prolong it. */
+  #expireAfter(lease: Lease, delayMs: number): void {
+    clearTimeout(lease.expiry);
+    const expire = () => lease.lost.abort(new LeaseLostError("the lease was not renewed in time"));
+    lease.expiry = setTimeout(expire, Math.max(0, delayMs));
+  }
+
+  #remove(lease: Lease): boolean {
+    clearTimeout(lease.expiry);
+    return this.held.delete(lease);
   }
 
   async renew(lease: Lease): Promise<void> {
@@ -71,8 +86,9 @@ export class Leases {
     try {
       await this.settle(lease, Verdict.EXTEND);
       lease.validUntil = validUntil;
+      if (this.held.has(lease)) this.#expireAfter(lease, validUntil - leaseClock());
     } catch (error) {
-      if (error instanceof LeaseLostError && this.held.delete(lease)) lease.lost.abort(error);
+      if (error instanceof LeaseLostError && this.#remove(lease)) lease.lost.abort(error);
       throw error;
     } finally {
       lease.renewalsInFlight--;
@@ -94,7 +110,7 @@ export class Leases {
       cause: String(cause).slice(0, MAX_CAUSE_CHARACTERS),
       pauseMs: delayMs === undefined ? undefined : BigInt(Math.ceil(delayMs)),
     });
-    if (verdict !== Verdict.EXTEND) this.held.delete(lease);
+    if (verdict !== Verdict.EXTEND) this.#remove(lease);
     await this.session.settle(settlement);
   }
 
@@ -110,7 +126,7 @@ export class Leases {
   loseAll(error: OttlaError): void {
     clearInterval(this.#timer);
     const leases = [...this.held];
-    this.held.clear();
+    for (const lease of leases) this.#remove(lease);
     for (const lease of leases) lease.lost.abort(error);
   }
 }

@@ -121,7 +121,8 @@ export class Worker implements AsyncIterable<Job>, AsyncDisposable {
         );
       }
       if (!this.#leases.held.has(lease)) continue;
-      if (leaseClock() < lease.validUntil && !this.#isStopped) return start(lease);
+      const isValid = leaseClock() < lease.validUntil && !lease.lost.signal.aborted;
+      if (isValid && !this.#isStopped) return start(lease);
       this.#leases.conclude(lease, Verdict.RETURN);
     }
     return undefined;
