@@ -95,3 +95,18 @@ test("a null header value differs from an empty one", async (t) => {
     [null, Buffer.alloc(0), undefined],
   );
 });
+
+test("the first write waits for metadata until its delivery timeout", async (t) => {
+  const { cluster, connect } = await setup(t);
+  await cluster.freeze(1);
+  const client = connect({ timeoutMs: 500 });
+  const outlastLookup = async () => {
+    await assert.rejects(client.producer({ deliveryTimeoutMs: 1_200 }).send("t", "expired"), {
+      name: "DeadlineExceededError",
+      indefinite: false,
+    });
+    await cluster.resume(1);
+  };
+  const [{ offset }] = await Promise.all([client.send("t", "a"), outlastLookup()]);
+  assert.equal(offset, 0n);
+});

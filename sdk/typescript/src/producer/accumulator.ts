@@ -9,7 +9,7 @@ import {
   type Cancellable,
 } from "../async.js";
 import { unknownPartition, type Cluster } from "../cluster.js";
-import { BufferFullError, ClosedError, type OttlaError } from "../errors.js";
+import { BufferFullError, ClosedError, DeadlineExceededError, type OttlaError } from "../errors.js";
 import type { Data, Headers, Position } from "../record.js";
 import { toError } from "../status.js";
 import { requireIntegers, requireName } from "../validate.js";
@@ -67,8 +67,8 @@ export class Accumulator {
   #buffered = 0;
   #isClosed = false;
   /** What the next flush throws. */
-  #failure?: OttlaError;
-  #reported?: { error: OttlaError };
+  #failure?: unknown;
+  #reported?: { error: unknown };
 
   constructor(
     private readonly cluster: Cluster,
@@ -86,7 +86,7 @@ export class Accumulator {
   }
 
   async enqueue(topic: string, value: Data, options: SendOptions = {}): Promise<void> {
-    this.#append(topic, value, options, undefined);
+    this.#append(topic, value, options);
     // The other half is for the records of concurrent callers.
     while (this.#buffered > this.settings.bufferBytes / 2) {
       this.#flushSenders();
@@ -95,7 +95,21 @@ export class Accumulator {
     }
   }
 
-  #append(
+  #append(name: string, value: Data, options: SendOptions, delivery?: Deferred<Position>): void {
+    try {
+      this.#buffer(name, value, options, delivery);
+    } catch (error) {
+      if (this.settings.transactionalId && !this.#isClosed) this.#failTransaction(error);
+      throw error;
+    }
+  }
+
+  #failTransaction(error: unknown): void {
+    this.#failure ??= error;
+    this.#lifetime.abort(error);
+  }
+
+  #buffer(
     name: string,
     value: Data,
     options: SendOptions,
@@ -118,6 +132,7 @@ export class Accumulator {
     const record = {
       bytes,
       size,
+      createdAt: performance.now(),
       delivery,
       partition,
       keyHash: keyBytes ? hashKey(keyBytes) : undefined,
@@ -125,7 +140,7 @@ export class Accumulator {
     this.#buffered += size;
     this.hasRecords = true;
     // An active producer refreshes in the background. After a pause, the record waits for it.
-    const overdueMs = performance.now() - topic.refreshAt;
+    const overdueMs = record.createdAt - topic.refreshAt;
     if (topic.loading || overdueMs > METADATA_MAX_AGE_MS || (partition ?? 0) >= topic.partitions) {
       topic.waiting.push(record);
       topic.loading ??= this.#load(topic);
@@ -166,15 +181,40 @@ export class Accumulator {
     topic.batchBytes = Math.min(this.settings.batchBytes, found.maxMessageBytes || Infinity);
   }
 
+  /** Other callers share the lookup, so only the wait ends at the deadline. */
+  async #refreshUntil(topic: Topic, deadline: number, cause?: OttlaError): Promise<void> {
+    const result = new Deferred();
+    const timer = setTimeout(
+      () => {
+        const message = `no metadata for topic \`${topic.name}\`: ${cause?.message ?? "no response"}`;
+        result.reject(new DeadlineExceededError(message, { retriable: true, cause }));
+      },
+      Math.max(0, deadline - performance.now()),
+    );
+    this.#refresh(topic).then(result.resolve, result.reject);
+    await abortable(result.promise, this.#lifetime.signal).finally(() => clearTimeout(timer));
+  }
+
   async #load(topic: Topic): Promise<void> {
-    try {
-      await abortable(this.#refresh(topic), this.#lifetime.signal);
-    } catch (cause) {
-      const error = toError(cause).with({ indefinite: false });
-      // With earlier metadata, the records are retried for their whole delivery timeout.
-      if (!topic.partitions || !error.retriable) this.#complete(topic.waiting.splice(0), error);
-      if (!topic.partitions) this.#topics.delete(topic.name);
+    const { waiting } = topic;
+    const deadlineOf = (it: RoutedRecord) => it.createdAt + this.settings.deliveryTimeoutMs;
+    let lastCause: OttlaError | undefined;
+    while (waiting[0]) {
+      try {
+        await this.#refreshUntil(topic, deadlineOf(waiting[0]), lastCause);
+        break;
+      } catch (cause) {
+        const error = toError(cause).with({ indefinite: false });
+        const isFinal = !error.retriable || this.#lifetime.signal.aborted;
+        // With earlier metadata, the senders retry the records.
+        if (topic.partitions && !isFinal) break;
+        if (error.cause) lastCause = toError(error.cause);
+        const now = performance.now();
+        const failed = waiting.findLastIndex((it) => isFinal || deadlineOf(it) <= now) + 1;
+        if (failed) this.#complete(waiting.splice(0, failed), error);
+      }
     }
+    if (!topic.partitions) this.#topics.delete(topic.name);
     for (const record of topic.waiting.splice(0)) this.#route(topic, record);
     topic.loading = undefined;
     // A blocked `enqueue` can now end the lingering.
@@ -189,8 +229,7 @@ export class Accumulator {
     if (!error.retriable) for (const topic of this.#topics.values()) topic.refreshAt = -Infinity;
     if (this.settings.transactionalId) {
       // The transaction cannot commit, and later batches could reuse this batch's sequences.
-      this.#failure ??= error;
-      this.#lifetime.abort(error);
+      this.#failTransaction(error);
     } else if (records.some((it) => !it.delivery)) {
       this.cluster.log.warn(`cannot write ${records.length} records: ${error}`);
       // One error represents all failures, so an indefinite one takes precedence.

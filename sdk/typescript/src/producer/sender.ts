@@ -22,6 +22,8 @@ export interface PendingRecord {
   bytes: Buffer;
   /** The memory that the record is charged for. */
   size: number;
+  /** The start of the delivery timeout, as a time of `performance.now()`. */
+  createdAt: number;
   /** Absent if the caller does not wait for the acknowledgement. */
   delivery: Deferred<Position> | undefined;
 }
@@ -39,11 +41,12 @@ export interface SenderContext {
 
 class Batch {
   readonly records: PendingRecord[] = [];
-  readonly createdAt = performance.now();
   readonly done = new Deferred();
   size = 0;
   isSealed = false;
   isUrgent = false;
+
+  constructor(readonly createdAt: number) {}
 }
 
 /** Writes the batches of one partition idempotently, with at most one in flight. */
@@ -69,7 +72,8 @@ export class Sender {
   add(record: PendingRecord, batchBytes: number): void {
     if (!this.fits(record, batchBytes)) {
       void this.flush();
-      if (this.#batches.push(new Batch()) === 1) setImmediate(() => void this.#drain());
+      if (this.#batches.push(new Batch(record.createdAt)) === 1)
+        setImmediate(() => void this.#drain());
     }
     const batch = this.#batches.at(-1)!;
     batch.records.push(record);
