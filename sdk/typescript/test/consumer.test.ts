@@ -99,3 +99,42 @@ test("a deleted topic does not hide the new partitions of another", async (t) =>
   await client.send("t", "new", { partition: 1 });
   assert.deepEqual(await texts(consumer, 1), ["new"]);
 });
+
+test("the last record of an interrupted loop is delivered again until a commit", async (t) => {
+  const { client, write } = await setup(t);
+  await write("a", "b", "c");
+  const consumer = client.consumer("t", { group: "g" });
+  await assert.rejects(async () => {
+    for await (const record of consumer) if (record.text() === "b") throw new SyntaxError();
+  }, SyntaxError);
+  assert.deepEqual(await texts(consumer, 1), ["b"]);
+  await consumer.commit();
+  assert.deepEqual(await texts(consumer, 1), ["c"]);
+  assert.equal((await consumer.poll())[0]?.text(), "c");
+  for (const [offset, value] of [
+    [0n, "a"],
+    [2n, "c"],
+  ] as const) {
+    await consumer.seek({ topic: "t", partition: 0, offset });
+    assert.deepEqual(await texts(consumer, 1), [value]);
+  }
+  consumer.stop();
+  await consumer.poll();
+  await consumer.close();
+  await write("d");
+  assert.deepEqual(await texts(client.consumer("t", { group: "g" }), 1), ["c"]);
+});
+
+test("close reports a failed final commit", async (t) => {
+  const { cluster, client, connect, write } = await setup(t);
+  await write("a", "b");
+  await client.consumer("t", { group: "warm-up", autoCommit: false }).poll();
+  const impatient = connect({ timeoutMs: 2_000 });
+  const consumer = impatient.consumer("t", { group: "g" });
+  await consumer.poll({ maxRecords: 1 });
+  await using _ = await cluster.freeze(1);
+  await consumer.poll({ timeoutMs: 0 });
+  await assert.rejects(consumer.close(), { name: "DeadlineExceededError", indefinite: true });
+  assert.deepEqual(consumer.assignment, []);
+  await impatient.close();
+});

@@ -1,6 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import {
+  BufferFullError,
   ClosedError,
   FencedError,
   NotFoundError,
@@ -79,15 +80,18 @@ test("a transaction does not commit the records of a concurrent poll", async (t)
     /during a poll/,
   );
   await before;
-  const running = producer.transaction((it) => it.send("t", "copy"), { consumer });
-  await assert.rejects(consumer.poll(), /starts or ends/);
-  await running;
-  const [inside] = await producer.transaction(() => consumer.poll({ maxRecords: 1 }), { consumer });
-  assert.equal(inside?.text(), "c");
-  await assert.rejects(
-    producer.transaction(() => void consumer.poll({ timeoutMs: 60_000 }), { consumer }),
-    /during a poll/,
-  );
+  const other = client.producer({ transactionalId: "other" });
+  const interfere = async () => {
+    await assert.rejects(consumer.poll(), /during a transaction/);
+    await assert.rejects(texts(consumer, 1), /during a transaction/);
+    await assert.rejects(consumer.commit(), /during a transaction/);
+    await assert.rejects(
+      other.transaction(() => {}, { consumer }),
+      /already in a transaction/,
+    );
+  };
+  await Promise.all([producer.transaction(interfere, { consumer }), interfere()]);
+  assert.deepEqual(await texts(consumer, 1), ["c"]);
 });
 
 test("a signal ends a transaction while the cluster is frozen", { timeout: 60_000 }, async (t) => {
@@ -105,4 +109,34 @@ test("a signal ends a transaction while the cluster is frozen", { timeout: 60_00
   });
   await Promise.all([producer.transaction((it) => it.send("t", "next")), cluster.resume(1)]);
   assert.deepEqual(await texts(client.consumer("t"), 1), ["next"]);
+});
+
+test("a caught BufferFullError aborts the transaction", async (t) => {
+  const { client } = await setup(t);
+  const producer = client.producer({ transactionalId: "id", bufferBytes: 1 });
+  await assert.rejects(
+    producer.transaction((it) => Promise.allSettled([it.send("t", "a"), it.send("t", "b")])),
+    BufferFullError,
+  );
+  await producer.transaction((it) => it.send("t", "next"));
+  assert.deepEqual(await texts(client.consumer("t"), 1), ["next"]);
+});
+
+test("a signal ends the offset commit of a transaction", { timeout: 60_000 }, async (t) => {
+  const { cluster, client, write } = await setup(t);
+  await write("a");
+  const consumer = client.consumer("t", { group: "g", autoCommit: false });
+  await consumer.poll();
+  const producer = client.producer({ transactionalId: "id" });
+  const controller = new AbortController();
+  const body = async () => {
+    await cluster.freeze(1);
+    setImmediate(() => controller.abort());
+  };
+  await assert.rejects(producer.transaction(body, { consumer, signal: controller.signal }), {
+    name: "AbortError",
+    indefinite: false,
+  });
+  await cluster.resume(1);
+  assert.deepEqual(await texts(consumer, 1), ["a"]);
 });

@@ -18,17 +18,39 @@ export class FetchBuffer {
   readonly progress = new Condition();
   #chunks: Chunk[] = [];
   readonly #errors = new Map<Cursor, OttlaError>();
+  /** The last record that was taken, until it is processed. It has no chunk after a `drop`. */
+  #last?: { record: ConsumedRecord; cursor: Cursor; chunk?: Chunk; isInterrupted: boolean };
+
+  /** Makes the next `take` repeat a record that was taken alone, unless `markProcessed` precedes it. */
+  interrupt(record: ConsumedRecord): void {
+    if (this.#last?.record === record) this.#last.isInterrupted = true;
+  }
+
+  /** Puts an interrupted record back, and marks all other taken records as processed. */
+  advance(): void {
+    if (this.#last?.isInterrupted) {
+      const { cursor, chunk } = this.#last;
+      cursor.delivered = cursor.processed;
+      if (chunk?.isEmpty) {
+        this.#chunks.unshift(chunk);
+        this.#charge(chunk);
+      }
+      chunk?.unread();
+    }
+    this.markProcessed();
+  }
 
   markProcessed(): void {
+    this.#last = undefined;
     for (let cursor; (cursor = this.busy.pop()); ) {
       cursor.processed = cursor.delivered;
       if (cursor.isRevoked) this.progress.notify();
     }
   }
 
-  /** The records of the previous call count as processed. */
+  /** The records of the previous call count as processed, unless interrupted. */
   take(limit: number, now: number): ConsumedRecord[] {
-    this.markProcessed();
+    this.advance();
     this.polledAt = now;
     if (this.#errors.size) {
       const [cursor, error] = this.#errors.entries().next().value!;
@@ -41,8 +63,11 @@ export class FetchBuffer {
       const { cursor } = chunk;
       const before = taken.length;
       for (let record; taken.length < limit && (record = chunk.next()); ) taken.push(record);
-      if (taken.length > before)
-        cursor.delivered = cursor.afterLastRecord = taken.at(-1)!.offset + 1n;
+      if (taken.length > before) {
+        const record = taken.at(-1)!;
+        cursor.delivered = cursor.afterLastRecord = record.offset + 1n;
+        this.#last = { record, cursor, chunk, isInterrupted: false };
+      }
       this.busy.push(cursor);
       if (chunk.isEmpty) {
         cursor.delivered = chunk.nextOffset;
@@ -59,10 +84,14 @@ export class FetchBuffer {
     this.progress.notify();
   }
 
-  add(chunk: Chunk): void {
-    this.#chunks.push(chunk);
+  #charge(chunk: Chunk): void {
     chunk.cursor.chunks++;
     this.size += chunk.size;
+  }
+
+  add(chunk: Chunk): void {
+    this.#chunks.push(chunk);
+    this.#charge(chunk);
     this.readable.notify();
   }
 
@@ -74,6 +103,7 @@ export class FetchBuffer {
 
   /** Drops the records and the error of a partition. */
   drop(cursor: Cursor): void {
+    if (this.#last?.cursor === cursor) this.#last.chunk = undefined;
     for (const chunk of this.#chunks) if (chunk.cursor === cursor) this.#free(chunk);
     this.#chunks = this.#chunks.filter((it) => it.cursor !== cursor);
     this.#errors.delete(cursor);

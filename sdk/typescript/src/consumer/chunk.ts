@@ -22,6 +22,7 @@ export class Chunk {
   readonly nextOffset: bigint = 0n;
   readonly throttleMs: number = 0;
   readonly #records: BinaryReader;
+  #lastPosition = 0;
 
   constructor(
     readonly cursor: Cursor,
@@ -45,12 +46,18 @@ export class Chunk {
   }
 
   next(): ConsumedRecord | undefined {
+    this.#lastPosition = this.#records.pos;
     while (!this.isEmpty) {
       const tag = this.#records.uint32();
       if (tag === RECORD_SET.records) return this.#decodeRecord();
       this.#records.skip(tag & 7);
     }
     return undefined;
+  }
+
+  /** Undoes the last `next`. */
+  unread(): void {
+    this.#records.pos = this.#lastPosition;
   }
 
   #decodeRecord(): ConsumedRecord {

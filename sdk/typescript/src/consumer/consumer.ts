@@ -150,9 +150,9 @@ export class Consumer implements AsyncIterable<ConsumedRecord>, AsyncDisposable 
     requireIntegers(0, { timeoutMs });
     // The second poll would mark the records of the first as processed.
     if (this.#isPolling) throw new TypeError("this consumer is already being polled");
-    if (this.#isLocked) throw new TypeError("cannot poll while a transaction starts or ends");
+    if (this.#isLocked) throw new TypeError("cannot poll during a transaction");
     const { buffer } = this.#fetcher;
-    buffer.markProcessed();
+    buffer.advance();
     this.#isPolling = true;
     try {
       if (!this.#isStopped) await this.open({ signal });
@@ -177,22 +177,32 @@ export class Consumer implements AsyncIterable<ConsumedRecord>, AsyncDisposable 
 
   /** Checks the group's lease before each record, because the loop's body may have blocked. */
   [Symbol.asyncIterator](): AsyncIterator<ConsumedRecord, undefined> {
+    const { buffer } = this.#fetcher;
+    let last: ConsumedRecord | undefined;
+    let hasEnded = false;
+    const end = () => {
+      hasEnded = true;
+      if (last) buffer.interrupt(last);
+      return { done: true, value: undefined } as const;
+    };
     return {
       next: async () => {
+        if (hasEnded) return end();
         const now = leaseClock();
         const canSkipPoll =
           now < this.#yieldAt && !this.#isStopped && !this.#isPolling && !this.#isLocked;
-        const value =
-          (canSkipPoll && this.#fetcher.buffer.take(1, now)[0]) ||
-          (await this.poll({ maxRecords: 1 }))[0];
-        return value ? { done: false, value } : { done: true, value };
+        last = (canSkipPoll && buffer.take(1, now)[0]) || (await this.poll({ maxRecords: 1 }))[0];
+        // A stream adapter can end the iteration during the poll.
+        return last && !hasEnded ? { done: false, value: last } : end();
       },
+      return: async () => end(),
     };
   }
 
   /** Commits all records that were returned so far. */
   async commit({ signal }: Cancellable = {}): Promise<void> {
     checkSignal(signal);
+    if (this.#isLocked) throw new TypeError("cannot commit during a transaction");
     await abortable(this.member().commit(), signal, true);
   }
 
@@ -226,7 +236,8 @@ export class Consumer implements AsyncIterable<ConsumedRecord>, AsyncDisposable 
 
   /** @internal Rejects polls, whose records a transaction would commit without their output. */
   lock(): void {
-    if (this.#isPolling) throw new TypeError("a transaction cannot start or end during a poll");
+    if (this.#isPolling) throw new TypeError("a transaction cannot start during a poll");
+    if (this.#isLocked) throw new TypeError("this consumer is already in a transaction");
     this.#isLocked = true;
   }
 
@@ -246,7 +257,10 @@ export class Consumer implements AsyncIterable<ConsumedRecord>, AsyncDisposable 
     this.#fetcher.buffer.readable.notify();
   }
 
-  /** Leaves the group. With `autoCommit`, it commits all records but those still being processed. */
+  /**
+   * Leaves the group. With `autoCommit`, it commits all records but those still being processed. If
+   * that commit fails, the consumer still closes, and the promise rejects.
+   */
   close(): Promise<void> {
     return (this.#closing ??= this.#close());
   }
@@ -254,9 +268,12 @@ export class Consumer implements AsyncIterable<ConsumedRecord>, AsyncDisposable 
   async #close(): Promise<void> {
     this.stop();
     this.#lifetime.abort();
-    await this.#member?.close();
-    this.#fetcher.close();
-    this.onClose();
+    try {
+      await this.#member?.close();
+    } finally {
+      this.#fetcher.close();
+      this.onClose();
+    }
   }
 
   [Symbol.asyncDispose](): Promise<void> {

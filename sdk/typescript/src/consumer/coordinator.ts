@@ -101,6 +101,7 @@ export class Coordinator {
     offsets: (Partition & { offset: bigint })[],
     currentEpoch: () => number,
     transaction?: TransactionIdentity,
+    signal?: AbortSignal,
   ): Promise<void> {
     const deadline = this.cluster.deadline();
     const nextDelay = backoff();
@@ -114,7 +115,12 @@ export class Coordinator {
           offsets: offsets.slice(0, MAX_OFFSETS_PER_COMMIT),
           transaction,
         });
-        await this.cluster.call(sent, { route: this.#route, deadline, final: "UNKNOWN_PARTITION" });
+        await this.cluster.call(sent, {
+          route: this.#route,
+          deadline,
+          signal,
+          final: "UNKNOWN_PARTITION",
+        });
         offsets = offsets.slice(MAX_OFFSETS_PER_COMMIT);
         indefinite = true;
       } catch (cause) {
@@ -122,7 +128,7 @@ export class Coordinator {
         indefinite ||= error.indefinite;
         if (error.reason === "UNKNOWN_PARTITION") offsets = await this.#withoutDeleted(offsets);
         else if (error.reason !== "STALE_MEMBER_EPOCH") throw error.with({ indefinite });
-        await sleep(nextDelay());
+        await sleep(nextDelay(), signal);
       }
     }
   }

@@ -1,7 +1,7 @@
-import { backoff, Condition, Mutex, sleep } from "../async.js";
+import { backoff, checkSignal, Condition, Deferred, Mutex, sleep } from "../async.js";
 import { leaseClock } from "../clock.js";
 import type { Cluster } from "../cluster.js";
-import { PartitionsLostError, type OttlaError } from "../errors.js";
+import { DeadlineExceededError, PartitionsLostError, type OttlaError } from "../errors.js";
 import { toError } from "../status.js";
 import type { Coordinator, Subscription, TransactionIdentity } from "./coordinator.js";
 import { Cursor, keyOf, UNKNOWN, type PartitionKey } from "./cursor.js";
@@ -166,14 +166,15 @@ export class GroupMember {
   }
 
   /** Commits all delivered records. Returns whether any offset changed. */
-  commit(transaction?: TransactionIdentity): Promise<boolean> {
+  commit(transaction?: TransactionIdentity, signal?: AbortSignal): Promise<boolean> {
     this.fetcher.buffer.markProcessed();
     // The application may poll again while this commit waits for an earlier one.
     const limits = this.autoCommit
       ? undefined
       : new Map(Array.from(this.fetcher.cursors.values(), (it) => [it, it.processed]));
     return this.#commits.run(async () => {
-      const hasOffsets = await this.#commitProcessed(transaction, limits);
+      checkSignal(signal);
+      const hasOffsets = await this.#commitProcessed(transaction, limits, signal);
       if (!this.#hasLostRecords) return hasOffsets;
       this.#hasLostRecords = false;
       throw new PartitionsLostError("partitions with uncommitted records were reassigned", {
@@ -185,6 +186,7 @@ export class GroupMember {
   async #commitProcessed(
     transaction?: TransactionIdentity,
     limits?: Map<Cursor, bigint>,
+    signal?: AbortSignal,
   ): Promise<boolean> {
     const due = [...this.fetcher.cursors.values()]
       .map((cursor) => {
@@ -197,14 +199,15 @@ export class GroupMember {
       if (due.every((it) => this.#owns(it.cursor))) return this.#state.epoch;
       throw new PartitionsLostError("the member lost its partitions during a commit");
     };
-    await this.coordinator.commit(due, currentEpoch, transaction);
+    await this.coordinator.commit(due, currentEpoch, transaction, signal);
     for (const { cursor, offset } of due) cursor.committed = offset;
     return due.length > 0;
   }
 
   async #commitAutomatically(): Promise<void> {
     try {
-      if (this.autoCommit) await this.#commits.run(() => this.#commitProcessed());
+      if (this.autoCommit && !this.#isClosing)
+        await this.#commits.run(() => this.#commitProcessed());
     } catch (error) {
       this.cluster.log.warn(`cannot commit in group ${this.#group}: ${error}`);
     }
@@ -212,12 +215,23 @@ export class GroupMember {
 
   async close(): Promise<void> {
     this.#isClosing = true;
+    // The final commit is queued before the release of the partitions.
+    const commit = new Deferred<unknown>();
+    if (this.autoCommit)
+      this.#commits.run(() => this.#commitProcessed()).then(commit.resolve, commit.reject);
+    else commit.resolve(undefined);
     this.fetcher.buffer.progress.notify();
     this.#state.onLeave(leaseClock(), "ended");
     this.#applyChanges();
-    const timer = setTimeout(() => this.#lifetime.abort(), this.cluster.timeoutMs);
-    await this.#heartbeats;
+    const timer = setTimeout(() => {
+      this.#lifetime.abort();
+      commit.reject(
+        new DeadlineExceededError("the final commit did not succeed in time", { indefinite: true }),
+      );
+    }, this.cluster.timeoutMs);
+    await Promise.allSettled([commit.promise, this.#heartbeats]);
     clearTimeout(timer);
     this.#release([...this.fetcher.cursors.values()]);
+    await commit.promise;
   }
 }

@@ -15,7 +15,7 @@ import type { Producer } from "./producer.js";
 export type Transaction = Pick<Producer, "send" | "enqueue">;
 
 export interface TransactionOptions extends Cancellable {
-  /** Commits the records that this consumer has returned. An abort rewinds it. */
+  /** Commits the records that this consumer has returned, and rejects its polls meanwhile. An abort rewinds it. */
   consumer?: Consumer;
 }
 
@@ -70,15 +70,14 @@ export class TransactionManager {
       checkSignal(signal);
       this.#isSettled = false;
       records = new Accumulator(this.cluster, this.settings, producer);
-      consumer?.unlock();
       const result = await body({
         send: records.send.bind(records),
         enqueue: records.enqueue.bind(records),
       });
-      consumer?.lock();
       await records.close(signal);
       const { producerId, producerEpoch } = producer;
-      const hasOffsets = await member?.commit({ transactionalId, producerId, producerEpoch });
+      const identity = { transactionalId, producerId, producerEpoch };
+      const hasOffsets = member && (await abortable(member.commit(identity, signal), signal));
       if (records.hasRecords || hasOffsets) {
         isCommitting = true;
         const sent = request(TransactionService.method.endTransaction, {
