@@ -207,4 +207,5 @@ def test_a_client_through_faults(language, tmp_path, stack, seed):
     original, copy = (
         [[value for _, value in part] for part in load.stored(it)] for it in ("in", "out")
     )
+    # The copiers are group consumers too, so this also checks the order of reads.
     assert copy == original

@@ -139,6 +139,19 @@ def test_only_processed_records_are_committed(client, topic):
 
 
 @pytest.mark.quick
+def test_an_interrupted_record_is_delivered_again(client, topic):
+    for text in "abc":
+        client.send(topic, text)
+    with client.consumer(topic, group=topic) as consumer:
+        assert texts(consumer, 2) == ["a", "b"]
+        assert texts(consumer, 2) == ["b", "c"]
+        assert [it.text() for it in consumer.poll()] == ["c"]
+        for _ in range(2):
+            consumer.seek(topic, 0, 0)
+            assert texts(consumer, 2) == ["a", "b"]
+
+
+@pytest.mark.quick
 def test_deleted_records_are_skipped_only_on_request(node, client, topic):
     client.send(topic, "a")
     with client.consumer(topic, group=topic) as consumer:

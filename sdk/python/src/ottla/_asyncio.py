@@ -84,23 +84,28 @@ class AsyncConsumer(BaseConsumer, _Resource):
     async def poll(self, timeout: float | None = None, max_records: int = 500) -> list[Record]:
         """Waits for records. Returns none after the timeout, or once the consumer is stopped."""
         require_positive(max_records=max_records)
+        self._core.put_back()
+        return await self._poll(timeout, max_records, False)
+
+    async def _poll(self, timeout: float | None, max_records: int, is_loop: bool) -> list[Record]:
         deadline = math.inf if timeout is None else monotonic() + timeout
         # Otherwise a backlog would keep all other tasks from running.
         await asyncio.sleep(0)
         if not self._core.is_open:
             await self._call(self._core.open())
-        while not isinstance(found := self._core.take(max_records), list):
+        while not isinstance(found := self._core.take(max_records, is_loop), list):
             if (left := deadline - monotonic()) <= 0:
                 return []
             await asyncio.wait([asyncio.wrap_future(found)], timeout=min(left, POLL_STEP))
         return found
 
     async def __aiter__(self) -> AsyncIterator[Record]:
-        while found := await self.poll(None, 1):
+        self._core.put_back()
+        while found := await self._poll(None, 1, True):
             yield found[0]
             # Faster than a poll, which yields to the event loop.
             for _ in range(100):
-                if not isinstance(more := self._core.take(1), list) or not more:
+                if not isinstance(more := self._core.take(1, True), list) or not more:
                     break
                 yield more[0]
 

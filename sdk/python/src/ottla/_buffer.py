@@ -51,11 +51,14 @@ class Buffer:
     progress: asyncio.Event = field(default_factory=asyncio.Event)
     _chunks: deque[Chunk] = field(default_factory=deque)
     _errors: dict[Cursor, Exception] = field(default_factory=dict)
+    # The record in the body of a loop, which is processed only if that loop continues.
+    in_loop: tuple[Cursor, ConsumedRecord] | None = None
     _waiter: Future[None] | None = None
     _lock: threading.RLock = field(default_factory=threading.RLock)
 
     def mark_processed(self) -> None:
         with self._lock:
+            self.in_loop = None
             while self.busy:
                 cursor = self.busy.pop()
                 cursor.processed = cursor.delivered
@@ -66,7 +69,23 @@ class Buffer:
         with self._lock:
             return not self.busy.isdisjoint(cursors)
 
-    def take(self, limit: int) -> list[Record] | Future[None]:
+    def put_back(self) -> None:
+        """Returns the record at which a loop has ended early."""
+        with self._lock:
+            if self.in_loop:
+                (cursor, record), self.in_loop = self.in_loop, None
+                if not cursor.is_revoked:
+                    self._chunks.appendleft(Chunk(cursor, [record], cursor.delivered, 0))
+                    cursor.chunks += 1
+                cursor.delivered = cursor.after_last_record = record.offset
+
+    def leave_loop(self, cursor: Cursor) -> None:
+        """A partition that has a new position must not return to its last record."""
+        with self._lock:
+            if self.in_loop and self.in_loop[0] is cursor:
+                self.in_loop = None
+
+    def take(self, limit: int, is_loop: bool) -> list[Record] | Future[None]:
         """Returns records, or what to wait for. Those of the last call count as processed."""
         with self._lock:
             self.mark_processed()
@@ -87,6 +106,7 @@ class Buffer:
                     cursor.delivered = chunk.next_offset
                     self._free(self._chunks.popleft())
             if taken:
+                self.in_loop = (cursor, records[-1]) if is_loop else None
                 return taken
             self.mark_processed()
             self._waiter = promise()

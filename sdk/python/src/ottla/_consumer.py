@@ -82,6 +82,7 @@ class ConsumerCore:
         self._isolation = wire.ISOLATION_LEVEL_READ_COMMITTED if read_committed else None
         self._buffer_bytes, self._max_poll_interval = buffer_bytes, max_poll_interval
         self._buffer = Buffer(cluster.runtime, lease=0 if group else math.inf)
+        self.put_back = self._buffer.put_back
         join = groups.HeartbeatRequest(
             group=group,
             instance_id=instance_id,
@@ -118,14 +119,14 @@ class ConsumerCore:
             )
             self._tasks = [self.cluster.runtime.spawn(it) for it in work]
 
-    def take(self, limit: int) -> list[Record] | Future[None]:
+    def take(self, limit: int, is_loop: bool) -> list[Record] | Future[None]:
         """Returns records, or what to wait for. Returns no records once it is stopped."""
         if self.is_stopped:
             return []
         self.cluster.runtime.check()
         if self._fatal:
             raise self._fatal
-        return self._buffer.take(limit)
+        return self._buffer.take(limit, is_loop)
 
     def stop(self) -> None:
         self.is_stopped = True
@@ -215,6 +216,7 @@ class ConsumerCore:
 
     def _read(self, cursor: Cursor, offset: int = -1) -> None:
         self._buffer.stop(cursor)
+        self._buffer.leave_loop(cursor)
         cursor.delivered = cursor.processed = offset
         cursor.after_last_record = -1
         if not cursor.is_revoked:

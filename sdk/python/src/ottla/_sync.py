@@ -90,18 +90,23 @@ class Consumer(BaseConsumer, _Resource):
     def poll(self, timeout: float | None = None, max_records: int = 500) -> list[Record]:
         """Waits for records. Returns none after the timeout, or once the consumer is stopped."""
         require_positive(max_records=max_records)
+        self._core.put_back()
+        return self._poll(timeout, max_records, False)
+
+    def _poll(self, timeout: float | None, max_records: int, is_loop: bool) -> list[Record]:
         deadline = math.inf if timeout is None else monotonic() + timeout
         if not self._core.is_open:
             self._call(self._core.open())
-        while not isinstance(found := self._core.take(max_records), list):
+        while not isinstance(found := self._core.take(max_records, is_loop), list):
             if (left := deadline - monotonic()) <= 0:
                 return []
             concurrent.futures.wait([found], timeout=min(left, POLL_STEP))
         return found
 
     def __iter__(self) -> Iterator[Record]:
-        while found := self._core.take(1):
-            yield from found if isinstance(found, list) else self.poll(None, 1)
+        self._core.put_back()
+        while found := self._core.take(1, True):
+            yield from found if isinstance(found, list) else self._poll(None, 1, True)
 
     def commit(self) -> None:
         """Commits all records that were returned so far."""
