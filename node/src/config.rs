@@ -15,7 +15,7 @@ mod listener_options;
 mod listeners;
 mod options;
 mod reference;
-mod spelling;
+pub mod spelling;
 #[cfg(test)]
 mod tests;
 mod url;

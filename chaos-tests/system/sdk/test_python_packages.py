@@ -78,6 +78,13 @@ def test_nothing_outlives_a_killed_runner(stack):
 
 
 @pytest.mark.quick
+def test_an_unknown_option_is_rejected(capfd):
+    with pytest.raises(ClusterError):
+        Cluster(binary=binary(), options={"num_partitons": 2})
+    assert "did you mean OTTLA_NUM_PARTITIONS" in capfd.readouterr().err
+
+
+@pytest.mark.quick
 def test_a_failed_command_leaves_the_fixture_usable(node, topic):
     for command in (
         lambda: node.kill(9),

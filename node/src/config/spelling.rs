@@ -32,7 +32,8 @@ pub(super) fn top_level() -> impl Iterator<Item = &'static str> {
 
 /// A warning for a variable that resembles an option. Others pass: the CLI has variables of its
 /// own, and Kubernetes sets `OTTLA_PORT` and more for a Service named `ottla`.
-pub(super) fn misspelled(variable: &str) -> Option<String> {
+#[must_use]
+pub fn misspelled(variable: &str) -> Option<String> {
     let name = variable.strip_prefix("OTTLA_")?;
     let lowercase = name.to_lowercase();
     let is_option = node_option(&lowercase).is_some() && name == name.to_uppercase();

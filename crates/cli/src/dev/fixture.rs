@@ -4,6 +4,7 @@ use super::Dev;
 use anyhow::{Context as _, bail};
 use ottla_cli::local::{Cluster, healthy};
 use ottla_client::{ClientOptions, Credentials, HostPort};
+use ottla_node::config::spelling::misspelled;
 use serde_json::json;
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -13,6 +14,15 @@ use tokio_util::sync::CancellationToken;
 
 const COMMAND_TIMEOUT: Duration = Duration::from_secs(120);
 const POLL_INTERVAL: Duration = Duration::from_millis(25);
+
+/// Nobody reads the warning in a test cluster's log.
+pub(super) fn check_options() -> anyhow::Result<()> {
+    let names = std::env::vars_os().filter_map(|(name, _)| name.into_string().ok());
+    match names.filter(|it| !it.starts_with("OTTLA_LISTENERS_")).find_map(|it| misspelled(&it)) {
+        Some(message) => bail!(message.replace(" is ignored", "")),
+        None => Ok(()),
+    }
+}
 
 /// Returns when standard input closes, even during a command: the test runner may be dead.
 pub(super) async fn serve(dev: &mut Dev) -> anyhow::Result<()> {

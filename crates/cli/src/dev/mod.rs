@@ -77,6 +77,9 @@ pub(crate) struct Args {
 pub(crate) async fn run(args: Args) -> anyhow::Result<ExitCode> {
     // Handle signals before any node is started, so that none is left running.
     let mut stop = StopSignals::new()?;
+    if args.fixture {
+        fixture::check_options()?;
+    }
     let temporary = args
         .fixture
         .then(|| TempDir::with_prefix("ottla-"))
