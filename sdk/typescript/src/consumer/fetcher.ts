@@ -15,7 +15,8 @@ import { Cursor, keyOf, UNKNOWN, type Partition, type PartitionKey } from "./cur
 
 const FETCH_WAIT_MS = 5_000;
 const ERROR_BACKOFF_MS = 1_000;
-const MAX_FETCH_BYTES = 1024 * 1024;
+// Each call is costly in grpc-js. A partition's share of `bufferBytes` also limits a fetch.
+const MAX_FETCH_BYTES = 4 * 1024 * 1024;
 const CHUNKS_PER_PARTITION = 2;
 
 interface Settings {
