@@ -1,6 +1,6 @@
 //! Counts page views in ten-second event-time windows. A window is emitted once every partition has
 //! advanced past it, and late views are counted separately. Open windows are kept only in memory;
-//! to survive a restart, an application would resume from a snapshot, as in `event_sourcing`.
+//! to survive a restart, an application would resume from a snapshot.
 //!
 //!     ottla dev                      # in another terminal
 //!     cargo run -p ottla-client --example analytics

@@ -10,6 +10,7 @@ use ottla_proto::v1::access_service_client::AccessServiceClient;
 use ottla_proto::v1::bucket_service_client::BucketServiceClient;
 use ottla_proto::v1::cluster_service_client::ClusterServiceClient;
 use ottla_proto::v1::group_service_client::GroupServiceClient;
+use ottla_proto::v1::key_service_client::KeyServiceClient;
 use ottla_proto::v1::log_service_client::LogServiceClient;
 use ottla_proto::v1::metadata_service_client::MetadataServiceClient;
 use ottla_proto::v1::mirror_service_client::MirrorServiceClient;
@@ -71,6 +72,10 @@ impl Connection {
 
     pub(crate) fn metadata(&self) -> MetadataServiceClient<Authenticated> {
         service_client!(MetadataServiceClient, self.authenticated())
+    }
+
+    pub(crate) fn keys(&self) -> KeyServiceClient<Authenticated> {
+        service_client!(KeyServiceClient, self.authenticated())
     }
 
     pub(crate) fn producers(&self) -> ProducerServiceClient<Authenticated> {

@@ -61,6 +61,8 @@ struct Shared {
     /// one.
     refreshing: tokio::sync::Mutex<()>,
     watcher: Watcher,
+    /// The producer IDs that no conditional append is using, each with its next epoch.
+    appenders: Mutex<Vec<(i64, i16)>>,
 }
 
 impl Client {
@@ -162,6 +164,7 @@ impl Client {
                 preferred: Mutex::default(),
                 refreshing: tokio::sync::Mutex::default(),
                 watcher: Watcher::default(),
+                appenders: Mutex::default(),
             }),
         };
         client.refresh_metadata(None, deadline).await?;
@@ -190,6 +193,19 @@ impl Client {
 
     pub(crate) fn metadata(&self) -> &MetadataCache {
         &self.shared.metadata
+    }
+
+    pub(crate) fn appenders(&self) -> &Mutex<Vec<(i64, i16)>> {
+        &self.shared.appenders
+    }
+
+    pub(crate) async fn new_producer_id(&self, deadline: Deadline) -> Result<i64, ClientError> {
+        let call = |connection: Connection, timeout| async move {
+            let request = with_timeout(v1::InitProducerIdRequest {}, timeout);
+            Ok(Ok(connection.producers().init_producer_id(request).await?.into_inner().producer_id))
+        };
+        // If the response is lost, an ID stays unused, which costs nothing.
+        self.ask_any("getting a producer id", deadline, Asked::ToTell, call).await
     }
 
     pub(crate) fn deadline(&self) -> Deadline {

@@ -3,6 +3,7 @@
 
 use crate::HostPort;
 use crate::backoff::Deadline;
+use ottla_proto::conflict::Conflict;
 use ottla_proto::v1::ErrorReason;
 use ottla_proto::{ApiError, ERROR_DOMAIN, reason_name};
 use std::sync::Arc;
@@ -189,6 +190,12 @@ impl ClientError {
     #[must_use]
     pub fn is(&self, reason: ErrorReason) -> bool {
         matches!(self, Self::Api(error) if error.reason == reason)
+    }
+
+    /// Returns the current state if an append was rejected because of its conditions.
+    #[must_use]
+    pub fn conflict(&self) -> Option<Conflict> {
+        self.api()?.conflict()
     }
 
     /// Whether the node does not know the topic or partition.

@@ -227,6 +227,22 @@ impl Client {
         C: Fn(Connection, Duration) -> F,
         F: Future<Output = Result<T, Status>>,
     {
+        self.call_leader(what, (topic, partition), deadline, call, &mut false).await
+    }
+
+    /// The same for an idempotent write. Sets `in_doubt` if a failed attempt may have been applied.
+    pub(crate) async fn call_leader<T, F, C>(
+        &self,
+        what: &str,
+        (topic, partition): (&str, u32),
+        deadline: Deadline,
+        call: C,
+        in_doubt: &mut bool,
+    ) -> Result<T, ClientError>
+    where
+        C: Fn(Connection, Duration) -> F,
+        F: Future<Output = Result<T, Status>>,
+    {
         let mut search = LeaderSearch::new(self, topic, partition, deadline);
         let mut last = None;
         loop {
@@ -240,6 +256,7 @@ impl Client {
                 Ok(answer) => return Ok(answer),
                 Err(error) if !error.is_retriable() => return Err(error),
                 Err(error) => {
+                    *in_doubt |= error.is_indefinite();
                     search.again(what, &error).await?;
                     last = Some(error);
                 }

@@ -5,6 +5,7 @@
 //! - [`Consumer`] reads records, standalone or as a member of a consumer group.
 //! - [`PartitionReader`] reads a single partition.
 //! - [`WorkQueue`] distributes records to workers as jobs.
+//! - [`KeyedTopic`] reads records by key, and appends them conditionally.
 //! - [`Admin`] manages topics, groups, users and nodes.
 //! - [`processing`] adds retries, dead letters, parallel processing by key, and request/reply.
 //!
@@ -81,6 +82,7 @@ mod deleted_topics;
 mod endpoint;
 mod error;
 mod groups;
+mod keys;
 mod leader;
 mod login;
 mod metadata;
@@ -115,11 +117,13 @@ pub use credentials::Credentials;
 pub use endpoint::HostPort;
 pub use error::ClientError;
 pub use groups::{Lag, Reached};
+pub use keys::{Append, Appended, HistoryOptions, KeyPage, KeyedTopic};
 pub use login::Login;
 pub use mirrors::MirrorVerification;
 pub use offsets::Extent;
 pub use options::ClientOptions;
 pub use ottla_commitlog::format::{Compression, Record, RecordHeader};
+pub use ottla_proto::conflict::Conflict;
 pub use ottla_proto::{ApiError, Leader, LeaderEpoch, NodeId, TopicId, v1};
 pub use ottla_tls::{ClientAuth, OwnFiles, TlsFiles, TlsOptions};
 #[cfg(feature = "otlp")]

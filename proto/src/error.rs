@@ -157,6 +157,7 @@ impl ApiError {
                 | R::CoordinatorNotAvailable
                 | R::BrokerNotRegistered
                 | R::RemoteStorageUnavailable
+                | R::KeyIndexUnavailable
         ) || self.is_token_expired()
     }
 
@@ -213,6 +214,7 @@ impl ApiError {
             | R::UnknownUser
             | R::UnknownTransactionalId
             | R::UnknownMirror
+            | R::UnknownKey
             | R::UnknownGroup => Code::NotFound,
             R::RequestTimedOut => Code::DeadlineExceeded,
             R::LeadershipLost | R::FencedLeaderEpoch | R::InvalidUpdateVersion => Code::Aborted,
@@ -246,6 +248,7 @@ impl ApiError {
             | R::TopicReadOnly
             | R::MirrorNotReady
             | R::SourceUnavailable
+            | R::ConditionFailed
             | R::NewLeaderElected => Code::FailedPrecondition,
             R::NotLeader
             | R::NotController
@@ -260,6 +263,7 @@ impl ApiError {
             | R::CoordinatorNotAvailable
             | R::BrokerNotRegistered
             | R::RemoteStorageUnavailable
+            | R::KeyIndexUnavailable
             | R::ShuttingDown => Code::Unavailable,
             R::RemoteObjectCorrupt => Code::DataLoss,
             R::Internal | R::Unspecified => Code::Internal,

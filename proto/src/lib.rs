@@ -12,6 +12,8 @@ mod racks;
 mod topics;
 
 #[cfg(feature = "grpc")]
+pub mod conflict;
+#[cfg(feature = "grpc")]
 mod error;
 #[cfg(feature = "grpc")]
 pub mod health;

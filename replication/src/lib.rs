@@ -97,5 +97,5 @@ pub use local::state::opening::OpeningProgress;
 pub use local::state::partition::LocalPartition;
 pub use options::{Limits, ReplicasError, ReplicasOptions};
 pub use remote::{RemoteBatches, RemoteStorage, continues};
-pub use replicas::{Follower, ProduceTicket, Replicas};
+pub use replicas::{Follower, KeyPage, KeyQuery, ProduceTicket, Replicas};
 pub use room::{Levels, Room};

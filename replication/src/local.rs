@@ -13,6 +13,7 @@
 //! | `follow`, `serve` | the follower's and the leader's end of the replication stream |
 //! | `isr_proposals`, `offline_replicas`, `log_reports` | reports to the controller |
 //! | `integrity` | scrubs logs, and repairs them from other copies |
+//! | `indexer` | keeps key indexes up to date |
 //! | `quiesce` | finishes writes before a planned change of the leader |
 //! | `opening`, `leaving` | opens logs at the start, deletes them after an assignment ends |
 //! | `state` | what the others share: partition handles, sessions, outboxes, journals |
@@ -23,6 +24,7 @@
 mod actor;
 pub(crate) mod disks;
 pub(crate) mod follow;
+pub(crate) mod indexer;
 pub(crate) mod integrity;
 pub(crate) mod isr_proposals;
 pub(crate) mod leaving;
@@ -89,6 +91,8 @@ pub(crate) struct Context {
     pub(crate) small_appends: Vec<Arc<SmallAppends>>,
     /// One for each data directory.
     pub(crate) disk_threads: Vec<BlockingLimit>,
+    /// One for each data directory.
+    pub(crate) key_threads: Vec<indexer::KeyThreads>,
     pub(crate) network: Arc<dyn Network>,
     pub(crate) tracer: Tracer,
     pub(crate) cluster: Arc<dyn Cluster>,
@@ -157,6 +161,12 @@ impl Context {
         tracing::error!(partition = %partition.id, reason, "partition is offline on this node");
         partition.published.set_offline(reason);
         self.offline.add(partition.id);
+    }
+
+    pub(crate) fn storage(&self) -> Result<&dyn RemoteStorage, ApiError> {
+        let none =
+            || ApiError::new(ErrorReason::RemoteStorageUnavailable, "this node has no bucket");
+        self.remote.as_deref().ok_or_else(none)
     }
 
     pub(crate) fn limits(&self) -> Limits {

@@ -1,7 +1,8 @@
 //! Maps a topic's options to the configuration of its partitions' logs.
 
 use ottla_commitlog::format::TimestampType;
-use ottla_commitlog::{Cleanup, LogConfig};
+use ottla_commitlog::{Cleanup, KeySpace, LogConfig};
+use ottla_metadata::image::Topic;
 use ottla_metadata::records::{self, TopicConfig};
 
 pub(crate) fn log_config(topic: &TopicConfig) -> LogConfig {
@@ -29,6 +30,15 @@ pub(crate) fn log_config(topic: &TopicConfig) -> LogConfig {
         flush_messages: unless_never(topic.flush_messages),
         ..LogConfig::default()
     }
+}
+
+/// The keys of a partition, if its topic has a key index.
+pub(crate) fn key_space(topic: &Topic, partition: u32) -> Option<KeySpace> {
+    topic
+        .config
+        .key_index
+        .is_enabled()
+        .then_some(KeySpace { partition, partitions: topic.partitions })
 }
 
 /// A coordinator loads its whole log, and the active segment is never compacted.
@@ -94,6 +104,7 @@ mod tests {
             journaled: false,
             mirrored: false,
             rewind: None,
+            key_index: None,
             renamed_at: None,
         };
         assert_eq!(log_config(&TopicConfig::parse(options).expect("options")), expected);

@@ -6,6 +6,7 @@ mod delete;
 mod find;
 mod hand_over;
 mod isolation;
+mod keys;
 mod list_offset;
 mod nearby;
 mod premise;
@@ -32,6 +33,7 @@ use crate::local::state::partition::{
 use crate::local::state::{clock::Clock, disks::Disks, throttle::Traffics};
 use crate::local::{Context, THREADS_PER_DIRECTORY, maintenance, manager, watermarks};
 use crate::local::{integrity, log_reports, stalls};
+use crate::log_config::key_space;
 use crate::options::{Limits, ReplicasError, ReplicasOptions};
 use bytes::Bytes;
 use confirm::Confirmations;
@@ -52,6 +54,7 @@ use tokio::time::{Instant, timeout_at};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
+pub use keys::{KeyPage, KeyQuery};
 pub use nearby::Follower;
 pub use ticket::ProduceTicket;
 
@@ -110,6 +113,7 @@ impl Replicas {
             disk_threads: (0..options.data_dirs.count())
                 .map(|_| BlockingLimit::new(THREADS_PER_DIRECTORY))
                 .collect(),
+            key_threads: (0..options.data_dirs.count()).map(|_| Default::default()).collect(),
             journals: Journals::new(options.data_dirs.count()),
             data_dirs: options.data_dirs,
             disks,
@@ -202,7 +206,7 @@ impl Replicas {
     /// Nothing was written:
     /// - `UNKNOWN_TOPIC`, `UNKNOWN_PARTITION`, `RECORD_TOO_LARGE`, `INVALID_TIMESTAMP`
     /// - `TOPIC_READ_ONLY`: the topic is mirrored
-    /// - `INVALID_RECORD`: no key in a compacted topic
+    /// - `INVALID_RECORD`: no key in a compacted topic, or a misplaced key in an indexed one
     /// - `NOT_LEADER`, with the leader; also if `leader_epoch` is not the current one
     /// - `PARTITION_OFFLINE`, `SHUTTING_DOWN`
     /// - `DISK_FULL`: too little room on the partition's disk
@@ -211,7 +215,7 @@ impl Replicas {
         &self,
         topic: &str,
         partition: u32,
-        batch: ValidBatch,
+        mut batch: ValidBatch,
         options: ProduceOptions,
     ) -> Result<ProduceTicket, ApiError> {
         let ProduceOptions { acks, deadline, leader_epoch: epoch, trace_parent } = options;
@@ -227,7 +231,7 @@ impl Replicas {
         // Nodes' own writes, such as those of group coordinators, may use more of the disk,
         // and may be as large as a batch can be.
         if epoch.is_none() {
-            self.check_batch(topic, &batch)?;
+            self.check_batch(topic, target.id, &mut batch)?;
         }
         if epoch.is_none() || batch.is_mirrored() {
             self.context.check_room(target.directory())?;
@@ -411,7 +415,15 @@ impl Replicas {
     }
 
     /// Checks a batch against the topic's options.
-    fn check_batch(&self, topic: &str, batch: &ValidBatch) -> Result<(), ApiError> {
+    fn check_batch(
+        &self,
+        topic: &str,
+        id: PartitionId,
+        batch: &mut ValidBatch,
+    ) -> Result<(), ApiError> {
+        if batch.conditions().is_some_and(|it| it.topic != id.topic) {
+            return Err(ApiError::new(R::UnknownTopic, format!("topic {topic:?} was re-created")));
+        }
         let image = self.context.image();
         let Some(found) = image.topic_by_name(topic) else { return Ok(()) };
         image.check_writable(topic)?;
@@ -428,6 +440,9 @@ impl Replicas {
             let message = format!("{topic} is compacted: every record needs a key");
             let error = ApiError::new(R::InvalidRecord, message);
             return Err(error.with(INVALID_RECORDS, places(batch, |record| record.key.is_none())));
+        }
+        if let Some(space) = key_space(found, id.index) {
+            self.check_keys(topic, space, batch)?;
         }
         // The options can only be set from this feature level on.
         if image.feature_level >= FeatureLevel::DATES {

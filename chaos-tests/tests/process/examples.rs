@@ -43,7 +43,7 @@ async fn examples_do_what_they_say() -> anyhow::Result<()> {
     // At least once: a member that joins while another reads may see some records again.
     assert!(orders.contains("shipped 300"), "{orders}");
     let accounts = run(&cluster, "event_sourcing").await?;
-    assert_eq!(accounts.lines().count(), 7, "{accounts}");
+    assert_eq!(accounts.matches("3 of 8 withdrawals paid, balance 10\n").count(), 3, "{accounts}");
     let views = run(&cluster, "analytics").await?;
     // Six views have old timestamps. How many of them are late depends on which partition is
     // read first; no other view ever is.

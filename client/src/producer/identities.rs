@@ -4,9 +4,7 @@
 //! reserves them, and give the same ids to other producers.
 
 use crate::backoff::Deadline;
-use crate::client::{Asked, with_timeout};
 use crate::{Client, ClientError};
-use ottla_proto::v1;
 use tokio::sync::Mutex;
 
 /// Gets producer ids from the cluster.
@@ -33,13 +31,6 @@ impl Identities {
         {
             return Ok(id);
         }
-        let what = "getting a producer id";
-        let ask = |connection: crate::channel::Connection, timeout| async move {
-            let request = with_timeout(v1::InitProducerIdRequest {}, timeout);
-            Ok(Ok(connection.producers().init_producer_id(request).await?.into_inner()))
-        };
-        // If the answer is lost, an id stays unused, which costs nothing.
-        let answer = self.client.ask_any(what, deadline, Asked::ToTell, ask).await?;
-        Ok(*latest.insert(answer.producer_id))
+        Ok(*latest.insert(self.client.new_producer_id(deadline).await?))
     }
 }

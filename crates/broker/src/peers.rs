@@ -26,6 +26,9 @@ peers! {
     get_cluster_info(v1::GetClusterInfoRequest) -> v1::GetClusterInfoResponse;
     produce(v1::ProduceRequest) -> v1::ProduceResponse;
     fetch(v1::FetchRequest) -> v1::FetchResponse;
+    append(v1::AppendRequest) -> v1::AppendResponse;
+    read_key(v1::ReadKeyRequest) -> v1::ReadKeyResponse;
+    describe_key_index(v1::DescribeKeyIndexRequest) -> v1::DescribeKeyIndexResponse;
     list_offsets(v1::ListOffsetsRequest) -> v1::ListOffsetsResponse;
     fetch_offsets(v1::FetchOffsetsRequest) -> v1::FetchOffsetsResponse;
     import_batches(v1::ImportBatchesRequest) -> v1::ImportBatchesResponse;

@@ -69,6 +69,12 @@ policies! { op =>
     DescribeProducers<'_>: P::topic(Read, op.topic), not_audited;
     v1::DeleteRecordsRequest: change_topic(Delete, &op.topic), audited;
 
+    // Keys. A conflict reveals a version.
+    Append: P::topic(Write, &op.request.topic).and(P::topic(Read, &op.request.topic)), not_audited;
+    PutKey: P::topic(Write, &op.topic).and(P::topic(Read, &op.topic)), not_audited;
+    v1::ReadKeyRequest: P::topic(Read, &op.topic), not_audited;
+    v1::DescribeKeyIndexRequest: P::topic(Describe, &op.topic), not_audited;
+
     // Topics
     v1::GetMetadataRequest: named_topics(&op.topics), not_audited;
     v1::WatchMetadataRequest: named_topics(&op.topics), not_audited;

@@ -123,6 +123,7 @@ impl BrokerRuntime {
             mirrored_commits: Default::default(),
             stored_positions: Default::default(),
             config_changes: Default::default(),
+            key_placement: Default::default(),
             snapshots: Semaphore::new((cpus / 2).max(1)),
             fetch_sessions: Budget::new(options.fetch_session_bytes),
         });
@@ -143,6 +144,8 @@ impl BrokerRuntime {
         tasks.spawn(async move { broker.mirrors.run(broker.clone()).await });
         let broker = Arc::clone(&self.broker);
         tasks.spawn(async move { crate::admin::deleted::run(&broker).await });
+        let broker = Arc::clone(&self.broker);
+        tasks.spawn(async move { crate::log::keys::placement::run(&broker).await });
         if let Some(tier) = self.broker.tier.clone() {
             tasks.spawn(Arc::clone(&tier).run());
             let broker = Arc::clone(&self.broker);

@@ -53,6 +53,7 @@ enum Command {
     Topic(topic::Command),
     Produce(produce::Args),
     Consume(consume::Args),
+    Get(consume::get::Args),
     #[command(subcommand)]
     Group(group::Command),
     #[command(subcommand)]
@@ -94,6 +95,7 @@ fn main() -> ExitCode {
             Command::Topic(args) => topic::run(args).await,
             Command::Produce(args) => produce::run(args).await,
             Command::Consume(args) => consume::run(args).await,
+            Command::Get(args) => consume::get::run(args).await,
             Command::Group(args) => group::run(args).await,
             Command::Queue(args) => queue::run(args).await,
             Command::Transaction(args) => transaction::run(args).await,

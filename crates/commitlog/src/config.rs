@@ -66,6 +66,23 @@ pub struct LogConfig {
     pub renamed_at: Option<ottla_proto::LeaderEpoch>,
     /// Applied by the replica before it takes a role.
     pub rewind: Option<Rewind>,
+    /// Set if the log has a key index.
+    pub key_index: Option<KeySpace>,
+}
+
+/// The keys that belong in a partition.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct KeySpace {
+    pub partition: u32,
+    /// The topic's partition count.
+    pub partitions: u32,
+}
+
+impl KeySpace {
+    #[must_use]
+    pub fn contains(self, key: &[u8]) -> bool {
+        ottla_proto::partition_for_key(key, self.partitions) == self.partition
+    }
 }
 
 /// The decision to discard committed records that a mirror's source does not have.
@@ -128,6 +145,7 @@ impl Default for LogConfig {
             mirrored: false,
             renamed_at: None,
             rewind: None,
+            key_index: None,
         }
     }
 }

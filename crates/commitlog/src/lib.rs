@@ -29,11 +29,13 @@ mod shared;
 pub mod vfs;
 
 #[cfg(feature = "storage")]
-pub use config::{Cleanup, LogConfig, Retention, Rewind};
+pub use config::{Cleanup, KeySpace, LogConfig, Retention, Rewind};
 #[cfg(feature = "storage")]
 pub use error::{LogError, lacks_room};
 #[cfg(feature = "storage")]
 pub use log::journal::{Commit, DEFAULT_JOURNAL_BYTES, Journal};
+#[cfg(feature = "storage")]
+pub use log::keys::{Direction, Evicted, KeyIndexStatus, KeyOffsets};
 #[cfg(feature = "storage")]
 pub use log::{
     AppendMode, Appended, Bounds, Cleaner, Compacted, CompactionEnd, DEFAULT_KEY_MAP_BYTES, Damage,

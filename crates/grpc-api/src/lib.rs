@@ -7,6 +7,7 @@ mod deadline;
 mod groups;
 mod identify;
 mod internal;
+mod keys;
 mod limits;
 mod log;
 mod mirrors;

@@ -10,6 +10,7 @@ use ottla_proto::internal::v1::share_coordinator_service_client::ShareCoordinato
 use ottla_proto::internal::v1::transaction_service_client::TransactionServiceClient;
 use ottla_proto::v1::cluster_service_client::ClusterServiceClient;
 use ottla_proto::v1::group_service_client::GroupServiceClient;
+use ottla_proto::v1::key_service_client::KeyServiceClient;
 use ottla_proto::v1::log_service_client::LogServiceClient;
 use ottla_proto::v1::share_group_service_client::ShareGroupServiceClient;
 use ottla_proto::v1::transaction_service_client::TransactionServiceClient as PublicTransactionClient;
@@ -80,6 +81,9 @@ calls! {
     ClusterServiceClient::get_cluster_info(v1::GetClusterInfoRequest) -> v1::GetClusterInfoResponse;
     LogServiceClient::produce(v1::ProduceRequest) -> v1::ProduceResponse;
     LogServiceClient::fetch(v1::FetchRequest) -> v1::FetchResponse;
+    KeyServiceClient::append(v1::AppendRequest) -> v1::AppendResponse;
+    KeyServiceClient::read_key(v1::ReadKeyRequest) -> v1::ReadKeyResponse;
+    KeyServiceClient::describe_key_index(v1::DescribeKeyIndexRequest) -> v1::DescribeKeyIndexResponse;
     LogServiceClient::list_offsets(v1::ListOffsetsRequest) -> v1::ListOffsetsResponse;
     GroupServiceClient::fetch_offsets(v1::FetchOffsetsRequest) -> v1::FetchOffsetsResponse;
     LogServiceClient::import_batches(v1::ImportBatchesRequest) -> v1::ImportBatchesResponse;

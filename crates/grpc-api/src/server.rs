@@ -51,12 +51,17 @@ pub fn routes(
             .register_encoded_file_descriptor_set(tonic_health::pb::FILE_DESCRIPTOR_SET)
     };
     let log = v1::log_service_server::LogServiceServer::new(api.clone());
+    let keys = v1::key_service_server::KeyServiceServer::new(api.clone());
     let metadata = v1::metadata_service_server::MetadataServiceServer::new(api.clone());
     let shares = v1::share_group_service_server::ShareGroupServiceServer::new(api.clone());
     let forwarded =
         internal::share_coordinator_service_server::ShareCoordinatorServiceServer::new(api.clone());
     Ok(Routes::new(
         log.max_decoding_message_size(MAX_GRPC_MESSAGE_BYTES)
+            .max_encoding_message_size(MAX_GRPC_MESSAGE_BYTES),
+    )
+    .add_service(
+        keys.max_decoding_message_size(MAX_GRPC_MESSAGE_BYTES)
             .max_encoding_message_size(MAX_GRPC_MESSAGE_BYTES),
     )
     .add_service(metadata.max_encoding_message_size(STANDARD_MESSAGE_BYTES))

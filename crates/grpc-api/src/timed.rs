@@ -30,6 +30,7 @@ fn kind(path: &str) -> Option<RequestKind> {
             Some(RequestKind::Admin)
         }
         ("LogService", "ListOffsets" | "DescribeLogs")
+        | ("KeyService", "DescribeKeyIndex")
         | ("MetadataService", "GetMetadata")
         | ("ProducerService", _) => Some(RequestKind::Metadata),
         ("ShareGroupService", "Work") => None,

@@ -20,17 +20,21 @@ pub fn bytes(value: Option<&Bytes>) -> Value {
 
 pub(crate) fn job(job: &v1::SharedJob) -> Value {
     let absent = v1::ConsumedRecord::default();
-    let record = job.record.as_ref().unwrap_or(&absent);
+    let mut json = record(&job.topic, job.partition, job.record.as_ref().unwrap_or(&absent));
+    json["deliveries"] = job.deliveries.into();
+    json
+}
+
+pub(crate) fn record(topic: &str, partition: u32, record: &v1::ConsumedRecord) -> Value {
     let header = |header: &v1::Header| json!({ "name": bytes(Some(&header.name)), "value": bytes(header.value.as_ref()) });
     json!({
-        "topic": job.topic,
-        "partition": job.partition,
+        "topic": topic,
+        "partition": partition,
         "offset": record.offset,
         "timestamp": record.timestamp_ms,
         "key": bytes(record.key.as_ref()),
         "value": bytes(record.value.as_ref()),
         "headers": record.headers.iter().map(header).collect::<Value>(),
-        "deliveries": job.deliveries,
     })
 }
 

@@ -49,7 +49,10 @@ pub(super) fn code(error: &ApiError) -> E {
         R::NotEnoughReplicasAfterAppend => E::NotEnoughReplicasAfterAppend,
         // Kafka has no overload code that makes all clients back off.
         R::RequestTimedOut | R::Overloaded => E::RequestTimedOut,
-        R::PartitionOffline | R::DiskFull | R::RemoteStorageUnavailable => E::StorageError,
+        R::PartitionOffline
+        | R::KeyIndexUnavailable
+        | R::DiskFull
+        | R::RemoteStorageUnavailable => E::StorageError,
         R::RemoteObjectCorrupt => E::CorruptMessage,
         R::OutOfOrderSequence => E::OutOfOrderSequenceNumber,
         R::InvalidProducerEpoch => E::InvalidProducerEpoch,
@@ -74,7 +77,11 @@ pub(super) fn code(error: &ApiError) -> E {
         R::OffsetMetadataTooLarge => E::OffsetMetadataTooLarge,
         R::UnknownUser => E::ResourceNotFound,
         R::InvalidSubscription => E::InvalidRegularExpression,
-        R::InvalidRequest | R::UnknownNode | R::TopicReadOnly => E::InvalidRequest,
+        R::InvalidRequest
+        | R::UnknownNode
+        | R::TopicReadOnly
+        | R::ConditionFailed
+        | R::UnknownKey => E::InvalidRequest,
         _ if error.is_retriable() => E::RequestTimedOut,
         _ => E::UnknownServerError,
     }

@@ -50,6 +50,10 @@ fn check(topic: &Topic, asked: u32) -> Result<(), ApiError> {
     }
     let problem = if asked < has {
         format!("topic `{name}` has {has} partitions and can only grow, not shrink to {asked}")
+    } else if asked > has && topic.config.key_index.is_enabled() {
+        format!(
+            "topic `{name}` has a key index, and more partitions would split the history of its keys: copy it to a new topic"
+        )
     } else if asked > MAX_PARTITIONS_PER_TOPIC {
         format!("a topic must have 1 to {MAX_PARTITIONS_PER_TOPIC} partitions, not {asked}")
     } else {

@@ -174,7 +174,8 @@ pub(super) fn restore(draft: &mut Draft, request: &RestoreTopic) -> Result<Reply
     Ok(Reply::TopicRestored(PlannedTopic { topic, partitions }))
 }
 
-/// A default of the cluster that has changed meanwhile must not hide the records in the bucket.
+/// A default of the cluster that has changed meanwhile must not hide the records in the bucket, nor
+/// delete the history of keys.
 fn restored_topic(image: &Image, deleted: &DeletedTopic, name: &str) -> Result<Topic, ApiError> {
     let config = deleted.topic.config.with_defaults(&image.topic_defaults());
     let (topic, policy) =
@@ -185,6 +186,16 @@ fn restored_topic(image: &Image, deleted: &DeletedTopic, name: &str) -> Result<T
     }
     if deleted.has_remote_records() && topic.tiering() == Tiering::Off {
         set.insert("remote.storage.enable".to_owned(), "true".to_owned());
+    }
+    if topic.config.check_key_index().is_err() {
+        let unlimited = [("retention.ms", "-1"), ("retention.bytes", "-1")]
+            .into_iter()
+            .filter(|_| !topic.config.key_expiry_enable);
+        set.extend(
+            unlimited
+                .chain([("unclean.leader.election.enable", "false")])
+                .map(|(name, value)| (name.into(), value.into())),
+        );
     }
     let config = topic.config.altered(&set, &BTreeSet::new()).map_err(invalid_config)?;
     Ok(Topic { config, ..topic })

@@ -7,8 +7,9 @@ use super::topics::{self, unknown_topic};
 use super::{AlterTopicConfig, CreatePartitions, CreateTopic, Reply, create_partitions};
 use crate::image::Image;
 use crate::records::{
-    CopyState, FeatureLevel, MIRRORED_OPTIONS, MirrorChanged, MirrorCheckpoint, MirrorLink,
-    MirroredTopic, PartitionChanged, RemoteChanged, StopReason, Tiering, enables_tiering,
+    CopyState, FeatureLevel, KEY_INDEX, KeyIndex, MIRRORED_OPTIONS, MirrorChanged,
+    MirrorCheckpoint, MirrorLink, MirroredTopic, PartitionChanged, RemoteChanged, StopReason,
+    Tiering, enables_tiering,
 };
 use ottla_proto::v1::ErrorReason as R;
 use ottla_proto::{ApiError, LeaderEpoch, PartitionId, TopicId};
@@ -194,8 +195,11 @@ fn sync_topic(draft: &mut Draft, link: &str, topic: SourceTopic) -> Result<(), A
             Ok(())
         });
     }
-    let options =
-        AlterTopicConfig { name: name.clone(), set: configs, unset: [].into(), validate_only };
+    // The copy must follow its source, even where that rules out an index.
+    let breaks_keys = partitions > local.partitions
+        || local.config.altered(&configs, &[].into()).is_ok_and(|it| it.check_key_index().is_err());
+    let unset = breaks_keys.then(|| KEY_INDEX.to_owned()).into_iter().collect();
+    let options = AlterTopicConfig { name: name.clone(), set: configs, unset, validate_only };
     topics::alter_config(draft, &options)?;
     if partitions > local.partitions {
         let request =
@@ -222,6 +226,9 @@ fn add_own_options(
         !MIRRORED_OPTIONS.contains(&&**name)
             && (image.remote.claim.is_some() || !enables_tiering(name, value))
     });
+    if let Some(value) = options.get_mut(KEY_INDEX).filter(|it| **it == KeyIndex::On.to_string()) {
+        *value = KeyIndex::Checking.to_string();
+    }
     let factor = previous.and_then(|it| it.partitions.first()).map_or(0, |it| it.replicas.len());
     let mut try_with = |change: &dyn Fn(&mut CreateTopic)| {
         let (mut changed, before) = (request.clone(), draft.mark());

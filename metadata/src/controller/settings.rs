@@ -16,8 +16,8 @@ use super::topics::{give_up_eligible, invalid_config};
 use super::{AlterConfig, Reply, tiering};
 use crate::image::{Image, Settings, Topic};
 use crate::records::{
-    ConfigChanged, ConfigError, ConfigResource, OPTION_NAMES, ignored_option, node_option,
-    node_options, topic_option,
+    ConfigChanged, ConfigError, ConfigResource, KEY_INDEX, OPTION_NAMES, ignored_option,
+    node_option, node_options, topic_option,
 };
 use ottla_proto::v1::ErrorReason;
 use ottla_proto::{ApiError, NodeId, TopicId};
@@ -86,7 +86,16 @@ fn altered(before: &Settings, request: &AlterConfig) -> Result<Settings, ConfigE
             Owner::Nodes => nodes.set(name, value)?,
         }
     }
-    Ok(Settings { topics: before.topics.altered(&set, &unset)?, nodes })
+    let topics = before.topics.altered(&set, &unset)?;
+    if topics.key_index.is_enabled() {
+        let expected = "false: enable the index on each topic that needs it".to_owned();
+        return Err(ConfigError::BadValue {
+            name: KEY_INDEX,
+            value: topics.key_index.to_string(),
+            expected,
+        });
+    }
+    Ok(Settings { topics, nodes })
 }
 
 enum Owner {
@@ -122,7 +131,7 @@ fn check_topics(image: &Image, settings: &Settings) -> Result<(), ApiError> {
     let defaults = settings.topics.options().clone().into();
     for topic in image.topics.values() {
         let config = topic.config.with_defaults(&defaults);
-        if let Err(error) = config.check() {
+        if let Err(error) = config.check().and_then(|()| config.check_key_index()) {
             let message = format!("this default is invalid for topic `{}`: {error}", topic.name);
             return Err(ApiError::new(ErrorReason::InvalidConfig, message)
                 .with("option", error.option())

@@ -7,7 +7,8 @@ use super::placement::{Candidate, place};
 use super::{AlterTopicConfig, CreateTopic, PlannedTopic, Reply, tiering};
 use crate::image::{Image, Partition, Topic, partition_creation};
 use crate::records::{
-    ConfigError, DEFAULT_PARTITIONS, MAX_PARTITIONS_PER_TOPIC, TopicConfig, TopicConfigChanged,
+    ConfigError, DEFAULT_PARTITIONS, KEY_INDEX, KeyIndex, MAX_PARTITIONS_PER_TOPIC, TopicConfig,
+    TopicConfigChanged,
 };
 use ottla_proto::v1::ErrorReason;
 use ottla_proto::{
@@ -81,6 +82,9 @@ pub(super) fn alter_config(
         return Err(ApiError::new(ErrorReason::InvalidConfig, message).with("option", fixed));
     }
     let config = topic.config.altered(&request.set, &request.unset).map_err(invalid_config)?;
+    let key_index = topic.config.key_index.after(config.key_index, topic.partitions);
+    let config = config.with_key_index(key_index);
+    check_key_index(name, &config)?;
     let partitions: Vec<Partition> =
         image.partitions_of(topic.id).map(|(_, partition)| Partition::clone(partition)).collect();
     if config.options().min_insync_replicas != topic.config.options().min_insync_replicas {
@@ -98,6 +102,14 @@ pub(super) fn alter_config(
         change_partitions_where(draft, None, |partition, _| partition.topic == id);
     }
     Ok(Reply::TopicConfigAltered(planned))
+}
+
+fn check_key_index(name: &str, config: &TopicConfig) -> Result<(), ApiError> {
+    if config.key_index.is_enabled() && is_internal_topic(name) {
+        let message = format!("`{name}` is internal, and cannot have a key index");
+        return Err(ApiError::new(ErrorReason::InvalidConfig, message).with("option", KEY_INDEX));
+    }
+    config.check_key_index().map_err(invalid_config)
 }
 
 /// Clears the ELR after a change of `min.insync.replicas`, which changes what could be
@@ -168,6 +180,14 @@ fn plan(image: &Image, request: &CreateTopic) -> Result<PlannedTopic, ApiError> 
         configs.extend(FIXED.map(|(option, value)| (option.to_owned(), value.to_owned())));
     }
     let config = none.altered(&configs, &BTreeSet::new()).map_err(invalid_config)?;
+    // A new topic has no records to check, unless they are about to be copied.
+    let is_unchecked = config.key_index == KeyIndex::Checking && partitions > 1;
+    let config = if is_unchecked || !config.key_index.is_enabled() {
+        config
+    } else {
+        config.with_key_index(KeyIndex::On)
+    };
+    check_key_index(&request.name, &config)?;
     let (id, name) = (request.topic_id, request.name.clone());
     let topic =
         Topic { id, name, partitions, config, memory_until: MetadataOffset(0), renamed: None };

@@ -79,6 +79,8 @@ fn options() -> impl Strategy<Value = TopicConfig> {
             retention_bytes: times.5,
             retention_ms: times.6,
             deletion_protection: None,
+            key_expiry_enable: None,
+            key_index: None,
             local_retention_bytes: None,
             local_retention_ms: None,
             remote_log_copy_disable: words.3,

@@ -83,6 +83,9 @@ impl FeatureLevel {
     /// From this level on a queue stores lease durations, push headers, and the timing of jobs.
     pub const JOB_TIMING: Self = Self(6);
 
+    /// From this level on there are conditional appends and key indexes.
+    pub const KEYS: Self = Self(6);
+
     /// The newest level that this release supports.
     #[expect(clippy::cast_possible_truncation, reason = "a handful")]
     pub const NEWEST: Self = Self(NEWEST_VERSIONS.len() as u16);

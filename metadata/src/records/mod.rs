@@ -44,12 +44,12 @@ pub use broker::{
 };
 pub use config::{
     CleanupPolicy, ClientQuotas, CompressionType, ConfigError, DEFAULT_PARTITIONS, Durability,
-    IgnoredOption, LogFilter, MAX_MAX_MESSAGE_BYTES, MAX_NODE_MEMORY_BYTES, MAX_NODE_MS,
-    MAX_PARTITIONS_PER_TOPIC, MAX_SEGMENT_BYTES, MIN_MAX_MESSAGE_BYTES, MIN_SEGMENT_BYTES,
-    NodeDefault, NodeOption, NodeOptions, NodeValue, OPTION_NAMES, OptionEntry, OptionInfo, Quota,
-    Ratio, TimestampType, TopicConfig, TopicOptions, TopicSource, UNLIMITED, enables_tiering,
-    ignored_option, is_discardable, is_kafka_option, node_option, node_options, topic_option,
-    topic_options,
+    IgnoredOption, KEY_INDEX, KEY_OPTIONS, KeyIndex, LogFilter, MAX_MAX_MESSAGE_BYTES,
+    MAX_NODE_MEMORY_BYTES, MAX_NODE_MS, MAX_PARTITIONS_PER_TOPIC, MAX_SEGMENT_BYTES,
+    MIN_MAX_MESSAGE_BYTES, MIN_SEGMENT_BYTES, NodeDefault, NodeOption, NodeOptions, NodeValue,
+    OPTION_NAMES, OptionEntry, OptionInfo, Quota, Ratio, TimestampType, TopicConfig, TopicOptions,
+    TopicSource, UNLIMITED, enables_tiering, ignored_option, is_discardable, is_kafka_option,
+    node_option, node_options, topic_option, topic_options,
 };
 pub use deleted::{DeletedPartition, DeletedTopic, DeletedTopicChanged, DeletionState};
 pub use feature::{FeatureLevel, FeatureLevelFinalised, FeatureLevels};
@@ -274,7 +274,12 @@ impl MetadataRecord {
         match self {
             Self::DeletedTopicChanged(_) => SAFE_RECOVERY_VERSION,
             Self::TopicCreated(record) if record.renamed.is_some() => SAFE_RECOVERY_VERSION,
-            _ if options.is_some_and(|it| it.deletion_protection.is_some()) => {
+            _ if options.is_some_and(|it| {
+                it.deletion_protection.is_some()
+                    || it.key_index.is_some()
+                    || it.key_expiry_enable.is_some()
+            }) =>
+            {
                 SAFE_RECOVERY_VERSION
             }
             _ if options.is_some_and(TopicOptions::allows_large_batches) => LARGE_BATCHES_VERSION,

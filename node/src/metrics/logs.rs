@@ -15,6 +15,10 @@ pub(super) fn encode(to: &mut Encoder<'_>, shared: &Shared) -> fmt::Result {
     to.counter(("log_hot_tail_hits", "Reads served from memory", None), hot.hits)?;
     to.counter(("log_hot_tail_misses", "Reads that went to the disk", None), hot.misses)?;
     to.gauge(("log_hot_tail", "Memory held by recently appended batches", BYTES), hot.bytes)?;
+    to.gauge(
+        ("key_index_memory", "Memory held by key indexes", BYTES),
+        shared.key_index_bytes() as u64,
+    )?;
     let (seconds, appends, records) =
         (Unit::Seconds, Unit::Other("appends".into()), Unit::Other("records".into()));
     let histograms = [

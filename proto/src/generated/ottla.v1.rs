@@ -1196,6 +1196,14 @@ pub enum ErrorReason {
     RemoteStorageUnavailable = 140,
     /// An object is missing or damaged: see metadata `object`.
     RemoteObjectCorrupt = 141,
+    /// Conditional appends and reads by key.
+    /// Nothing was written. For a key, metadata `condition` is its index in the request, and
+    /// `current_version` is set unless the key has no record. For `expected_end`, see `current_end`.
+    ConditionFailed = 150,
+    /// The key index is being built or has not caught up. Nothing was written.
+    KeyIndexUnavailable = 151,
+    /// Only in the REST API: the key has no record, or its last one is a tombstone.
+    UnknownKey = 152,
 }
 impl ErrorReason {
     /// String value of the enum field names used in the ProtoBuf definition.
@@ -1291,6 +1299,9 @@ impl ErrorReason {
             Self::SourceUnavailable => "ERROR_REASON_SOURCE_UNAVAILABLE",
             Self::RemoteStorageUnavailable => "ERROR_REASON_REMOTE_STORAGE_UNAVAILABLE",
             Self::RemoteObjectCorrupt => "ERROR_REASON_REMOTE_OBJECT_CORRUPT",
+            Self::ConditionFailed => "ERROR_REASON_CONDITION_FAILED",
+            Self::KeyIndexUnavailable => "ERROR_REASON_KEY_INDEX_UNAVAILABLE",
+            Self::UnknownKey => "ERROR_REASON_UNKNOWN_KEY",
         }
     }
     /// Creates an enum from field names used in the ProtoBuf definition.
@@ -1401,6 +1412,9 @@ impl ErrorReason {
                 Some(Self::RemoteStorageUnavailable)
             }
             "ERROR_REASON_REMOTE_OBJECT_CORRUPT" => Some(Self::RemoteObjectCorrupt),
+            "ERROR_REASON_CONDITION_FAILED" => Some(Self::ConditionFailed),
+            "ERROR_REASON_KEY_INDEX_UNAVAILABLE" => Some(Self::KeyIndexUnavailable),
+            "ERROR_REASON_UNKNOWN_KEY" => Some(Self::UnknownKey),
             _ => None,
         }
     }
@@ -8671,6 +8685,422 @@ pub mod log_service_server {
     /// Generated gRPC service name
     pub const SERVICE_NAME: &str = "ottla.v1.LogService";
     impl<T> tonic::server::NamedService for LogServiceServer<T> {
+        const NAME: &'static str = SERVICE_NAME;
+    }
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct AppendRequest {
+    #[prost(string, tag = "1")]
+    pub topic: ::prost::alloc::string::String,
+    /// Optional, 16 bytes. Fails the call with `UNKNOWN_TOPIC` if the topic was re-created, in which
+    /// case the same offsets mean other records.
+    #[prost(bytes = "bytes", tag = "2")]
+    pub topic_id: ::prost::bytes::Bytes,
+    /// Defaults to the partition of the keys, which must all have the same.
+    #[prost(uint32, optional, tag = "3")]
+    pub partition: ::core::option::Option<u32>,
+    #[prost(message, repeated, tag = "4")]
+    pub records: ::prost::alloc::vec::Vec<Record>,
+    /// At most 1,000. They refer to the state before this append, and may name keys that it does not
+    /// write.
+    #[prost(message, repeated, tag = "5")]
+    pub conditions: ::prost::alloc::vec::Vec<KeyCondition>,
+    /// The offset at which the partition must end. Needs no index.
+    #[prost(uint64, optional, tag = "6")]
+    pub expected_end: ::core::option::Option<u64>,
+    /// Makes retries safe: a repeated append returns its first result, whatever was written since. Use
+    /// a producer ID for one append at a time, each with the next epoch and sequence 0.
+    #[prost(message, optional, tag = "7")]
+    pub producer: ::core::option::Option<ProducerPlace>,
+    /// Lets a node forward the call to the leader, instead of returning `NOT_LEADER`.
+    #[prost(bool, tag = "8")]
+    pub any_node: bool,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct KeyCondition {
+    #[prost(bytes = "bytes", tag = "1")]
+    pub key: ::prost::bytes::Bytes,
+    /// If it is not set, the key must have no record. A tombstone is a record.
+    #[prost(uint64, optional, tag = "2")]
+    pub version: ::core::option::Option<u64>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct AppendResponse {
+    #[prost(message, optional, tag = "1")]
+    pub header: ::core::option::Option<ResponseHeader>,
+    #[prost(uint32, tag = "2")]
+    pub partition: u32,
+    /// The offset of the first record. The others follow without gaps.
+    #[prost(uint64, tag = "3")]
+    pub base_offset: u64,
+    /// Milliseconds to wait before the next write to this node.
+    #[prost(uint32, tag = "4")]
+    pub throttle_ms: u32,
+    #[prost(bytes = "bytes", tag = "5")]
+    pub topic_id: ::prost::bytes::Bytes,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ReadKeyRequest {
+    #[prost(string, tag = "1")]
+    pub topic: ::prost::alloc::string::String,
+    /// As in `AppendRequest`.
+    #[prost(bytes = "bytes", tag = "2")]
+    pub topic_id: ::prost::bytes::Bytes,
+    #[prost(bytes = "bytes", tag = "3")]
+    pub key: ::prost::bytes::Bytes,
+    #[prost(bool, tag = "4")]
+    pub oldest_first: bool,
+    /// Where the page starts, inclusive. Defaults to the newest or the oldest record.
+    #[prost(uint64, optional, tag = "5")]
+    pub from_offset: ::core::option::Option<u64>,
+    /// 0 means 1. A page has at most 1,000 records, and about 1 MiB unless its only record is larger.
+    #[prost(uint32, tag = "6")]
+    pub max_records: u32,
+    /// As in `AppendRequest`.
+    #[prost(bool, tag = "7")]
+    pub any_node: bool,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ReadKeyResponse {
+    #[prost(message, optional, tag = "1")]
+    pub header: ::core::option::Option<ResponseHeader>,
+    #[prost(bytes = "bytes", tag = "2")]
+    pub topic_id: ::prost::bytes::Bytes,
+    #[prost(uint32, tag = "3")]
+    pub partition: u32,
+    /// The current version. Not set if the key has no record.
+    #[prost(uint64, optional, tag = "4")]
+    pub version: ::core::option::Option<u64>,
+    #[prost(message, repeated, tag = "5")]
+    pub records: ::prost::alloc::vec::Vec<ConsumedRecord>,
+    /// The `from_offset` of the next page. Not set after the last one. Any page may be short or empty,
+    /// but a page that starts at the newest record always contains it.
+    #[prost(uint64, optional, tag = "6")]
+    pub next_offset: ::core::option::Option<u64>,
+    /// Milliseconds to wait before the next read from this node.
+    #[prost(uint32, tag = "7")]
+    pub throttle_ms: u32,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct DescribeKeyIndexRequest {
+    #[prost(string, tag = "1")]
+    pub topic: ::prost::alloc::string::String,
+    /// As in `AppendRequest`.
+    #[prost(bytes = "bytes", tag = "2")]
+    pub topic_id: ::prost::bytes::Bytes,
+    #[prost(uint32, tag = "3")]
+    pub partition: u32,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct DescribeKeyIndexResponse {
+    #[prost(message, optional, tag = "1")]
+    pub header: ::core::option::Option<ResponseHeader>,
+    /// The size of the index on the leader's disk.
+    #[prost(uint64, tag = "2")]
+    pub disk_bytes: u64,
+    /// The last record whose key belongs in another partition, if there is one.
+    #[prost(uint64, optional, tag = "3")]
+    pub misplaced_offset: ::core::option::Option<u64>,
+}
+/// Generated client implementations.
+pub mod key_service_client {
+    #![allow(
+        unused_variables,
+        dead_code,
+        missing_docs,
+        clippy::wildcard_imports,
+        clippy::let_unit_value,
+    )]
+    use tonic::codegen::*;
+    use tonic::codegen::http::Uri;
+    /// Conditional appends and reads by key. Both are linearizable, and need feature level 6.
+    ///
+    /// The version of a key is the offset of its last record. Calls that name a key need the topic option
+    /// `key.index`, and fail with `KEY_INDEX_UNAVAILABLE` while the index is being built.
+    #[derive(Debug, Clone)]
+    pub struct KeyServiceClient<T> {
+        inner: tonic::client::Grpc<T>,
+    }
+    impl KeyServiceClient<tonic::transport::Channel> {
+        /// Attempt to create a new client by connecting to a given endpoint.
+        pub async fn connect<D>(dst: D) -> Result<Self, tonic::transport::Error>
+        where
+            D: TryInto<tonic::transport::Endpoint>,
+            D::Error: Into<StdError>,
+        {
+            let conn = tonic::transport::Endpoint::new(dst)?.connect().await?;
+            Ok(Self::new(conn))
+        }
+    }
+    impl<T> KeyServiceClient<T>
+    where
+        T: tonic::client::GrpcService<tonic::body::Body>,
+        T::Error: Into<StdError>,
+        T::ResponseBody: Body<Data = Bytes> + std::marker::Send + 'static,
+        <T::ResponseBody as Body>::Error: Into<StdError> + std::marker::Send,
+    {
+        pub fn new(inner: T) -> Self {
+            let inner = tonic::client::Grpc::new(inner);
+            Self { inner }
+        }
+        pub fn with_origin(inner: T, origin: Uri) -> Self {
+            let inner = tonic::client::Grpc::with_origin(inner, origin);
+            Self { inner }
+        }
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> KeyServiceClient<InterceptedService<T, F>>
+        where
+            F: tonic::service::Interceptor,
+            T::ResponseBody: Default,
+            T: tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+                Response = http::Response<
+                    <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
+                >,
+            >,
+            <T as tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+            >>::Error: Into<StdError> + std::marker::Send + std::marker::Sync,
+        {
+            KeyServiceClient::new(InterceptedService::new(inner, interceptor))
+        }
+        /// Compress requests with the given encoding.
+        ///
+        /// This requires the server to support it otherwise it might respond with an
+        /// error.
+        #[must_use]
+        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.inner = self.inner.send_compressed(encoding);
+            self
+        }
+        /// Enable decompressing responses.
+        #[must_use]
+        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.inner = self.inner.accept_compressed(encoding);
+            self
+        }
+        /// Limits the maximum size of a decoded message.
+        ///
+        /// Default: `4MB`
+        #[must_use]
+        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
+            self.inner = self.inner.max_decoding_message_size(limit);
+            self
+        }
+        /// Limits the maximum size of an encoded message.
+        ///
+        /// Default: `usize::MAX`
+        #[must_use]
+        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
+            self.inner = self.inner.max_encoding_message_size(limit);
+            self
+        }
+        /// Appends records to one partition with `ACKS_ALL`, if all conditions hold. Otherwise it writes
+        /// nothing, and fails with `CONDITION_FAILED`. Needs both Read and Write on the topic.
+        pub async fn append(
+            &mut self,
+            request: impl tonic::IntoRequest<super::AppendRequest>,
+        ) -> std::result::Result<tonic::Response<super::AppendResponse>, tonic::Status> {
+            let path = "/ottla.v1.KeyService/Append";
+            crate::unary::call(&mut self.inner, path, request.into_request()).await
+        }
+        /// Reads a page of one key's records. By default, that is the latest record.
+        pub async fn read_key(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ReadKeyRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ReadKeyResponse>,
+            tonic::Status,
+        > {
+            let path = "/ottla.v1.KeyService/ReadKey";
+            crate::unary::call(&mut self.inner, path, request.into_request()).await
+        }
+        /// Describes the index of a partition that this node leads, once it covers the whole log.
+        pub async fn describe_key_index(
+            &mut self,
+            request: impl tonic::IntoRequest<super::DescribeKeyIndexRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::DescribeKeyIndexResponse>,
+            tonic::Status,
+        > {
+            let path = "/ottla.v1.KeyService/DescribeKeyIndex";
+            crate::unary::call(&mut self.inner, path, request.into_request()).await
+        }
+    }
+}
+/// Generated server implementations.
+pub mod key_service_server {
+    #![allow(
+        unused_variables,
+        dead_code,
+        missing_docs,
+        clippy::wildcard_imports,
+        clippy::let_unit_value,
+    )]
+    use tonic::codegen::*;
+    /// Generated trait containing gRPC methods that should be implemented for use with KeyServiceServer.
+    #[async_trait]
+    pub trait KeyService: std::marker::Send + std::marker::Sync + 'static {
+        /// Appends records to one partition with `ACKS_ALL`, if all conditions hold. Otherwise it writes
+        /// nothing, and fails with `CONDITION_FAILED`. Needs both Read and Write on the topic.
+        async fn append(
+            &self,
+            request: tonic::Request<super::AppendRequest>,
+        ) -> std::result::Result<tonic::Response<super::AppendResponse>, tonic::Status>;
+        /// Reads a page of one key's records. By default, that is the latest record.
+        async fn read_key(
+            &self,
+            request: tonic::Request<super::ReadKeyRequest>,
+        ) -> std::result::Result<tonic::Response<super::ReadKeyResponse>, tonic::Status>;
+        /// Describes the index of a partition that this node leads, once it covers the whole log.
+        async fn describe_key_index(
+            &self,
+            request: tonic::Request<super::DescribeKeyIndexRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::DescribeKeyIndexResponse>,
+            tonic::Status,
+        >;
+    }
+    /// Conditional appends and reads by key. Both are linearizable, and need feature level 6.
+    ///
+    /// The version of a key is the offset of its last record. Calls that name a key need the topic option
+    /// `key.index`, and fail with `KEY_INDEX_UNAVAILABLE` while the index is being built.
+    #[derive(Debug)]
+    pub struct KeyServiceServer<T> {
+        inner: Arc<T>,
+        accept_compression_encodings: EnabledCompressionEncodings,
+        send_compression_encodings: EnabledCompressionEncodings,
+        max_decoding_message_size: Option<usize>,
+        max_encoding_message_size: Option<usize>,
+    }
+    impl<T> KeyServiceServer<T> {
+        pub fn new(inner: T) -> Self {
+            Self::from_arc(Arc::new(inner))
+        }
+        pub fn from_arc(inner: Arc<T>) -> Self {
+            Self {
+                inner,
+                accept_compression_encodings: Default::default(),
+                send_compression_encodings: Default::default(),
+                max_decoding_message_size: None,
+                max_encoding_message_size: None,
+            }
+        }
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> InterceptedService<Self, F>
+        where
+            F: tonic::service::Interceptor,
+        {
+            InterceptedService::new(Self::new(inner), interceptor)
+        }
+        /// Enable decompressing requests with the given encoding.
+        #[must_use]
+        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.accept_compression_encodings.enable(encoding);
+            self
+        }
+        /// Compress responses with the given encoding, if the client supports it.
+        #[must_use]
+        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.send_compression_encodings.enable(encoding);
+            self
+        }
+        /// Limits the maximum size of a decoded message.
+        ///
+        /// Default: `4MB`
+        #[must_use]
+        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
+            self.max_decoding_message_size = Some(limit);
+            self
+        }
+        /// Limits the maximum size of an encoded message.
+        ///
+        /// Default: `usize::MAX`
+        #[must_use]
+        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
+            self.max_encoding_message_size = Some(limit);
+            self
+        }
+    }
+    impl<T, B> tonic::codegen::Service<http::Request<B>> for KeyServiceServer<T>
+    where
+        T: KeyService,
+        B: Body + std::marker::Send + 'static,
+        B::Error: Into<StdError> + std::marker::Send + 'static,
+    {
+        type Response = http::Response<tonic::body::Body>;
+        type Error = std::convert::Infallible;
+        type Future = BoxFuture<Self::Response, Self::Error>;
+        fn poll_ready(
+            &mut self,
+            _cx: &mut Context<'_>,
+        ) -> Poll<std::result::Result<(), Self::Error>> {
+            Poll::Ready(Ok(()))
+        }
+        fn call(&mut self, req: http::Request<B>) -> Self::Future {
+            match req.uri().path() {
+                "/ottla.v1.KeyService/Append" => {
+                    let config = crate::unary::ServerConfig {
+                        compression: (self.accept_compression_encodings, self.send_compression_encodings),
+                        max_bytes: (self.max_decoding_message_size, self.max_encoding_message_size),
+                    };
+                    crate::unary::serve(config, req, &self.inner, |it, req| it.append(req))
+                }
+                "/ottla.v1.KeyService/ReadKey" => {
+                    let config = crate::unary::ServerConfig {
+                        compression: (self.accept_compression_encodings, self.send_compression_encodings),
+                        max_bytes: (self.max_decoding_message_size, self.max_encoding_message_size),
+                    };
+                    crate::unary::serve(config, req, &self.inner, |it, req| it.read_key(req))
+                }
+                "/ottla.v1.KeyService/DescribeKeyIndex" => {
+                    let config = crate::unary::ServerConfig {
+                        compression: (self.accept_compression_encodings, self.send_compression_encodings),
+                        max_bytes: (self.max_decoding_message_size, self.max_encoding_message_size),
+                    };
+                    crate::unary::serve(config, req, &self.inner, |it, req| it.describe_key_index(req))
+                }
+                _ => {
+                    Box::pin(async move {
+                        let mut response = http::Response::new(
+                            tonic::body::Body::default(),
+                        );
+                        let headers = response.headers_mut();
+                        headers
+                            .insert(
+                                tonic::Status::GRPC_STATUS,
+                                (tonic::Code::Unimplemented as i32).into(),
+                            );
+                        headers
+                            .insert(
+                                http::header::CONTENT_TYPE,
+                                tonic::metadata::GRPC_CONTENT_TYPE,
+                            );
+                        Ok(response)
+                    })
+                }
+            }
+        }
+    }
+    impl<T> Clone for KeyServiceServer<T> {
+        fn clone(&self) -> Self {
+            let inner = self.inner.clone();
+            Self {
+                inner,
+                accept_compression_encodings: self.accept_compression_encodings,
+                send_compression_encodings: self.send_compression_encodings,
+                max_decoding_message_size: self.max_decoding_message_size,
+                max_encoding_message_size: self.max_encoding_message_size,
+            }
+        }
+    }
+    /// Generated gRPC service name
+    pub const SERVICE_NAME: &str = "ottla.v1.KeyService";
+    impl<T> tonic::server::NamedService for KeyServiceServer<T> {
         const NAME: &'static str = SERVICE_NAME;
     }
 }

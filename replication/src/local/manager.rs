@@ -4,7 +4,7 @@ use crate::core::{Durability, Member, Millis, View};
 use crate::local::Context;
 use crate::local::leaving::{logs, reaper};
 use crate::local::task::{self, Start};
-use crate::log_config::{for_coordinator, log_config};
+use crate::log_config::{for_coordinator, key_space, log_config};
 use ottla_commitlog::data_dir::set_aside::logs_in_service;
 use ottla_commitlog::data_dir::{Place, Wanted};
 use ottla_commitlog::{LogConfig, LogError};
@@ -198,7 +198,15 @@ fn settle(context: &Arc<Context>, image: &Image, id: PartitionId, start: Option<
     let remote = image.offloaded(id).cloned();
     let renamed_at = topic.renamed.and_then(|(epoch, count)| (id.index < count).then_some(epoch));
     let rewind = image.mirrors.checkpoints.get(&id).and_then(|it| it.rewind);
-    let config = LogConfig { journaled, mirrored, renamed_at, rewind, ..log_config(&topic.config) };
+    let key_index = key_space(topic, id.index);
+    let config = LogConfig {
+        journaled,
+        mirrored,
+        renamed_at,
+        rewind,
+        key_index,
+        ..log_config(&topic.config)
+    };
     let config =
         if COORDINATOR_TOPICS.contains(&&*topic.name) { for_coordinator(config) } else { config };
     if let Some(known) = context.partition(id) {

@@ -4,11 +4,11 @@
 //! Not its job: what the replica does meanwhile (`actor`).
 
 use crate::core::{DeletionRefusal, FollowRefusal, ProduceRefusal, SessionRef, View};
-use crate::local::Context;
 use crate::local::actor::{Actor, requests};
 use crate::local::leaving::logs;
 use crate::local::state::journals::GroupCommit;
 use crate::local::state::partition::{Directive, Message, Partition, Recipient};
+use crate::local::{Context, indexer};
 use crate::room::set_aside;
 use futures::FutureExt;
 use ottla_commitlog::data_dir::Place;
@@ -93,6 +93,7 @@ impl Task {
             biased;
             _ = directives.wait_for(|it| !matches!(it, Directive::Run(..))) => {}
             () = work => {}
+            () = indexer::run(context, partition) => {}
         }
         let last = std::mem::replace(&mut *self.phase.lock(), Phase::Stopped);
         if let Phase::Running(actor) = last {
@@ -225,6 +226,7 @@ async fn open(
         let opened = blocking(move || {
             let commits = commits?;
             let (log, recovery) = commits.journal.open_log(&path, config, mode)?;
+            log.remove_unused_key_index();
             Ok((log, recovery, commits))
         });
         let opened = opened.await;

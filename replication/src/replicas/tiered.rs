@@ -6,7 +6,7 @@ use crate::api::{FetchOptions, Fetched, Isolation, OffsetPosition};
 use crate::core::ReplicaStatus;
 use crate::local::maintenance;
 use crate::local::state::partition::Partition;
-use crate::remote::{RemoteBatches, RemoteStorage};
+use crate::remote::RemoteBatches;
 use futures::FutureExt as _;
 use ottla_commitlog::{Held, Log};
 use ottla_metadata::image::Image;
@@ -35,7 +35,7 @@ impl Replicas {
         maintenance::held(&self.context, id)
     }
 
-    /// See [`RemoteStorage::downloads`].
+    /// See [`crate::RemoteStorage::downloads`].
     #[must_use]
     pub fn downloads(&self) -> Option<watch::Receiver<()>> {
         self.context.remote.as_ref().map(|storage| storage.downloads())
@@ -52,7 +52,8 @@ impl Replicas {
         let partition = self.context.partition(id)?;
         let status = partition.leading().filter(|status| status.is_remote(offset))?;
         let remote = partition.remote().filter(|remote| offset < remote.end)?;
-        let read = self.storage().ok()?.read(id, &remote, offset..status.local_start, max_bytes);
+        let read =
+            self.context.storage().ok()?.read(id, &remote, offset..status.local_start, max_bytes);
         tokio::task::unconstrained(read).now_or_never().is_none().then_some(status)
     }
 
@@ -77,7 +78,7 @@ impl Replicas {
             self.download(
                 target.id,
                 &remote,
-                self.storage()?.read(target.id, &remote, offset..local_start, max_bytes),
+                self.context.storage()?.read(target.id, &remote, offset..local_start, max_bytes),
             )
             .await
             .map_err(|error| error.with("local_start_offset", local_start))?
@@ -114,7 +115,7 @@ impl Replicas {
                 match summary.oldest.from < remote.start {
                     true => {
                         let live = self
-                            .download(id, &remote, self.storage()?.max_time(id, &remote))
+                            .download(id, &remote, self.context.storage()?.max_time(id, &remote))
                             .await?;
                         local.map_or(live, |(_, it)| it.max(live))
                     }
@@ -127,7 +128,11 @@ impl Replicas {
             }
             OffsetPosition::Offset(from) if from < offsets.end => {
                 let timestamp = self
-                    .download(target.id, &remote, self.storage()?.time_near(id, &remote, from))
+                    .download(
+                        target.id,
+                        &remote,
+                        self.context.storage()?.time_near(id, &remote, from),
+                    )
                     .await?;
                 return Ok(Some((from, timestamp)));
             }
@@ -137,7 +142,7 @@ impl Replicas {
             .download(
                 target.id,
                 &remote,
-                self.storage()?.find_time(id, &remote, offsets, timestamp),
+                self.context.storage()?.find_time(id, &remote, offsets, timestamp),
             )
             .await?
             .or(local))
@@ -157,7 +162,7 @@ impl Replicas {
         };
         let newest = Arc::clone(&self.context.cluster.images().borrow());
         if !is_done(&newest) {
-            self.storage()?.raise_start(id, status.leader_epoch, start, deadline).await?;
+            self.context.storage()?.raise_start(id, status.leader_epoch, start, deadline).await?;
         } else if newest.remote.logs.get(&id).is_none() {
             return Ok(());
         }
@@ -184,10 +189,5 @@ impl Replicas {
             Ok(result) => result,
             Err(_) => Err(retry("the bucket has not responded yet")),
         }
-    }
-
-    fn storage(&self) -> Result<&dyn RemoteStorage, ApiError> {
-        let none = || ApiError::new(R::RemoteStorageUnavailable, "this node has no bucket");
-        self.context.remote.as_deref().ok_or_else(none)
     }
 }

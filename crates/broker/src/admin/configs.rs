@@ -8,7 +8,8 @@ use crate::{Broker, Topic};
 use ottla_metadata::controller::Precondition;
 use ottla_metadata::image::Image;
 use ottla_metadata::records::{
-    ConfigResource, FeatureLevel, OptionEntry, TopicSource, is_discardable, is_kafka_option,
+    ConfigResource, FeatureLevel, KEY_OPTIONS, OptionEntry, TopicSource, is_discardable,
+    is_kafka_option,
 };
 use ottla_proto::v1::{self, ConfigSource, ErrorReason};
 use ottla_proto::{ApiError, NodeId};
@@ -64,6 +65,7 @@ impl Operation for v1::AlterTopicConfigRequest {
     type Response = v1::AlterTopicConfigResponse;
 
     async fn execute(mut self, call: Call<'_>) -> Result<Self::Response, ApiError> {
+        Box::pin(crate::log::keys::placement::check_sample(call.broker, &self)).await?;
         call.broker.check_tiering(&self.set)?;
         discard_unstorable(call, &mut self.set, &mut self.unset).await?;
         call.broker.metadata.administer(self, call.deadline).await
@@ -96,18 +98,21 @@ pub(super) async fn discard_unstorable(
     Ok(())
 }
 
-const PROTECTION: &str = "deletion.protection";
+/// The switches of feature level 6, which Kafka does not have.
+fn is_own_switch(name: &str) -> bool {
+    name == "deletion.protection" || KEY_OPTIONS.contains(&name)
+}
 
 fn is_unstorable(level: FeatureLevel, name: &str) -> bool {
-    (level < FeatureLevel::SAFE_RECOVERY && name == PROTECTION)
+    (level < FeatureLevel::SAFE_RECOVERY && is_own_switch(name))
         || (level < FeatureLevel::KAFKA_OPTIONS && is_kafka_option(name))
 }
 
 /// Tools write back every option that was described, including the defaults.
 fn discard_at(level: FeatureLevel, set: &mut HashMap<String, String>, unset: &mut Vec<String>) {
-    let has_no_effect = |name: &str, value: &str| match name {
-        PROTECTION => value.eq_ignore_ascii_case("false"),
-        _ => is_discardable(name, value),
+    let has_no_effect = |name: &str, value: &str| match is_own_switch(name) {
+        true => value.eq_ignore_ascii_case("false"),
+        false => is_discardable(name, value),
     };
     set.retain(|name, value| !(is_unstorable(level, name) && has_no_effect(name, value)));
     unset.retain(|name| !is_unstorable(level, name));
@@ -148,8 +153,8 @@ impl Operation for AlterConfigs {
         let dropped = current
             .iter()
             .filter(|(name, (_, is_set))| replace && *is_set && !edits.contains_key(*name))
-            // Kafka's tools do not know this option, and would remove it by accident.
-            .filter(|(name, _)| *name != PROTECTION);
+            // Kafka's tools do not know these options, and would remove them by accident.
+            .filter(|(name, _)| !is_own_switch(name));
         let (mut set, mut unset) =
             (HashMap::new(), dropped.map(|(name, _)| name.clone()).collect::<Vec<_>>());
         for (name, edit) in edits {
@@ -299,8 +304,8 @@ mod tests {
         for (level, value, kept) in
             [(5, "false", (0, 0)), (5, "true", (1, 0)), (6, "false", (1, 1))]
         {
-            let mut set = HashMap::from([(PROTECTION.to_owned(), value.to_owned())]);
-            let mut unset = vec![PROTECTION.to_owned()];
+            let mut set = HashMap::from([("deletion.protection".to_owned(), value.to_owned())]);
+            let mut unset = vec!["deletion.protection".to_owned()];
             discard_at(FeatureLevel(level), &mut set, &mut unset);
             assert_eq!((set.len(), unset.len()), kept, "{value} at level {level}");
         }

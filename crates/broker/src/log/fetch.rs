@@ -217,11 +217,14 @@ async fn read_once(
 
 /// The field to which the memory of a payload is attached.
 pub fn longest_field(payload: &mut Payload) -> Option<&mut Bytes> {
-    let set = match payload {
-        Payload::RecordBatches(batches) => return Some(batches),
-        Payload::Records(set) => set,
-    };
-    let fields = set.records.iter_mut().flat_map(|record| {
+    match payload {
+        Payload::RecordBatches(batches) => Some(batches),
+        Payload::Records(set) => longest_field_of(&mut set.records),
+    }
+}
+
+pub(super) fn longest_field_of(records: &mut [v1::ConsumedRecord]) -> Option<&mut Bytes> {
+    let fields = records.iter_mut().flat_map(|record| {
         let headers = record.headers.iter_mut().filter_map(|header| header.value.as_mut());
         record.key.iter_mut().chain(&mut record.value).chain(headers)
     });
@@ -237,15 +240,8 @@ async fn fetch(
 ) -> Result<(Fetched, Option<(Reservation, Charge)>), ApiError> {
     let (mut memory, mut large_read, mut started) = (None, None, None);
     let admit = async {
-        if let Some(connection) = &context.connection {
-            let reservation = reserve(&connection.outgoing, params.max_bytes, deadline).await?;
-            let max_batch = broker.catalog().max_message_bytes(&params.topic).unwrap_or(0);
-            if max_batch > LARGE_MESSAGE_BYTES {
-                large_read = Some(connection.large.reads.reserve(1).await);
-            }
-            let charge = connection.response_memory.admit(params.max_bytes.max(max_batch)).await;
-            memory = Some((reservation, charge));
-        }
+        (memory, large_read) =
+            admit_read(broker, context, &params.topic, params.max_bytes, deadline).await?;
         started = Some(Instant::now());
         Ok(())
     };
@@ -269,8 +265,27 @@ async fn fetch(
     Ok((fetched, memory))
 }
 
+/// Waits for the memory of a read. The second reservation covers a large batch while it is read.
+pub(super) async fn admit_read(
+    broker: &Broker,
+    context: &RequestContext,
+    topic: &str,
+    max_bytes: usize,
+    deadline: Option<Instant>,
+) -> Result<(Option<(Reservation, Charge)>, Option<Reservation>), ApiError> {
+    let Some(connection) = &context.connection else { return Ok((None, None)) };
+    let reservation = reserve(&connection.outgoing, max_bytes, deadline).await?;
+    let max_batch = broker.catalog().max_message_bytes(topic).unwrap_or(0);
+    let large_read = match max_batch > LARGE_MESSAGE_BYTES {
+        true => Some(connection.large.reads.reserve(1).await),
+        false => None,
+    };
+    let charge = connection.response_memory.admit(max_bytes.max(max_batch)).await;
+    Ok((Some((reservation, charge)), large_read))
+}
+
 /// Reserves memory for a response. Without a deadline it waits indefinitely.
-async fn reserve(
+pub(super) async fn reserve(
     budget: &Budget,
     bytes: usize,
     deadline: Option<Instant>,
@@ -290,7 +305,7 @@ fn not_reading() -> ApiError {
 }
 
 /// Counts a read. Returns the client's throttle time in milliseconds.
-fn charge(broker: &Broker, context: &RequestContext, bytes: usize, records: u64) -> u32 {
+pub(super) fn charge(broker: &Broker, context: &RequestContext, bytes: usize, records: u64) -> u32 {
     broker.metrics.fetched(bytes, records);
     context.quota.charge(Quota::ConsumerBytes, bytes).ms()
 }

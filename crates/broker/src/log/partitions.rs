@@ -4,6 +4,7 @@ use super::decompression::Decompression;
 use super::payload;
 use crate::forward::{connection_lost, leader_changed};
 use crate::{PeerResponse, Peers};
+use futures::future::BoxFuture;
 use ottla_commitlog::AbortedTxn;
 use ottla_commitlog::format::{BatchOptions, Compression, ProducerSequence};
 use ottla_metadata::Metadata;
@@ -23,6 +24,8 @@ const RESPONSE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// How long a replaced leader may still take to respond.
 const HANDOVER: Duration = Duration::from_millis(200);
+
+const ELECTION_BACKOFF: Duration = Duration::from_millis(100);
 
 /// The replicas that may serve a read.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -127,7 +130,7 @@ impl Partitions {
     }
 
     /// Runs a read that finds its topic by name, and fails it if that topic has another ID.
-    pub(super) async fn in_topic<T>(
+    pub(crate) async fn in_topic<T>(
         &self,
         topic: &str,
         expected: Option<TopicId>,
@@ -190,6 +193,40 @@ impl Partitions {
             log_start: response.log_start_offset,
             leader_epoch: LeaderEpoch(response.leader_epoch),
         })
+    }
+
+    /// Runs a request here or, if another node leads the partition, there. Waits for an election or
+    /// the key index. The request must be authorized and charged here, because `remote` uses this node's identity.
+    pub(crate) async fn on_leader<'a, T>(
+        &self,
+        partition: (&str, u32),
+        deadline: Instant,
+        local: impl Fn() -> BoxFuture<'a, Result<T, ApiError>>,
+        remote: impl Fn(&Leader, Duration) -> PeerResponse<T>,
+    ) -> Result<T, ApiError> {
+        loop {
+            let result = match local().await {
+                Err(ApiError { reason: R::NotLeader, leader: Some(leader), .. }) => {
+                    self.while_leading(
+                        partition,
+                        &leader,
+                        remote(&leader, deadline - Instant::now()),
+                    )
+                    .await
+                }
+                result => result,
+            };
+            let is_transient = result.as_ref().is_err_and(|error| {
+                matches!(
+                    error.reason,
+                    R::NotLeader | R::LeaderNotAvailable | R::ShuttingDown | R::KeyIndexUnavailable
+                )
+            });
+            if !is_transient || Instant::now() + ELECTION_BACKOFF >= deadline {
+                return result;
+            }
+            sleep(ELECTION_BACKOFF).await;
+        }
     }
 
     /// Waits for a leader's response, but only briefly once another node leads: it may be frozen.

@@ -180,11 +180,7 @@ pub(crate) fn records(
 }
 
 pub(super) fn is_aborted(batch: &BatchHeader, aborted: &[AbortedTxn]) -> bool {
-    let covers = |one: &AbortedTxn| {
-        one.producer_id == batch.producer_id
-            && (one.first_offset..one.last_offset).contains(&batch.base_offset)
-    };
-    batch.is_transactional() && aborted.iter().any(covers)
+    batch.is_transactional() && aborted.iter().any(|it| it.contains(batch))
 }
 
 pub(super) fn length(record: &Record) -> usize {

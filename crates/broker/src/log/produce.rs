@@ -5,18 +5,16 @@ use crate::Broker;
 use crate::operation::{Call, Operation};
 use crate::quotas::{Quota, Throttle};
 use crate::transaction::TransactionRef;
-use ottla_commitlog::format::{FormatError, STANDARD_INFLATED_BYTES, ValidBatch};
+use futures::FutureExt as _;
+use ottla_commitlog::format::{Conditions, FormatError, STANDARD_INFLATED_BYTES, ValidBatch};
 use ottla_metadata::records::FeatureLevel;
 use ottla_proto::v1::{self, ErrorReason};
-use ottla_proto::{AUDIT_TOPIC, ApiError};
+use ottla_proto::{AUDIT_TOPIC, ApiError, Leader};
 use ottla_replication::{Acks, ProduceOptions, ProduceTicket};
 use ottla_trace::{Side, Span};
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
-use std::time::Duration;
-use tokio::time::{Instant, sleep, timeout_at};
-
-const ELECTION_BACKOFF: Duration = Duration::from_millis(100);
+use tokio::time::{Instant, timeout_at};
 
 /// Puts a batch into its partition's queue. Batches are appended in the order in which these calls
 /// complete.
@@ -49,9 +47,16 @@ pub struct PendingAppend {
 impl Operation for Produce {
     type Response = PendingAppend;
 
-    async fn execute(
+    fn execute(self, call: Call<'_>) -> impl Future<Output = Result<PendingAppend, ApiError>> {
+        self.enqueue(call, None)
+    }
+}
+
+impl Produce {
+    pub(crate) async fn enqueue(
         self,
         Call { broker, context, deadline }: Call<'_>,
+        conditions: Option<Conditions>,
     ) -> Result<PendingAppend, ApiError> {
         let v1::ProduceRequest {
             topic,
@@ -100,6 +105,9 @@ impl Operation for Produce {
                 Box::pin(await_promotion(broker, &topic, deadline)).await?;
             }
             let mut batch = recompress(broker, &topic, batch.waiting_for(self.waits_for)).await?;
+            if let Some(conditions) = conditions {
+                batch.set_conditions(conditions);
+            }
             if is_transactional {
                 check_markers_written(broker, &topic)?;
                 let transaction = TransactionRef {
@@ -133,34 +141,15 @@ impl Operation for ProduceAnywhere {
 
     async fn execute(self, call: Call<'_>) -> Result<Self::Response, ApiError> {
         let (Self(request), Call { broker, deadline, .. }) = (self, call);
-        loop {
-            let local =
-                async { Produce::from(request.clone()).execute(call).await?.response().await };
-            let result = match Box::pin(local).await {
-                // The write is authorized and charged by now, so it may use this node's identity.
-                Err(ApiError { reason: ErrorReason::NotLeader, leader: Some(leader), .. }) => {
-                    let response =
-                        broker.peers.produce(&leader, request.clone(), deadline - Instant::now());
-                    broker
-                        .partitions
-                        .while_leading((&request.topic, request.partition), &leader, response)
-                        .await
-                }
-                result => result,
-            };
-            let is_electing = result.as_ref().is_err_and(|error| {
-                matches!(
-                    error.reason,
-                    ErrorReason::NotLeader
-                        | ErrorReason::LeaderNotAvailable
-                        | ErrorReason::ShuttingDown
-                )
-            });
-            if !is_electing || Instant::now() + ELECTION_BACKOFF >= deadline {
-                return result;
-            }
-            sleep(ELECTION_BACKOFF).await;
-        }
+        let local = || {
+            async { Produce::from(request.clone()).execute(call).await?.response().await }.boxed()
+        };
+        let remote =
+            |leader: &Leader, timeout| broker.peers.produce(leader, request.clone(), timeout);
+        broker
+            .partitions
+            .on_leader((&request.topic, request.partition), deadline, local, remote)
+            .await
     }
 }
 

@@ -102,9 +102,14 @@ impl JobRecords {
         let deleted = || ApiError::new(R::UnknownTopic, "the topic was deleted");
         let topic = image.topic_by_name(&to).ok_or_else(deleted)?;
         let limit = topic.config.max_message_bytes as usize;
-        // A compacted topic rejects a letter without a key, which must not fail the others.
-        let budget =
-            if topic.config.cleanup_policy.compacts() { 0 } else { BATCH_BYTES.min(limit / 2) };
+        // A compacted topic rejects a letter without a key, which must not fail the others. An indexed
+        // topic needs each letter in the partition of its key.
+        let is_indexed = topic.config.key_index.is_enabled();
+        let budget = if is_indexed || topic.config.cleanup_policy.compacts() {
+            0
+        } else {
+            BATCH_BYTES.min(limit / 2)
+        };
 
         let (mut offsets, mut records, mut lost) = (Vec::new(), Vec::new(), Vec::new());
         let (mut bytes, mut turn) = (0, None);
@@ -141,8 +146,11 @@ impl JobRecords {
             Instant::now() + if turn.is_some() { LARGE_LETTER_TIMEOUT } else { WRITE_TIMEOUT };
         let written = async {
             let producer = (write.batch.producer_id, write.batch.producer_epoch);
+            let index = match records.first().and_then(|it| it.key.as_ref()) {
+                Some(key) if is_indexed => ottla_proto::partition_for_key(key, topic.partitions),
+                _ => write.partition.index % topic.partitions.max(1),
+            };
             let payload = self.partitions.encode(records, producer, limit).await?;
-            let index = write.partition.index % topic.partitions.max(1);
             self.partitions.write(&image, &to, index, payload, deadline).await
         };
         match (written.await, offsets.first()) {

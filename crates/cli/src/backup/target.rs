@@ -257,7 +257,9 @@ impl Target<'_> {
 }
 
 fn while_filled(topic: &TopicEntry, feature_level: u32) -> HashMap<String, String> {
-    topic.options.clone().into_iter().chain(filling(feature_level)).collect()
+    // A lookup in an incomplete topic would return an old version.
+    let options = topic.options.clone().into_iter().filter(|(name, _)| name != "key.index");
+    options.chain(filling(feature_level)).collect()
 }
 
 fn afterwards(topic: &TopicEntry, feature_level: u32) -> TopicChange {

@@ -1,6 +1,7 @@
 //! `ottla consume`: prints the records of a topic to standard output.
 
 mod alone;
+pub(crate) mod get;
 mod group;
 mod position;
 mod printer;
@@ -16,7 +17,6 @@ use ottla_cli::output::Format;
 use ottla_client::IsolationLevel;
 use position::{Begin, Until, parse_begin, parse_until};
 use std::process::ExitCode;
-use template::Template;
 
 /// Read records from topics and print them to standard output.
 ///
@@ -89,21 +89,6 @@ pub(crate) struct Args {
     #[arg(long, value_name = "end|OFFSET|@TIME", value_parser = parse_until)]
     until: Option<Until>,
 
-    /// Template for each record, with placeholders such as %k and %v (see below). No newline is
-    /// appended.
-    #[arg(long, value_name = "TEMPLATE", value_parser = Template::parse, conflicts_with = "format")]
-    output: Option<Template>,
-
-    /// Text that --output prints for a null key, value or header value.
-    #[arg(
-        long,
-        value_name = "TEXT",
-        default_value = "",
-        requires = "output",
-        hide_default_value = true
-    )]
-    null: String,
-
     /// Read from an in-sync follower in this rack if the leader is in another rack. Followers
     /// return the same records, possibly with a short delay.
     #[arg(long, value_name = "RACK")]
@@ -116,7 +101,7 @@ pub(crate) struct Args {
     isolation: Isolation,
 
     #[command(flatten)]
-    schemas: schemas::SchemaArgs,
+    print: printer::PrintArgs,
 
     #[command(flatten)]
     filter: FilterArgs,

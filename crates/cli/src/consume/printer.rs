@@ -19,6 +19,27 @@ pub(super) enum Enough {
     No,
 }
 
+#[derive(clap::Args)]
+pub(super) struct PrintArgs {
+    /// Template for each record, with placeholders such as %k and %v (see below). No newline is
+    /// appended.
+    #[arg(long, value_name = "TEMPLATE", value_parser = Template::parse, conflicts_with = "format")]
+    output: Option<Template>,
+
+    /// Text that --output prints for a null key, value or header value.
+    #[arg(
+        long,
+        value_name = "TEXT",
+        default_value = "",
+        requires = "output",
+        hide_default_value = true
+    )]
+    null: String,
+
+    #[command(flatten)]
+    schemas: schemas::SchemaArgs,
+}
+
 /// Output format of a record.
 enum Shape {
     Raw,
@@ -39,14 +60,23 @@ pub(super) struct Printer<W> {
 impl Printer<BufWriter<io::StdoutLock<'static>>> {
     /// `total` is the number of records to expect, if known.
     pub(super) fn new(args: &Args, total: Option<u64>) -> anyhow::Result<Self> {
+        Self::with(&args.print, args.format(), args.max, total)
+    }
+
+    pub(super) fn with(
+        args: &PrintArgs,
+        format: Format,
+        max: Option<u64>,
+        total: Option<u64>,
+    ) -> anyhow::Result<Self> {
         let out = BufWriter::with_capacity(OUTPUT_BUFFER_BYTES, io::stdout().lock());
-        let shape = match (args.format(), args.output.clone()) {
+        let shape = match (format, args.output.clone()) {
             (Format::Json, _) => Shape::Json,
             (Format::Text, None) => Shape::Raw,
             (Format::Text, Some(template)) => Shape::Template(template, args.null.clone()),
         };
         let progress = Progress::new(Unit::Things("records"), total, output_is_elsewhere());
-        Ok(Self { out, shape, decoder: args.schemas.decoder()?, left: args.max, progress })
+        Ok(Self { out, shape, decoder: args.schemas.decoder()?, left: max, progress })
     }
 }
 

@@ -20,6 +20,7 @@
 
 mod as_text;
 mod codec;
+mod conditions;
 mod encode;
 mod error;
 mod header;
@@ -35,6 +36,7 @@ mod varint;
 mod tests;
 
 pub use codec::STANDARD_INFLATED_BYTES;
+pub use conditions::{Conditions, KeyCondition, KeyHash};
 pub use encode::{
     BatchOptions, encode_batch, encoded_len_bound, encoded_len_of, encoded_record_len,
 };
@@ -43,7 +45,7 @@ pub use header::{BatchHeader, HEADER_LEN, batch_headers, check_batch, dated};
 pub use legacy::upgrade_message;
 pub use marker::{EndTxnMarker, TxnOutcome, decode_marker, encode_marker};
 pub use premise::Premise;
-pub use records::decode_records;
+pub use records::{decode_records, for_each_key};
 pub use rewrite::{Placeholder, encode_kept, encode_placeholder};
 pub use valid::ValidBatch;
 

@@ -2,8 +2,8 @@
 
 use super::varint::{Cursor, Input};
 use super::{
-    BatchHeader, FormatError, HEADER_LEN, MAX_HEADERS_PER_RECORD, Record, RecordHeader,
-    TimestampType, check_batch, codec,
+    BatchHeader, Compression, FormatError, HEADER_LEN, MAX_HEADERS_PER_RECORD, Record,
+    RecordHeader, TimestampType, check_batch, codec,
 };
 use bytes::Bytes;
 use std::ops::Range;
@@ -82,6 +82,34 @@ fn nullable(
 /// [`batch_headers`](super::batch_headers) tells them apart.
 pub fn decode_records(batches: &Bytes) -> impl Iterator<Item = Result<Record, FormatError>> {
     Records { batches: batches.clone(), position: 0, batch: None }
+}
+
+/// Passes the offset delta and the key of each keyed record in a batch whose CRC was checked.
+///
+/// # Errors
+/// The records are malformed.
+pub fn for_each_key(
+    header: &BatchHeader,
+    batch: &[u8],
+    mut visit: impl FnMut(u32, &[u8]),
+) -> Result<(), FormatError> {
+    let inflated;
+    let records = match header.compression()? {
+        Compression::None => &batch[HEADER_LEN..],
+        codec => {
+            inflated = codec::decompress(codec, Bytes::copy_from_slice(&batch[HEADER_LEN..]))?;
+            &inflated
+        }
+    };
+    let mut cursor = Cursor::new(records);
+    for index in 0..header.record_count {
+        let RawRecord { offset_delta: delta, key, .. } = parse_record(&mut cursor, index)?;
+        let delta = u32::try_from(delta).map_err(|_| FormatError::OffsetDelta { index, delta })?;
+        if let Some(key) = key {
+            visit(delta, &records[key]);
+        }
+    }
+    Ok(())
 }
 
 struct Records {

@@ -1,5 +1,6 @@
 //! Validation of batches from clients and from other clusters.
 
+use super::conditions::{Conditions, KeyChecks};
 use super::encode::{compress, seal};
 use super::header::{forget_producer, know_no_epoch};
 use super::records::parse_record;
@@ -24,6 +25,7 @@ pub struct ValidBatch {
     waits_for: Option<i32>,
     origin: Origin,
     starts_log: bool,
+    pub(crate) keys: Option<Box<KeyChecks>>,
 }
 
 /// Which logs accept a batch. Only a producer's batch gets new offsets.
@@ -129,6 +131,7 @@ impl ValidBatch {
             waits_for: None,
             origin: Origin::Producer,
             starts_log: false,
+            keys: None,
         }
     }
 
@@ -248,6 +251,16 @@ impl ValidBatch {
     #[must_use]
     pub fn waiting_for(self, sequence: Option<i32>) -> Self {
         Self { waits_for: sequence, ..self }
+    }
+
+    /// Makes the append conditional.
+    pub fn set_conditions(&mut self, conditions: Conditions) {
+        self.keys.get_or_insert_default().conditions = Some(conditions);
+    }
+
+    #[must_use]
+    pub fn conditions(&self) -> Option<&Conditions> {
+        self.keys.as_ref()?.conditions.as_ref()
     }
 
     pub(crate) fn waits_for(&self) -> Option<i32> {

@@ -31,6 +31,8 @@ pub enum FileKind {
     SegmentSizes,
     /// Marks a replica that may have lost records or producer state.
     Suspect,
+    /// A part of the key index.
+    KeyIndex,
     /// Left by an interrupted change.
     Leftover,
     /// Not a file of a log.
@@ -55,6 +57,9 @@ impl FileKind {
         };
         if matches!(extension, "tmp" | "cleaned" | "swap" | "deleted") {
             return Self::Leftover;
+        }
+        if extension == crate::log::keys::EXTENSION {
+            return Self::KeyIndex;
         }
         let digits = stem.len() == 20 && stem.bytes().all(|byte| byte.is_ascii_digit());
         let Some(base) = digits.then(|| stem.parse().ok()).flatten() else {

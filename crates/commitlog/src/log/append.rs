@@ -2,6 +2,7 @@
 
 use super::compact;
 use super::index::Index;
+use super::keys::KeyAdmission;
 use super::producer_state::{Admission, Placement};
 use super::snapshots::step_of;
 use super::{Appended, Log, MAX_OFFSET, Slot, Unsynced, Writer};
@@ -86,6 +87,7 @@ impl Log {
         let append_time = at_append.then_some(now_ms);
         let Some(mut writer) = self.writer_for(mode) else { return Ok(None) };
         let mut headers = Vec::with_capacity(batches.len());
+        let mut keys = KeyAdmission::new(&self.keys.recent, config.key_index, epoch);
         let (placed, steps, end) = {
             let state = self.state.read();
             state.check_online()?;
@@ -107,8 +109,9 @@ impl Log {
                     None => batch.set_arrival_time(now_ms),
                 }
                 batch.stamp(next, epoch);
-                let place = admission.admit(batch)?;
+                let place = admission.admit(batch, keys.check(batch, state.end))?;
                 if matches!(place, Placement::At(_)) {
+                    keys.accept(batch);
                     headers.push(*batch.header());
                     next = batch.header().next_offset();
                 }
@@ -124,6 +127,9 @@ impl Log {
         let is_done = (headers.is_empty() && !placed.is_empty())
             || self.append_run(&mut writer, runs, &headers, &steps, Some(now_ms), mode)?;
         let end_offset = headers.last().map_or(end, BatchHeader::next_offset);
+        if is_done {
+            keys.commit(&self.shared, end..end_offset);
+        }
         Ok(is_done.then_some(Appended { first_offset: end, end_offset, placed, append_time }))
     }
 

@@ -41,6 +41,7 @@ mod evidence;
 mod held;
 mod index;
 pub(crate) mod journal;
+pub(crate) mod keys;
 mod open;
 mod open_producers;
 mod opening;
@@ -168,6 +169,7 @@ pub struct Log {
     has_lost_producers: AtomicBool,
     /// Whether the log belongs to a partition, whose node repairs it.
     is_replica: bool,
+    keys: keys::Keys,
 }
 
 /// State that only a change of the log needs.

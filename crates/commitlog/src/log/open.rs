@@ -139,6 +139,7 @@ impl Log {
             is_suspect: false.into(),
             has_lost_producers: false.into(),
             is_replica: false,
+            keys: Default::default(),
         }
     }
 }

@@ -104,17 +104,23 @@ impl<'a> Admission<'a> {
     }
 
     /// Whether to append the batch, which is stamped with the offset that it would get.
-    pub(super) fn admit(&mut self, batch: &ValidBatch) -> Result<Placement, FormatError> {
+    pub(super) fn admit(
+        &mut self,
+        batch: &ValidBatch,
+        conflict: Option<ProducerRefusal>,
+    ) -> Result<Placement, FormatError> {
         let copy = || Bytes::copy_from_slice(batch.as_bytes());
         let Some(step) = snapshots::step_of(batch.header(), copy)? else {
-            return Ok(Placement::At(batch.header().base_offset));
+            return Ok(
+                conflict.map_or(Placement::At(batch.header().base_offset), Placement::Refused)
+            );
         };
         if let Some(expected) = batch.waits_for()
             && let Some(refusal) = self.judge.too_early(&step, expected)
         {
             return Ok(Placement::Refused(refusal));
         }
-        let verdict = self.judge.judge(&step, batch.premise());
+        let verdict = self.judge.judge(&step, batch.premise(), conflict);
         if matches!(verdict, Verdict::Append(_)) {
             self.steps.push(step);
         }

@@ -1,5 +1,6 @@
 //! An entry of Kafka's `.txnindex`: an aborted transaction.
 
+use crate::format::BatchHeader;
 use ottla_proto::Offset;
 
 /// Bytes of an entry: version (i16, 0), producer id, first offset, last offset,
@@ -23,6 +24,14 @@ impl AbortedTxn {
     #[must_use]
     pub fn touches(&self, from: Offset, upper: Offset) -> bool {
         self.last_offset >= from && self.first_offset < upper
+    }
+
+    /// Whether a batch has records of this transaction.
+    #[must_use]
+    pub fn contains(&self, batch: &BatchHeader) -> bool {
+        batch.is_transactional()
+            && self.producer_id == batch.producer_id
+            && (self.first_offset..self.last_offset).contains(&batch.base_offset)
     }
 
     pub(crate) fn encode(&self) -> [u8; ABORTED_TXN_LEN] {

@@ -55,6 +55,14 @@ pub enum ProducerRefusal {
     /// A mirrored batch does not continue a mirrored log.
     #[error("the mirrored batch at offset {offset} does not continue the log")]
     Misplaced { offset: Offset },
+    #[error("the partition ends at offset {end}")]
+    EndConflict { end: Offset },
+    /// `condition` is an index into the batch's conditions.
+    #[error("the key has {}", .version.map_or("no record".to_owned(), |it| format!("version {it}")))]
+    KeyConflict { condition: u32, version: Option<Offset> },
+    /// The log has changed too much since the batch's keys were looked up. A retry succeeds.
+    #[error("the keys must be checked again")]
+    StaleKeys,
 }
 
 /// What to do with a batch.
@@ -81,8 +89,14 @@ impl<'a> Judge<'a> {
         Self { known, changed: BTreeMap::new(), restarts_below: 0 }
     }
 
-    /// Checks `step`, which has the offset that it would get.
-    pub(crate) fn judge(&mut self, step: &Step, premise: Premise) -> Verdict {
+    /// Checks `step`, which has the offset that it would get. A `conflict` rejects it unless it is a
+    /// duplicate, whose first attempt may be the cause.
+    pub(crate) fn judge(
+        &mut self,
+        step: &Step,
+        premise: Premise,
+        conflict: Option<ProducerRefusal>,
+    ) -> Verdict {
         let before = self.changed.get(&step.producer);
         let mut before = before.or_else(|| self.known.known.get(&step.producer)).copied();
         if let (Some(producer), Some((0, _))) = (&mut before, step.sequences)
@@ -95,6 +109,9 @@ impl<'a> Judge<'a> {
             None => self.judge_unknown(step, premise),
         };
         if matches!(verdict, Verdict::Append(_)) {
+            if let Some(conflict) = conflict {
+                return refused(conflict);
+            }
             let mut after = before.unwrap_or_else(|| Producer::new(step.epoch));
             after.apply(step);
             self.changed.insert(step.producer, after);

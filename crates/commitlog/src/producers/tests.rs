@@ -62,7 +62,7 @@ fn known(steps: &[Step]) -> Producers {
 }
 
 fn judged(producers: &Producers, step: Step) -> Verdict {
-    Judge::new(producers).judge(&step, Premise::Nothing)
+    Judge::new(producers).judge(&step, Premise::Nothing, None)
 }
 
 fn out_of_order(expected: i32, got: i32) -> Verdict {
@@ -140,14 +140,14 @@ fn followers_accept_all() {
 fn one_append_holds_several() {
     let producers = known(&[data(0, 0, 1, 0)]);
     let mut judge = Judge::new(&producers);
-    assert_eq!(judge.judge(&data(0, 1, 1, 1), Premise::Nothing), Verdict::Append(1));
+    assert_eq!(judge.judge(&data(0, 1, 1, 1), Premise::Nothing, None), Verdict::Append(1));
     assert_eq!(judge.too_early(&data(0, 2, 1, 2), 0), None, "the producer is known");
-    assert_eq!(judge.judge(&data(0, 1, 1, 2), Premise::Nothing), Verdict::Duplicate(1));
-    assert_eq!(judge.judge(&data(0, 3, 1, 2), Premise::Nothing), out_of_order(2, 3));
-    assert_eq!(judge.judge(&data(0, 2, 1, 2), Premise::Nothing), Verdict::Append(2));
-    assert_eq!(judge.judge(&data(1, 0, 1, 3), Premise::Nothing), Verdict::Append(3));
+    assert_eq!(judge.judge(&data(0, 1, 1, 2), Premise::Nothing, None), Verdict::Duplicate(1));
+    assert_eq!(judge.judge(&data(0, 3, 1, 2), Premise::Nothing, None), out_of_order(2, 3));
+    assert_eq!(judge.judge(&data(0, 2, 1, 2), Premise::Nothing, None), Verdict::Append(2));
+    assert_eq!(judge.judge(&data(1, 0, 1, 3), Premise::Nothing, None), Verdict::Append(3));
     let refusal = ProducerRefusal::InvalidProducerEpoch { producer_id: 7, current: 1, got: 0 };
-    assert_eq!(judge.judge(&data(0, 3, 1, 4), Premise::Nothing), Verdict::Refused(refusal));
+    assert_eq!(judge.judge(&data(0, 3, 1, 4), Premise::Nothing, None), Verdict::Refused(refusal));
     // The state does not change before the batch is written.
     assert_eq!(judged(&producers, data(0, 1, 1, 1)), Verdict::Append(1));
 }
@@ -192,7 +192,7 @@ fn a_batch_outside_of_an_open_transaction_is_refused() {
 fn a_late_batch_begins_no_transaction() {
     let refusal = Verdict::Refused(ProducerRefusal::NoTransaction { producer_id: 7 });
     let judged = |producers: &Producers, epoch, sequence, premise| {
-        Judge::new(producers).judge(&transactional(7, epoch, sequence, 20), premise)
+        Judge::new(producers).judge(&transactional(7, epoch, sequence, 20), premise, None)
     };
     let none = Producers::default();
     assert_eq!(judged(&none, 0, 0, Premise::Open), refusal);
@@ -222,7 +222,7 @@ fn a_batch_is_no_duplicate_of_one_that_was_aborted() {
 #[test]
 fn a_late_marker_ends_no_later_transaction() {
     let marker = marker(7, 1, true, 0, 20);
-    let judged = |steps: &[Step], premise| Judge::new(&known(steps)).judge(&marker, premise);
+    let judged = |steps: &[Step], premise| Judge::new(&known(steps)).judge(&marker, premise, None);
     let first = [transactional(7, 0, 0, 10), marker];
     assert_eq!(judged(&first[..1], Premise::Ends(0)), Verdict::Append(20));
     assert_eq!(judged(&first, Premise::Ends(0)), Verdict::Append(20), "it ends nothing");
@@ -327,14 +327,14 @@ fn open_transactions_are_bounded() {
     let mut judge = Judge::new(&producers);
     let stranger = MAX_PRODUCERS as i64;
     assert_eq!(
-        judge.judge(&transactional(stranger, 0, 0, at), Premise::Nothing),
+        judge.judge(&transactional(stranger, 0, 0, at), Premise::Nothing, None),
         Verdict::Append(at)
     );
     let refusal = ProducerRefusal::TooManyTransactions { producer_id: stranger + 1 };
-    let verdict = judge.judge(&transactional(stranger + 1, 0, 0, at + 1), Premise::Nothing);
+    let verdict = judge.judge(&transactional(stranger + 1, 0, 0, at + 1), Premise::Nothing, None);
     assert_eq!(verdict, Verdict::Refused(refusal));
     assert_eq!(
-        judge.judge(&transactional(3, 0, 1, at + 1), Premise::Nothing),
+        judge.judge(&transactional(3, 0, 1, at + 1), Premise::Nothing, None),
         Verdict::Append(at + 1)
     );
 }

@@ -4,10 +4,12 @@
 
 mod figures;
 mod hot_tail;
+mod keys;
 
 pub use figures::{Figures, Histogram, HistogramSnapshot};
 pub use hot_tail::{DEFAULT_HOT_TAIL_BYTES, HotTailUse};
 pub(crate) use hot_tail::{Run, Tail};
+pub(crate) use keys::Usage;
 
 use crate::vfs::Vfs;
 use hot_tail::HotTail;
@@ -39,6 +41,7 @@ pub struct Shared {
     hot_tail: Arc<HotTail>,
     write_cache: Arc<WriteCacheBudget>,
     figures: Figures,
+    pub(crate) keys: keys::SharedKeys,
 }
 
 impl Shared {
@@ -56,6 +59,7 @@ impl Shared {
             hot_tail: HotTail::new(bytes),
             write_cache: Arc::default(),
             figures: Figures::default(),
+            keys: Default::default(),
         })
     }
 

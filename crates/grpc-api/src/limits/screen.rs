@@ -93,7 +93,8 @@ enum Method {
 impl Method {
     fn of(path: &str) -> Self {
         match path {
-            "/ottla.v1.LogService/Produce" => Self::Produce,
+            // Both requests start with the same field.
+            "/ottla.v1.LogService/Produce" | "/ottla.v1.KeyService/Append" => Self::Produce,
             "/ottla.v1.LogService/ProduceStream" => Self::ProduceStream,
             "/ottla.v1.LogService/ImportBatches" => Self::Import,
             _ if is_client_streaming(path) => Self::OtherStream,

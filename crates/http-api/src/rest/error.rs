@@ -4,6 +4,8 @@ use super::body::respond;
 use axum::response::{IntoResponse, Response};
 use http::{HeaderValue, StatusCode, header};
 use ottla_broker::connection::Connection;
+use ottla_broker::log::HISTORY_INCOMPLETE;
+use ottla_proto::conflict::{CURRENT_VERSION, Conflict};
 use ottla_proto::v1::ErrorReason;
 use ottla_proto::{ApiError, reason_name};
 use serde_json::{Value, json};
@@ -62,6 +64,7 @@ impl From<ApiError> for Failure {
     fn from(error: ApiError) -> Self {
         let status = match error.code() {
             _ if error.reason == ErrorReason::RecordTooLarge => StatusCode::PAYLOAD_TOO_LARGE,
+            _ if error.reason == ErrorReason::ConditionFailed => StatusCode::PRECONDITION_FAILED,
             Code::InvalidArgument | Code::OutOfRange => StatusCode::BAD_REQUEST,
             Code::Unauthenticated => StatusCode::UNAUTHORIZED,
             Code::PermissionDenied => StatusCode::FORBIDDEN,
@@ -75,12 +78,16 @@ impl From<ApiError> for Failure {
 }
 
 fn to_json(error: &ApiError) -> Value {
-    json!({
+    let mut json = json!({
         "reason": reason_name(error.reason),
         "message": error.message,
         "retriable": error.is_retriable(),
-        "indefinite": error.is_indefinite(),
-    })
+        "indefinite": error.is_indefinite() || error.metadata.contains_key(HISTORY_INCOMPLETE),
+    });
+    if let Some(Conflict::Key { version, .. }) = error.conflict() {
+        json[CURRENT_VERSION] = version.into();
+    }
+    json
 }
 
 impl IntoResponse for Failure {

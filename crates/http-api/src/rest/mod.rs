@@ -1,9 +1,10 @@
-//! The REST API: records, jobs, and the administration of queues. Any node serves any request.
+//! The REST API: records, keys, jobs, and the administration of queues. Any node serves any request.
 
 mod admin;
 mod body;
 mod error;
 mod jobs;
+mod keys;
 mod records;
 
 use axum::Router;
@@ -58,6 +59,8 @@ pub fn router(broker: Arc<Broker>, requires_certificate: bool, stop: Cancellatio
     };
     Router::new()
         .route("/v1/topics/{topic}/records", post(records::produce))
+        .route("/v1/topics/{topic}/keys/{key}", get(keys::get).put(keys::write).delete(keys::write))
+        .route("/v1/topics/{topic}/keys/{key}/history", get(keys::history))
         .route("/v1/topics/{topic}", put(admin::create_topic))
         .route(
             "/v1/queues/{queue}",

@@ -5,8 +5,9 @@ use super::{Api, Call, Named, TIMEOUT, body};
 use crate::json::Data;
 use axum::extract::{Path, Request, State};
 use axum::response::Response;
+use bytes::Bytes;
 use futures::future::join_all;
-use http::StatusCode;
+use http::{HeaderMap, StatusCode};
 use ottla_broker::RequestContext;
 use ottla_broker::log::ProduceAnywhere;
 use ottla_broker::share::ClaimKey;
@@ -39,15 +40,36 @@ struct Body {
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
-struct Record {
+pub(super) struct Record {
     key: Option<Data>,
     value: Option<Data>,
     /// Any JSON, which becomes the value as it is written.
     json: Option<Box<RawValue>>,
     #[serde(default, deserialize_with = "headers")]
     headers: Vec<v1::Header>,
-    partition: Option<u32>,
+    pub(super) partition: Option<u32>,
     timestamp: Option<i64>,
+}
+
+impl Record {
+    /// `index` is its position in the request.
+    pub(super) fn convert(self, index: usize) -> Result<v1::Record, ApiError> {
+        let Self { key, value, json, headers, timestamp, .. } = self;
+        if value.is_some() && json.is_some() {
+            return Err(ApiError::invalid(format!("record {index} has both `value` and `json`")));
+        }
+        let value = value.map(|value| value.0).or(json.map(|json| json.get().to_owned().into()));
+        Ok(v1::Record { key: key.map(|key| key.0), value, headers, timestamp_ms: timestamp })
+    }
+}
+
+pub(super) fn idempotency_key(headers: &HeaderMap) -> Result<Option<Bytes>, ApiError> {
+    match headers.get("idempotency-key") {
+        Some(key) if !(1..=MAX_KEY_BYTES).contains(&key.len()) => {
+            Err(ApiError::invalid(format!("an `Idempotency-Key` has 1 to {MAX_KEY_BYTES} bytes")))
+        }
+        key => Ok(key.map(|key| Bytes::copy_from_slice(key.as_bytes()))),
+    }
 }
 
 /// Stops at the limit, because empty records take far more memory than JSON.
@@ -131,38 +153,19 @@ pub(super) async fn produce(
             described.topic.map_or(1, |topic| topic.partitions.len() as u32)
         }
     };
-    let idempotency_key = headers.get("idempotency-key");
-    let unkeyed = match idempotency_key {
-        Some(key) => partition_for_key(key.as_bytes(), partitions),
+    let idempotency_key = idempotency_key(&headers)?;
+    let unkeyed = match &idempotency_key {
+        Some(key) => partition_for_key(key, partitions),
         None => rand::random_range(0..partitions),
     };
     let (mut targets, mut converted) = (Vec::new(), Vec::new());
-    for (index, Record { key, value, json, headers, partition, timestamp }) in
-        records.into_iter().enumerate()
-    {
-        if value.is_some() && json.is_some() {
-            return Err(
-                ApiError::invalid(format!("record {index} has both `value` and `json`")).into()
-            );
-        }
-        let value = value.map(|value| value.0).or(json.map(|json| json.get().to_owned().into()));
-        let key = key.map(|key| key.0);
-        let partition = partition.or(key.as_ref().map(|key| partition_for_key(key, partitions)));
-        targets.push(partition.unwrap_or(unkeyed));
-        converted.push(v1::Record { key, value, headers, timestamp_ms: timestamp });
+    for (index, record) in records.into_iter().enumerate() {
+        let by_key = record.key.as_ref().map(|key| partition_for_key(&key.0, partitions));
+        targets.push(record.partition.or(by_key).unwrap_or(unkeyed));
+        converted.push(record.convert(index)?);
     }
     if let Some(key) = idempotency_key {
-        if !(1..=MAX_KEY_BYTES).contains(&key.len()) {
-            return Err(ApiError::invalid(format!(
-                "an `Idempotency-Key` has 1 to {MAX_KEY_BYTES} bytes"
-            ))
-            .into());
-        }
-        let claim = ClaimKey {
-            topic: topic.clone(),
-            key: key.as_bytes().to_vec().into(),
-            records: converted,
-        };
+        let claim = ClaimKey { topic: topic.clone(), key, records: converted };
         converted = api.broker.call(&context, claim, deadline).await?.ok_or_else(|| {
             let error = ApiError::invalid("this `Idempotency-Key` was used for other records");
             Failure::with_status(StatusCode::UNPROCESSABLE_ENTITY, error)

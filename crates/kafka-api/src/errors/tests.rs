@@ -97,7 +97,8 @@ fn expectation(reason: R) -> (&'static str, Handling) {
             ("ConsumerGroupHeartbeat ShareGroupHeartbeat ShareFetch OffsetCommit", Fatal)
         }
         R::OffsetMetadataTooLarge => ("OffsetCommit TxnOffsetCommit", Fatal),
-        R::TopicReadOnly => ("Produce", Report),
+        R::KeyIndexUnavailable => ("Produce", Retry),
+        R::TopicReadOnly | R::ConditionFailed | R::UnknownKey => ("Produce", Report),
         R::RemoteStorageUnavailable => ("Fetch ListOffsets", Retry),
         R::RemoteObjectCorrupt => ("Fetch", Report),
         R::JobNotLeased => ("ShareFetch ShareAcknowledge", Report),

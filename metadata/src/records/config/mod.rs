@@ -15,6 +15,7 @@ mod error;
 mod fixed;
 mod ignored;
 mod info;
+mod keys;
 mod node;
 mod node_value;
 mod quotas;
@@ -30,6 +31,7 @@ pub use describe::OptionEntry;
 pub use error::ConfigError;
 pub use ignored::{IgnoredOption, ignored_option};
 pub use info::OptionInfo;
+pub use keys::{KEY_INDEX, KEY_OPTIONS, KeyIndex};
 pub use node::{NodeOptions, node_option, node_options};
 pub use node_value::{MAX_NODE_MEMORY_BYTES, MAX_NODE_MS, NodeDefault, NodeOption, NodeValue};
 pub use quotas::{ClientQuotas, Quota};
@@ -190,6 +192,11 @@ options! {
     flush_ms: u64 = "flush.ms", MAX_LONG, 0, MAX_LONG;
     /// The bytes of log per index entry.
     index_interval_bytes: u32 = "index.interval.bytes", 4096, 0, i32::MAX.unsigned_abs();
+    /// Allows retention on a topic with a key index, although it makes old keys absent again.
+    key_expiry_enable: bool = "key.expiry.enable", false, false, true;
+    /// Whether records can be read by key, and appended on condition of a key's version. It shows
+    /// `checking` until the keys of existing records are known to be in the right partitions.
+    key_index: KeyIndex = "key.index", KeyIndex::Off, KeyIndex::Off, KeyIndex::On;
     /// With tiered storage, uploaded segments are deleted from disk while the rest has at least this
     /// size. -2 means retention.bytes, and -1 no limit.
     local_retention_bytes: i64 = "local.retention.bytes", INHERITED, INHERITED, i64::MAX;

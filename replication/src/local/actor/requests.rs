@@ -5,6 +5,7 @@ use crate::core::{DeletionRefusal, ProduceRefusal, RequestId};
 use crate::local::Context;
 use crate::local::state::partition::Admission;
 use ottla_commitlog::ProducerRefusal;
+use ottla_proto::conflict::{CONDITION, CURRENT_END, CURRENT_VERSION};
 use ottla_proto::v1::ErrorReason as R;
 use ottla_proto::{ApiError, LeaderEpoch, Offset, PartitionId};
 use std::collections::HashMap;
@@ -187,6 +188,12 @@ fn producer_error(refusal: ProducerRefusal, name: &str) -> ApiError {
         }
         ProducerRefusal::TooManyTransactions { .. } => of(R::Overloaded),
         ProducerRefusal::StateUnavailable => of(R::PartitionOffline),
+        ProducerRefusal::StaleKeys => of(R::KeyIndexUnavailable),
+        ProducerRefusal::EndConflict { end } => of(R::ConditionFailed).with(CURRENT_END, end),
+        ProducerRefusal::KeyConflict { condition, version } => {
+            let error = of(R::ConditionFailed).with(CONDITION, condition);
+            version.into_iter().fold(error, |error, version| error.with(CURRENT_VERSION, version))
+        }
         ProducerRefusal::ReadOnly => of(R::TopicReadOnly),
         ProducerRefusal::Misplaced { .. } => of(R::OffsetOutOfRange),
     };

@@ -143,6 +143,8 @@ pub(crate) struct Partition {
     pub(crate) writes: Gate,
     /// Leader only: the spans of recent writes.
     pub(crate) traced: Traced,
+    /// Held by the request that advances the key index, so that others wait without a thread.
+    pub(crate) indexing: tokio::sync::Mutex<()>,
 }
 
 impl Partition {
@@ -166,6 +168,7 @@ impl Partition {
             directory,
             writes: Gate::default(),
             traced: Traced::default(),
+            indexing: Default::default(),
         }
     }
 
@@ -193,6 +196,13 @@ impl Partition {
     /// Its part in the bucket, if old records are read from there.
     pub(crate) fn remote(&self) -> Option<Arc<RemoteLog>> {
         self.remote.lock().clone()
+    }
+
+    /// The first offset that clients can read. Unlike the published status, it is never outdated.
+    pub(crate) fn log_start(&self) -> Offset {
+        // In this order, the remote log covers every eviction that the local start reflects.
+        let local_start = self.log().map_or(0, |log| log.bounds().start);
+        self.remote().map_or(local_start, |remote| remote.log_start(local_start))
     }
 
     /// Call before `set_view` of the same metadata image.

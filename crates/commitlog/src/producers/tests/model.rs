@@ -119,7 +119,7 @@ proptest! {
         let (mut producers, mut naive, mut end) = (Producers::default(), Naive::default(), 0);
         for attempt in &attempts {
             let step = step(attempt, &naive, end);
-            let verdict = Judge::new(&producers).judge(&step, Premise::Nothing);
+            let verdict = Judge::new(&producers).judge(&step, Premise::Nothing, None);
             match naive.verdict(&step) {
                 Ok(Some(offset)) => prop_assert_eq!(verdict, Verdict::Duplicate(offset)),
                 Ok(None) => prop_assert_eq!(verdict, Verdict::Append(end)),

@@ -91,6 +91,9 @@ class ErrorReason(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
     ERROR_REASON_SOURCE_UNAVAILABLE: _ClassVar[ErrorReason]
     ERROR_REASON_REMOTE_STORAGE_UNAVAILABLE: _ClassVar[ErrorReason]
     ERROR_REASON_REMOTE_OBJECT_CORRUPT: _ClassVar[ErrorReason]
+    ERROR_REASON_CONDITION_FAILED: _ClassVar[ErrorReason]
+    ERROR_REASON_KEY_INDEX_UNAVAILABLE: _ClassVar[ErrorReason]
+    ERROR_REASON_UNKNOWN_KEY: _ClassVar[ErrorReason]
 ERROR_REASON_UNSPECIFIED: ErrorReason
 ERROR_REASON_INVALID_REQUEST: ErrorReason
 ERROR_REASON_INVALID_TOPIC_NAME: ErrorReason
@@ -172,6 +175,9 @@ ERROR_REASON_MIRROR_NOT_READY: ErrorReason
 ERROR_REASON_SOURCE_UNAVAILABLE: ErrorReason
 ERROR_REASON_REMOTE_STORAGE_UNAVAILABLE: ErrorReason
 ERROR_REASON_REMOTE_OBJECT_CORRUPT: ErrorReason
+ERROR_REASON_CONDITION_FAILED: ErrorReason
+ERROR_REASON_KEY_INDEX_UNAVAILABLE: ErrorReason
+ERROR_REASON_UNKNOWN_KEY: ErrorReason
 
 class Error(_message.Message):
     __slots__ = ("reason", "message", "retriable", "indefinite", "metadata", "leader", "retry_after_ms")

@@ -1,0 +1,99 @@
+//! A conditional write of one key, for callers that have no producer ID.
+
+use super::{Append, open_topic};
+use crate::operation::{Call, Operation};
+use bytes::Bytes;
+use ottla_proto::conflict::{CONDITION, CURRENT_VERSION, Conflict};
+use ottla_proto::v1::{self, ErrorReason};
+use ottla_proto::{ApiError, Offset};
+
+/// The record header by which a retry recognizes its first attempt.
+const APPEND_ID: &str = "ottla-append-id";
+
+/// Error metadata of a conflict: an earlier attempt may have been written, and then compacted away.
+pub const HISTORY_INCOMPLETE: &str = "history_incomplete";
+
+pub struct PutKey {
+    pub topic: String,
+    /// Empty for any.
+    pub topic_id: Bytes,
+    pub key: Bytes,
+    pub record: v1::Record,
+    /// The expected version, if the write is conditional.
+    pub expected: Option<Option<Offset>>,
+    /// The same in all attempts of a conditional write.
+    pub id: Option<Bytes>,
+}
+
+impl Operation for PutKey {
+    type Response = v1::AppendResponse;
+
+    async fn execute(self, call: Call<'_>) -> Result<Self::Response, ApiError> {
+        let Self { key, mut record, expected, .. } = self;
+        let topic = open_topic(call, &self.topic, &[], true).await?;
+        let topic_id = Bytes::from(topic.id.to_wire());
+        let read = v1::ReadKeyRequest {
+            topic: self.topic.clone(),
+            topic_id: topic_id.clone(),
+            key: key.clone(),
+            any_node: true,
+            ..Default::default()
+        };
+        if !self.topic_id.is_empty() && self.topic_id != topic_id {
+            let (latest, _) = call.run(read).await?;
+            let error =
+                ApiError::new(ErrorReason::ConditionFailed, "the version is of another topic")
+                    .with(CONDITION, 0);
+            return Err(latest
+                .version
+                .into_iter()
+                .fold(error, |error, version| error.with(CURRENT_VERSION, version)));
+        }
+        let id = self.id.map(|id| v1::Header { name: APPEND_ID.into(), value: Some(id) });
+        // A caller may write back the headers that it has read.
+        record.headers.retain(|it| it.name != APPEND_ID);
+        record.headers.extend(id.clone());
+        let (value, conditions) = (
+            record.value.clone(),
+            expected.map(|version| v1::KeyCondition { key: key.clone(), version }),
+        );
+        let request = v1::AppendRequest {
+            topic: self.topic,
+            topic_id,
+            records: vec![v1::Record { key: Some(key), ..record }],
+            conditions: conditions.into_iter().collect(),
+            any_node: true,
+            ..Default::default()
+        };
+        let (error, id) = match (call.run(Append { request, discarded: None }).await, id) {
+            (Err(error), Some(id)) if matches!(error.conflict(), Some(Conflict::Key { .. })) => {
+                (error, id)
+            }
+            (result, _) => return result,
+        };
+        // A successful attempt is the key's first record after the expected version.
+        let from_offset = expected.flatten().map(|it| it.saturating_add(1));
+        let (page, _) =
+            call.run(v1::ReadKeyRequest { oldest_first: true, from_offset, ..read }).await?;
+        let is_uncompacted = |it: &v1::ConsumedRecord| {
+            call.broker.now_ms().abs_diff(it.timestamp_ms) < topic.config.min_compaction_lag_ms
+        };
+        match page.records.first() {
+            Some(first) if first.headers.contains(&id) && first.value == value => {
+                Ok(v1::AppendResponse {
+                    header: page.header,
+                    partition: page.partition,
+                    base_offset: first.offset,
+                    throttle_ms: 0,
+                    topic_id: page.topic_id,
+                })
+            }
+            first
+                if topic.config.cleanup_policy.compacts() && !first.is_some_and(is_uncompacted) =>
+            {
+                Err(error.with(HISTORY_INCOMPLETE, true))
+            }
+            _ => Err(error),
+        }
+    }
+}

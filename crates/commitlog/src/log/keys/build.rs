@@ -1,0 +1,246 @@
+//! Loads the key index, verifies it against the log, and extends it.
+
+use super::index::Index;
+use super::run::{Coverage, Entry, Run};
+use crate::format::{FormatError, batch_headers, for_each_key};
+use crate::log::Log;
+use crate::shared::Usage;
+use crate::{AbortedTxn, KeySpace, LogError};
+use bytes::Bytes;
+use ottla_proto::{LeaderEpoch, Offset};
+use siphasher::sip128::SipHasher24;
+
+/// The memory for entries that are not in a file yet, for all logs of a node.
+const MAX_UNFLUSHED_BYTES: usize = 16 * 1024 * 1024;
+
+/// How much of a log is indexed again after a restart, at most.
+const MAX_TAIL_BYTES: u64 = 64 * 1024 * 1024;
+
+/// The limits of one step.
+const STEP_BYTES: usize = 1024 * 1024;
+const STEP_ENTRIES: usize = 16 * 1024;
+
+/// Batches that are no longer in the local log.
+pub struct Evicted {
+    pub batches: Bytes,
+    pub aborted: Vec<AbortedTxn>,
+}
+
+impl Evicted {
+    fn epoch_of(&self, offset: Offset) -> Option<LeaderEpoch> {
+        let mut headers = batch_headers(&self.batches).flatten().map(|(header, _)| header);
+        headers
+            .find(|it| (it.base_offset..it.next_offset()).contains(&offset))
+            .map(|it| it.leader_epoch)
+    }
+}
+
+impl Log {
+    /// Indexes the next records below the high watermark. If it returns an offset, call it again
+    /// with the `evicted` batches from there.
+    ///
+    /// `log_start` is a function because an outdated value would make the index look incomplete.
+    ///
+    /// # Errors
+    /// The log cannot be read, or the index cannot be written. Neither takes the log offline.
+    pub fn advance_key_index(
+        &self,
+        log_start: &dyn Fn() -> Offset,
+        high_watermark: Offset,
+        evicted: Option<Evicted>,
+    ) -> Result<Option<Offset>, LogError> {
+        let _updating = self.keys.updating.lock();
+        let Some(space) = self.config().key_index else { return Ok(None) };
+        self.state.read().check_online()?;
+        let generation = self.state.read().generation;
+        let start = log_start();
+        if self.keys.index.read().as_ref().is_none_or(|it| it.tail.partitions != space.partitions) {
+            self.load_key_index(start, space)?;
+        }
+        let mut tail = match self.verify_key_index(start, generation, evicted.as_ref()) {
+            Ok(tail) => tail,
+            Err(needed) => return Ok(Some(needed)),
+        };
+        if self.keys.recent.lock().as_ref().is_some_and(|it| it.is_large()) {
+            self.forget_recent_keys(tail.end);
+        }
+        if self.needs_key_flush(false) {
+            match self.flush_tail() {
+                Ok(()) => tail.from = tail.end,
+                // On a full disk, reads continue for as long as the memory lasts.
+                Err(_)
+                    if self
+                        .key_index()
+                        .is_some_and(|it| it.usage.total() < MAX_UNFLUSHED_BYTES) => {}
+                Err(error) => return Err(error),
+            }
+        }
+        let Some(Evicted { batches, aborted }) =
+            self.read_stable(tail.end, high_watermark, evicted)?
+        else {
+            return Ok(Some(tail.end));
+        };
+        let entries = index_batches(&batches, &aborted, space, &mut tail)?;
+        if self.state.read().generation == generation
+            && let Some(index) = &mut *self.keys.index.write()
+        {
+            index.extend(entries, tail, batches.len());
+        }
+        Ok(None)
+    }
+
+    /// `None` if the batches at `from` are neither local nor in `evicted`.
+    fn read_stable(
+        &self,
+        from: Offset,
+        high_watermark: Offset,
+        evicted: Option<Evicted>,
+    ) -> Result<Option<Evicted>, LogError> {
+        let read = self.read(from, self.last_stable_offset(high_watermark), STEP_BYTES).and_then(
+            |batches| {
+                let last = batch_headers(&batches)
+                    .flatten()
+                    .filter(|(it, _)| it.is_transactional())
+                    .last();
+                let aborted =
+                    last.map(|(last, _)| self.aborted_transactions(from, last.next_offset()));
+                Ok(Evicted { aborted: aborted.transpose()?.unwrap_or_default(), batches })
+            },
+        );
+        // Checked afterwards, because the aborted transactions are evicted with their segment.
+        match from < self.bounds().start {
+            true => Ok(evicted.filter(|it| it.epoch_of(from).is_some())),
+            false => read.map(Some),
+        }
+    }
+
+    fn load_key_index(&self, start: Offset, space: KeySpace) -> Result<(), LogError> {
+        let mut runs = Vec::new();
+        for name in self.key_index_files()? {
+            match Run::open(self.vfs(), &self.dir, &name) {
+                Ok(run) => runs.push(run),
+                Err(error) => {
+                    tracing::info!(%error, "removing an unusable file of a key index");
+                    let _ = self.vfs().remove_file(&self.dir.join(name));
+                }
+            }
+        }
+        let (index, unused) =
+            Index::chain(runs, start, space.partitions, Usage::of(&self.shared.keys.unflushed));
+        unused.iter().for_each(|run| run.remove(self.vfs()));
+        *self.keys.index.write() = Some(Box::new(index));
+        Ok(())
+    }
+
+    /// Drops the newest parts of the index until the log confirms its end, and returns its tail. Fails
+    /// with the offset of an evicted batch that it needs.
+    fn verify_key_index(
+        &self,
+        start: Offset,
+        generation: u64,
+        evicted: Option<&Evicted>,
+    ) -> Result<Coverage, Offset> {
+        loop {
+            let state =
+                self.keys.index.read().as_ref().map(|it| (it.start(), it.tail, it.generation));
+            let (from, tail, verified) = state.expect("the caller has loaded it");
+            if start < from || (tail.end <= start && from < start) {
+                self.change_key_index(|index| index.restart(start));
+                continue;
+            }
+            let epoch_at = |last: Offset| {
+                let state = self.state.read();
+                match last < state.start {
+                    true => evicted.and_then(|it| it.epoch_of(last)).map(Some).ok_or(last),
+                    false => Ok(state.epochs.epoch_of(last).filter(|_| last < state.end)),
+                }
+            };
+            let agrees = verified == Some(generation)
+                || tail.end == from
+                || epoch_at(tail.end - 1)? == Some(tail.epoch);
+            self.change_key_index(|index| {
+                index.generation = agrees.then_some(generation);
+                if agrees {
+                    Vec::new()
+                } else {
+                    index.truncate(index.runs.len() - usize::from(tail.from == tail.end))
+                }
+            });
+            if agrees {
+                return Ok(tail);
+            }
+        }
+    }
+
+    /// Whether the entries in memory should be written. `is_old`: even if they are few.
+    #[must_use]
+    pub fn needs_key_flush(&self, is_old: bool) -> bool {
+        let max_bytes = if is_old { 1 } else { self.config().segment_bytes.min(MAX_TAIL_BYTES) };
+        self.key_index().is_some_and(|it| {
+            it.tail_bytes >= max_bytes || it.usage.exceeds_share(MAX_UNFLUSHED_BYTES)
+        })
+    }
+
+    /// Writes the entries that are in memory to a file.
+    ///
+    /// # Errors
+    /// `Io`, `DiskFull`, `Offline`. The index stays usable.
+    pub fn flush_key_index(&self) -> Result<(), LogError> {
+        let _updating = self.keys.updating.lock();
+        self.state.read().check_online()?;
+        self.flush_tail()
+    }
+
+    fn flush_tail(&self) -> Result<(), LogError> {
+        let copy = self
+            .keys
+            .index
+            .read()
+            .as_ref()
+            .map(|it| (it.tail, Vec::from_iter(it.unflushed.iter().copied())));
+        let Some((tail, entries)) = copy.filter(|(tail, _)| tail.from < tail.end) else {
+            return Ok(());
+        };
+        let run =
+            Run::create(self.vfs(), &self.dir, tail, tail.from, &mut entries.into_iter().map(Ok))?;
+        if let Some(index) = &mut *self.keys.index.write() {
+            index.push(run);
+        }
+        Ok(())
+    }
+}
+
+/// Returns the entries that follow `tail`, and extends it by them.
+fn index_batches(
+    batches: &Bytes,
+    aborted: &[AbortedTxn],
+    space: KeySpace,
+    tail: &mut Coverage,
+) -> Result<Vec<Entry>, FormatError> {
+    let (hasher, mut entries) = (SipHasher24::new_with_key(&tail.secret), Vec::new());
+    for batch in batch_headers(batches) {
+        let (header, range) = batch?;
+        if header.next_offset() <= tail.end {
+            continue;
+        }
+        if !(header.is_control()
+            || header.is_placeholder()
+            || aborted.iter().any(|it| it.contains(&header)))
+        {
+            for_each_key(&header, &batches[range], |delta, key| {
+                let offset = header.base_offset + u64::from(delta);
+                if offset >= tail.end && entries.len() < STEP_ENTRIES {
+                    entries.push(Entry { hash: hasher.hash(key).as_u64(), offset });
+                    tail.misplaced =
+                        if space.contains(key) { tail.misplaced } else { Some(offset) };
+                }
+            })?;
+        }
+        (tail.end, tail.epoch) = (header.next_offset(), header.leader_epoch);
+        if let Some(last) = entries.get(STEP_ENTRIES - 1) {
+            tail.end = last.offset + 1;
+            break;
+        }
+    }
+    Ok(entries)
+}

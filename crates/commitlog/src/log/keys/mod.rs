@@ -1,0 +1,211 @@
+//! The key index: the offsets of every key's committed records.
+//!
+//! It is derived from the log in the background, and no change of the log waits for it. Instead, it
+//! verifies itself: after a start or a truncation it drops what the log no longer confirms, and it
+//! indexes again what a damaged file covered. An entry may outlive its record until a merge.
+//!
+//! With tiered storage, the index starts before the local log. So callers pass the log start offset.
+
+mod build;
+mod index;
+mod merge;
+mod recent;
+mod run;
+#[cfg(test)]
+mod tests;
+
+pub use build::Evicted;
+pub(super) use recent::KeyAdmission;
+
+use super::Log;
+use crate::LogError;
+use index::Index;
+use ottla_proto::{LeaderEpoch, Offset};
+use parking_lot::{MappedRwLockReadGuard, Mutex, RwLock, RwLockReadGuard};
+use recent::Recent;
+use run::{Entry, Run};
+use siphasher::sip128::SipHasher24;
+use std::ops::Range;
+use std::sync::Arc;
+
+pub(crate) const EXTENSION: &str = "keys";
+
+#[derive(Default)]
+pub(super) struct Keys {
+    /// Held by whoever changes the index, including the I/O.
+    updating: Mutex<()>,
+    /// Never held during I/O, nor while a lock of the log is taken.
+    index: RwLock<Option<Box<Index>>>,
+    pub(super) recent: Mutex<Option<Recent>>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Direction {
+    OldestFirst,
+    NewestFirst,
+}
+
+impl Direction {
+    /// Iterates in this direction over items that are sorted oldest first.
+    pub fn order<I: IntoIterator<IntoIter: DoubleEndedIterator>>(
+        self,
+        items: I,
+    ) -> impl Iterator<Item = I::Item> {
+        let mut items = items.into_iter();
+        std::iter::from_fn(
+            move || if self == Self::OldestFirst { items.next() } else { items.next_back() },
+        )
+    }
+}
+
+/// The result of a lookup.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct KeyOffsets {
+    pub offsets: Vec<Offset>,
+    /// Records from this offset on were not searched.
+    pub indexed_to: Offset,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct KeyIndexStatus {
+    /// The offsets that the index covers.
+    pub offsets: Range<Offset>,
+    /// A restart indexes the records from this offset again.
+    pub flushed_to: Offset,
+    pub disk_bytes: u64,
+    /// The last record whose key belongs in another partition.
+    pub misplaced: Option<Offset>,
+}
+
+impl Log {
+    /// The index, if it is known to agree with the log.
+    fn key_index(&self) -> Option<MappedRwLockReadGuard<'_, Index>> {
+        let partitions = self.config().key_index?.partitions;
+        let generation = Some(self.state.read().generation);
+        let index = RwLockReadGuard::try_map(self.keys.index.read(), Option::as_deref).ok()?;
+        (index.generation == generation && index.tail.partitions == partitions).then_some(index)
+    }
+
+    /// `None` until [`Log::advance_key_index`] has loaded and verified the index. Does not block.
+    #[must_use]
+    pub fn key_index_status(&self) -> Option<KeyIndexStatus> {
+        self.key_index().map(|index| KeyIndexStatus {
+            offsets: index.start()..index.tail.end,
+            flushed_to: index.tail.from,
+            disk_bytes: index.runs.iter().map(|it| it.bytes()).sum(),
+            misplaced: index.tail.misplaced,
+        })
+    }
+
+    /// How far the index must reach for a conditional append in `epoch`.
+    #[must_use]
+    pub fn key_horizon(&self, epoch: LeaderEpoch) -> Offset {
+        let start = self.keys.recent.lock().as_ref().and_then(|it| it.start_in(epoch));
+        start.unwrap_or_else(|| self.bounds().end)
+    }
+
+    /// Frees the memory of recently written keys. Conditional appends in flight that have looked up
+    /// their keys below `offset` must be retried.
+    pub fn forget_recent_keys(&self, offset: Offset) {
+        self.keys.recent.lock().take_if(|it| !it.forget_below(offset));
+    }
+
+    /// Below this offset, each key has at most one record.
+    #[must_use]
+    pub fn compacted_to(&self) -> Offset {
+        self.state.read().clean_to
+    }
+
+    /// Finds up to `limit` records of a key within `offsets`. They may have been deleted. Returns
+    /// `None` if the index must advance first.
+    #[must_use]
+    pub fn find_key(
+        &self,
+        key: &[u8],
+        mut offsets: Range<Offset>,
+        direction: Direction,
+        limit: usize,
+    ) -> Option<KeyOffsets> {
+        let compacted = offsets.start..self.compacted_to();
+        let is_latest = (direction, limit, offsets.end) == (Direction::NewestFirst, 1, Offset::MAX);
+        if !is_latest
+            && !compacted.is_empty()
+            && let [survivor] = self.search(key, compacted, Direction::NewestFirst, 1)?.offsets[..]
+        {
+            offsets.start = survivor;
+        }
+        // A merge may have dropped an entry whose successor is not indexed yet.
+        self.search(key, offsets, direction, limit)
+            .filter(|it| it.indexed_to >= self.compacted_to())
+    }
+
+    fn search(
+        &self,
+        key: &[u8],
+        offsets: Range<Offset>,
+        direction: Direction,
+        limit: usize,
+    ) -> Option<KeyOffsets> {
+        let index = self.key_index().filter(|it| it.start() <= offsets.start)?;
+        let hash = SipHasher24::new_with_key(&index.tail.secret).hash(key).as_u64();
+        let range = Entry { hash, offset: offsets.start }..Entry {
+            hash,
+            offset: offsets.end.max(offsets.start),
+        };
+        let mut newest = Vec::from_iter(
+            direction.order(index.unflushed.range(range.clone())).take(limit).map(|it| it.offset),
+        );
+        let (runs, indexed_to) = (index.runs.clone(), index.tail.end);
+        drop(index);
+        let mut found = Vec::new();
+        if direction == Direction::NewestFirst {
+            found.append(&mut newest);
+        }
+        for run in direction.order(&runs) {
+            run.find(&range, direction, limit, &mut found)
+                .inspect_err(|error| self.discard_run(run, error))
+                .ok()?;
+        }
+        found.append(&mut newest);
+        found.truncate(limit);
+        Some(KeyOffsets { offsets: found, indexed_to })
+    }
+
+    /// Drops a damaged run and everything after it.
+    fn discard_run(&self, run: &Arc<Run>, error: &LogError) {
+        let _updating = self.keys.updating.lock();
+        self.change_key_index(|index| {
+            let Some(position) = index.position(run) else { return Vec::new() };
+            tracing::warn!(%error, "rebuilding a damaged key index");
+            index.truncate(position)
+        });
+    }
+
+    /// Removes the runs that `change` returns. The caller holds `updating`.
+    fn change_key_index(&self, change: impl FnOnce(&mut Index) -> Vec<Arc<Run>>) {
+        let dropped = self.keys.index.write().as_deref_mut().map(change);
+        for run in dropped.into_iter().flatten().rev() {
+            run.remove(self.vfs());
+        }
+    }
+
+    fn key_index_files(&self) -> Result<Vec<String>, LogError> {
+        let mut names =
+            self.vfs().list(&self.dir).map_err(|error| LogError::io("list", &self.dir, error))?;
+        names.retain(|name| name.rsplit('.').next() == Some(EXTENSION));
+        names.sort();
+        Ok(names)
+    }
+
+    /// Frees the memory and the files of the index if it is disabled. A file that remains is harmless.
+    pub fn remove_unused_key_index(&self) {
+        let _updating = self.keys.updating.lock();
+        if self.config().key_index.is_none() {
+            self.keys.index.write().take();
+            self.keys.recent.lock().take();
+            for name in self.key_index_files().unwrap_or_default() {
+                let _ = self.vfs().remove_file(&self.dir.join(name));
+            }
+        }
+    }
+}

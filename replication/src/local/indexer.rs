@@ -1,0 +1,204 @@
+//! Keeps a replica's key index close to its high watermark, so that any replica can lead.
+
+use crate::RemoteBatches;
+use crate::local::Context;
+use crate::local::state::partition::{LocalPartition, Partition};
+use ottla_commitlog::{Evicted, KeyIndexStatus, Log, LogError};
+use ottla_host::BlockingLimit;
+use ottla_proto::v1::ErrorReason;
+use ottla_proto::{ApiError, Offset};
+use std::fmt::Display;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::time::{Instant, sleep, timeout};
+
+/// Records are indexed in bulk. A read that needs them sooner indexes them itself.
+const INDEX_INTERVAL: Duration = Duration::from_millis(200);
+
+/// How long a leader remembers the keys that are already indexed, for appends that are still queued.
+const RECENT_KEYS_TIME: Duration = Duration::from_secs(1);
+
+/// How long entries stay only in memory.
+const FLUSH_INTERVAL: Duration = Duration::from_secs(60);
+
+const MERGE_CHECK_INTERVAL: Duration = Duration::from_secs(1);
+const MAX_BACKOFF: Duration = Duration::from_secs(30);
+const DOWNLOAD_BYTES: usize = 1024 * 1024;
+
+/// The threads of a data directory's key indexes. Neither a rebuild nor a merge delays a request.
+pub(crate) struct KeyThreads {
+    pub(crate) requests: BlockingLimit,
+    indexing: BlockingLimit,
+    merging: BlockingLimit,
+}
+
+impl Default for KeyThreads {
+    fn default() -> Self {
+        Self {
+            requests: BlockingLimit::new(4),
+            indexing: BlockingLimit::new(1),
+            merging: BlockingLimit::new(1),
+        }
+    }
+}
+
+/// Runs for as long as the partition does.
+pub(super) async fn run(context: &Context, partition: &Arc<Partition>) {
+    // Every new configuration is followed by a directive.
+    let until_enabled = |is_enabled: bool| async move {
+        let mut directives = partition.directives();
+        while partition.config().key_index.is_some() != is_enabled
+            && directives.changed().await.is_ok()
+        {}
+    };
+    let Some(indexer) = Indexer::of(context, partition) else {
+        return std::future::pending().await;
+    };
+    loop {
+        until_enabled(true).await;
+        // Boxed, so that other partitions do not carry the size of this future.
+        let work = Box::pin(futures::future::join(indexer.follow(), indexer.merge()));
+        tokio::select! {
+            biased;
+            () = until_enabled(false) => {}
+            _ = work => {}
+        }
+        let log = Arc::clone(indexer.log);
+        drop(indexer.threads.indexing.run(move || log.remove_unused_key_index()).await);
+    }
+}
+
+pub(crate) struct Indexer<'a> {
+    pub(crate) context: &'a Context,
+    pub(crate) partition: &'a Arc<Partition>,
+    pub(crate) log: &'a Arc<Log>,
+    pub(crate) threads: &'a KeyThreads,
+}
+
+impl<'a> Indexer<'a> {
+    /// `None` if the partition's log is not open.
+    pub(crate) fn of(context: &'a Context, partition: &'a Arc<Partition>) -> Option<Self> {
+        Some(Self {
+            context,
+            partition,
+            log: partition.log()?,
+            threads: &context.key_threads[partition.directory()?],
+        })
+    }
+
+    pub(crate) fn unavailable(&self, reason: impl Display) -> ApiError {
+        let message = format!(
+            "the key index of {} is unavailable: {reason}",
+            self.context.name(self.partition.id)
+        );
+        ApiError::new(ErrorReason::KeyIndexUnavailable, message)
+    }
+
+    /// The status of the index, if it covers everything below `offset`.
+    pub(crate) fn covers(&self, offset: Offset) -> Option<KeyIndexStatus> {
+        self.log
+            .key_index_status()
+            .filter(|it| it.offsets.start <= self.partition.log_start() && offset <= it.offsets.end)
+    }
+
+    async fn on<T: Send + 'static>(
+        &self,
+        threads: &BlockingLimit,
+        work: impl FnOnce(&Partition, &Log) -> Result<T, LogError> + Send + 'static,
+    ) -> Result<T, ApiError> {
+        let (partition, log) = (Arc::clone(self.partition), Arc::clone(self.log));
+        let result = threads.run(move || work(&partition, &log)).await;
+        result.map_err(|lost| self.unavailable(lost))?.map_err(|error| self.unavailable(error))
+    }
+
+    /// Indexes some records. Returns whether the index has changed.
+    pub(crate) async fn step(&self, threads: &BlockingLimit) -> Result<bool, ApiError> {
+        let (before, mut evicted) = (self.log.key_index_status(), None);
+        loop {
+            let advance = |partition: &Partition, log: &Log| {
+                log.advance_key_index(
+                    &|| partition.log_start(),
+                    partition.committed().unwrap_or(0),
+                    evicted,
+                )
+            };
+            let Some(offset) = self.on(threads, advance).await? else {
+                return Ok(self.log.key_index_status() != before);
+            };
+            evicted = Box::pin(self.download(offset))
+                .await
+                .map_err(|error| self.unavailable(error.message))?;
+        }
+    }
+
+    /// `None` if the offset was deleted meanwhile, or is local again.
+    async fn download(&self, offset: Offset) -> Result<Option<Evicted>, ApiError> {
+        let offsets = offset..self.log.bounds().start;
+        let is_remote = !offsets.is_empty() && offset >= self.partition.log_start();
+        let Some(remote) = self.partition.remote().filter(|_| is_remote) else { return Ok(None) };
+        let RemoteBatches { batches, aborted } = match offset < remote.end {
+            true => {
+                self.context
+                    .storage()?
+                    .read(self.partition.id, &remote, offsets, DOWNLOAD_BYTES)
+                    .await?
+            }
+            false => RemoteBatches::gap(offsets),
+        };
+        Ok(Some(Evicted { batches, aborted }))
+    }
+
+    async fn follow(&self) {
+        let (mut backoff, mut flushed_at, mut recent) =
+            (INDEX_INTERVAL, Instant::now(), (Instant::now(), 0));
+        loop {
+            let goal = self.partition.committed().unwrap_or(0);
+            let result = async {
+                while self.covers(goal).is_none() && self.step(&self.threads.indexing).await? {}
+                if self.log.needs_key_flush(flushed_at.elapsed() >= FLUSH_INTERVAL) {
+                    self.on(&self.threads.indexing, |_, log| log.flush_key_index()).await?;
+                    flushed_at = Instant::now();
+                }
+                Ok(())
+            };
+            backoff = self.backoff(result.await, backoff).unwrap_or(INDEX_INTERVAL);
+            if let Some(status) = self.log.key_index_status() {
+                if recent.0.elapsed() >= RECENT_KEYS_TIME {
+                    self.log.forget_recent_keys(
+                        std::mem::replace(&mut recent, (Instant::now(), status.offsets.end)).1,
+                    );
+                }
+                if status.flushed_to >= goal {
+                    let has_moved = |now: &LocalPartition| {
+                        now.status().is_some_and(|it| it.high_watermark != goal)
+                    };
+                    drop(timeout(FLUSH_INTERVAL, self.partition.state().wait_for(has_moved)).await);
+                    flushed_at = Instant::now();
+                }
+            }
+            sleep(backoff).await;
+        }
+    }
+
+    async fn merge(&self) {
+        let mut backoff = MERGE_CHECK_INTERVAL;
+        loop {
+            sleep(backoff).await;
+            if self.log.needs_key_merge(self.partition.log_start()) {
+                let merged = self.on(&self.threads.merging, |partition, log| {
+                    log.merge_key_index(partition.log_start())
+                });
+                backoff = self.backoff(merged.await, backoff).unwrap_or(MERGE_CHECK_INTERVAL);
+            }
+        }
+    }
+
+    /// Logs a failure, and returns the next backoff.
+    fn backoff(&self, result: Result<(), ApiError>, last: Duration) -> Option<Duration> {
+        let error = result.err()?;
+        if self.partition.is_running() {
+            tracing::warn!(error = error.message, "cannot update a key index; will retry");
+        }
+        Some((2 * last).min(MAX_BACKOFF))
+    }
+}
