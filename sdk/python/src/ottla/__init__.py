@@ -2,12 +2,14 @@
 
 from ._admin import QueueOptions
 from ._asyncio import AsyncClient, AsyncConsumer, AsyncJob, AsyncProducer, AsyncWorker
+from ._asyncio_keys import AsyncKeyedTopic
 from ._batch import Delivery
 from ._errors import (
     AccessDeniedError,
     AlreadyExistsError,
     AuthenticationError,
     ClosedError,
+    ConflictError,
     DeadlineExceededError,
     FencedError,
     InvalidRequestError,
@@ -21,21 +23,34 @@ from ._errors import (
 )
 from ._partitioner import partition_for_key
 from ._sync import Client, Consumer, Job, Producer, Worker
+from ._sync_keys import KeyedTopic
 from ._transport import Credentials
-from ._types import Data, Filter, Headers, Position, Record, TopicPartition
+from ._types import (
+    Appended,
+    Data,
+    Filter,
+    Headers,
+    Position,
+    ProducerRecord,
+    Record,
+    TopicPartition,
+)
 from ._worker import Postpone, Reject
 
 __all__ = [
     "AccessDeniedError",
     "AlreadyExistsError",
+    "Appended",
     "AsyncClient",
     "AsyncConsumer",
     "AsyncJob",
+    "AsyncKeyedTopic",
     "AsyncProducer",
     "AsyncWorker",
     "AuthenticationError",
     "Client",
     "ClosedError",
+    "ConflictError",
     "Consumer",
     "Credentials",
     "Data",
@@ -46,6 +61,7 @@ __all__ = [
     "Headers",
     "InvalidRequestError",
     "Job",
+    "KeyedTopic",
     "LeaseLostError",
     "NotFoundError",
     "OffsetOutOfRangeError",
@@ -54,6 +70,7 @@ __all__ = [
     "Position",
     "Postpone",
     "Producer",
+    "ProducerRecord",
     "QueueOptions",
     "Record",
     "RecordTooLargeError",

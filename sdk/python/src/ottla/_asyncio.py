@@ -10,6 +10,7 @@ from time import monotonic
 from typing import Any, Concatenate, Self
 
 from ._admin import Admin
+from ._asyncio_keys import AsyncKeyedTopic
 from ._base import (
     POLL_STEP,
     BaseClient,
@@ -25,6 +26,7 @@ from ._base import (
 )
 from ._batch import Delivery
 from ._consumer import ConsumerCore
+from ._keys import KeysCore
 from ._producer import ProducerCore
 from ._types import Data, Headers, Position, Record, require_positive
 from ._worker import MIN_TAKE_TIMEOUT, BaseJob, WorkerCore
@@ -35,7 +37,7 @@ class _Resource:
     _core: Core | ClientCore
 
     async def _call(self, work: Coroutine[Any, Any, T]) -> T:
-        return await asyncio.wrap_future(self._core.cluster.runtime.submit(work))
+        return await self._core.cluster.runtime.call_async(work)
 
     async def __aenter__(self) -> Self:
         if isinstance(self._core, ConsumerCore | WorkerCore):
@@ -254,6 +256,10 @@ class AsyncClient(BaseClient, _Resource):
             topic, value, key=key, headers=headers
         )
         return await delivery
+
+    def keys(self, topic: str) -> AsyncKeyedTopic:
+        """Returns a handle for reads by key and conditional appends."""
+        return AsyncKeyedTopic(KeysCore(self._core.cluster, self._core.producer_pool, topic))
 
     create_topic = _method(Admin.create_topic)
     list_topics = _method(Admin.list_topics)

@@ -14,6 +14,7 @@ from ._admin import Admin
 from ._cluster import Cluster
 from ._consumer import ConsumerCore
 from ._errors import OttlaError
+from ._keys import ProducerPool
 from ._producer import ProducerCore
 from ._runtime import Runtime, log
 from ._transactions import Transactions
@@ -34,6 +35,7 @@ class ClientCore(Admin):
     def __init__(self, cluster: Cluster) -> None:
         super().__init__(cluster)
         self.producer = ProducerCore(cluster, linger=0)
+        self.producer_pool = ProducerPool(cluster)
         self._children: list[Core] = [self.producer]
         self._lock = threading.Lock()
         atexit.register(self._close_at_exit)

@@ -11,6 +11,7 @@ from typing import Generic, TypeVar
 from google.protobuf.message import Message
 
 from ._errors import DeadlineExceededError, NotFoundError, OttlaError, UnavailableError
+from ._partitioner import partition_for_key
 from ._runtime import Runtime, log
 from ._transport import M, Transport
 from .v1 import group_service_pb2 as groups
@@ -172,14 +173,19 @@ class Cluster:
             sent.cancel()
             watch.cancel()
 
-    def leader(self, name: str, partition: int, topic_id: bytes = b"") -> Route:
+    def leader(self, name: str, target: int | bytes, topic_id: bytes = b"") -> Route:
+        """`target` is a partition, or a key, whose partition depends on the current metadata."""
+
         async def route(since: float) -> str:
             topic = await self.topics.get(name, since)
-            if topic_id not in (b"", topic.topic_id) or partition >= len(topic.partitions):
+            is_missing = isinstance(target, int) and target >= len(topic.partitions)
+            if topic_id not in (b"", topic.topic_id) or is_missing:
                 topic.CopyFrom((await self.describe_topic(name)).topic)
             if topic_id not in (b"", topic.topic_id):
                 raise NotFoundError(f"topic `{name}` was deleted and created again")
-            if partition >= len(topic.partitions):
+            count = len(topic.partitions)
+            partition = partition_for_key(target, count) if isinstance(target, bytes) else target
+            if partition >= count:
                 raise NotFoundError(
                     f"topic `{name}` has no partition {partition}", reason="UNKNOWN_PARTITION"
                 )

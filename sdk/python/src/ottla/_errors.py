@@ -99,6 +99,27 @@ class AlreadyExistsError(OttlaError):
     _reasons = ("TOPIC_ALREADY_EXISTS",)
 
 
+class ConflictError(OttlaError):
+    """A condition of an append did not hold, so nothing was written.
+
+    Attributes:
+        key: The first key with another version, or None if the partition has another end.
+    """
+
+    _reasons = ("CONDITION_FAILED",)
+    key: bytes | None = None
+
+    @property
+    def current_version(self) -> int | None:
+        """The version of `key`, or None if it has no record."""
+        return int(text) if (text := self.metadata.get("current_version")) else None
+
+    @property
+    def current_end(self) -> int | None:
+        """The end of the partition, if `expected_end` did not hold."""
+        return int(text) if (text := self.metadata.get("current_end")) else None
+
+
 class RecordTooLargeError(OttlaError):
     """The record exceeds the topic's `max.message.bytes`."""
 

@@ -5,7 +5,6 @@ import math
 import random
 import threading
 from collections import deque
-from collections.abc import Mapping
 from concurrent.futures import Future
 from dataclasses import dataclass, field
 from time import monotonic, time
@@ -16,7 +15,7 @@ from ._cluster import Cluster
 from ._errors import ClosedError, NotFoundError, OttlaError, RecordTooLargeError
 from ._partitioner import partition_for_key
 from ._runtime import log, promise, wait_for_event
-from ._types import Data, Headers, require_positive
+from ._types import Data, Headers, encode, encode_headers, require_positive
 from .v1.log_service_pb2 import ProduceRequest, ProduceResponse, ProducerPlace
 from .v1.producer_service_pb2 import InitProducerIdRequest, InitProducerIdResponse
 
@@ -116,17 +115,12 @@ class ProducerCore:
             # Only an active producer refreshes in the background.
             return runtime.submit(self._refresh(name))
         if type(value) is not bytes:
-            value = _encode(value)
+            value = encode(value)
         if type(key) is not bytes:
-            key = _encode(key)
+            key = encode(key)
         size, listed = RECORD_OVERHEAD + len(value or b"") + len(key or b""), None
         if headers:
-            # Slicing rejects an iterator, which a second attempt would find empty.
-            pairs = headers.items() if isinstance(headers, Mapping) else headers[:]
-            listed = [
-                {"name": it.encode(errors="surrogateescape"), "value": _encode(data)}
-                for it, data in pairs
-            ]
+            listed = encode_headers(headers)
             size += sum(HEADER_OVERHEAD + len(part or b"") for it in listed for part in it.values())
         if size > MAX_RECORD_BYTES:
             raise RecordTooLargeError(f"no topic accepts a record of {size} bytes")
@@ -354,13 +348,3 @@ class ProducerCore:
             log.error("a record was not written: %s", error)
         finally:
             self.discard(ClosedError("the producer was closed", indefinite=True))
-
-
-def _encode(data: object) -> bytes | None:
-    if isinstance(data, str):
-        return data.encode()
-    if isinstance(data, bytes | bytearray | memoryview):
-        return bytes(data)
-    if data is not None:
-        raise TypeError(f"expected bytes, str or None, not {type(data).__name__}")
-    return None

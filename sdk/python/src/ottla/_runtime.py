@@ -58,6 +58,18 @@ class Runtime:
             work.close()
             raise
 
+    def call(self, work: Coroutine[Any, Any, T]) -> T:
+        """Blocks the application's thread. An interrupt cancels the work."""
+        future = self.submit(work)
+        try:
+            return future.result()
+        finally:
+            future.cancel()
+
+    async def call_async(self, work: Coroutine[Any, Any, T]) -> T:
+        """Waits in the application's event loop."""
+        return await asyncio.wrap_future(self.submit(work))
+
     async def _until_closed(self, work: Coroutine[Any, Any, T]) -> T:
         try:
             return await self.spawn(work)

@@ -27,7 +27,9 @@ from ._base import (
 )
 from ._batch import Delivery
 from ._consumer import ConsumerCore
+from ._keys import KeysCore
 from ._producer import ProducerCore
+from ._sync_keys import KeyedTopic
 from ._types import Data, Headers, Position, Record, require_positive
 from ._worker import MIN_TAKE_TIMEOUT, BaseJob, WorkerCore
 from .v1.share_service_pb2 import VERDICT_ACCEPT, VERDICT_REJECT, VERDICT_RELEASE, VERDICT_RETURN
@@ -37,11 +39,7 @@ class _Resource:
     _core: Core | ClientCore
 
     def _call(self, work: Coroutine[Any, Any, T]) -> T:
-        future = self._core.cluster.runtime.submit(work)
-        try:
-            return future.result()
-        finally:
-            future.cancel()
+        return self._core.cluster.runtime.call(work)
 
     def __enter__(self) -> Self:
         if isinstance(self._core, ConsumerCore | WorkerCore):
@@ -250,6 +248,10 @@ class Client(BaseClient, _Resource):
         """Writes a record, and waits until all in-sync replicas have it."""
         delivery = Producer(self._core.producer).send(topic, value, key=key, headers=headers)
         return delivery.result()
+
+    def keys(self, topic: str) -> KeyedTopic:
+        """Returns a handle for reads by key and conditional appends."""
+        return KeyedTopic(KeysCore(self._core.cluster, self._core.producer_pool, topic))
 
     create_topic = _method(Admin.create_topic)
     list_topics = _method(Admin.list_topics)

@@ -125,7 +125,7 @@ class Transport:
 
     def _channel(self, address: str, method: str) -> grpc.Channel:
         # Heartbeats and lease renewals must not wait behind records.
-        key = address, ".LogService/" in method
+        key = address, ".LogService/" in method or ".KeyService/" in method
         if key not in self._channels:
             if self._credentials.tls:
                 tls = grpc.ssl_channel_credentials(*self._pem)

@@ -2,7 +2,7 @@
 
 import json
 from collections.abc import Iterable, Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import KW_ONLY, dataclass
 from typing import Any, NamedTuple
 
 from .v1 import types_pb2
@@ -22,6 +22,25 @@ class Position(NamedTuple):
     topic: str
     partition: int
     offset: int
+
+
+class Appended(NamedTuple):
+    """Where an append was written. `last_offset` is the new version of its last record's key."""
+
+    partition: int
+    base_offset: int
+    last_offset: int
+
+
+@dataclass(frozen=True)
+class ProducerRecord:
+    """A record to append. A value of `None` is a tombstone."""
+
+    value: Data
+    _: KW_ONLY
+    key: Data = None
+    headers: Headers | None = None
+    timestamp_ms: int | None = None
 
 
 class Record:
@@ -72,6 +91,24 @@ class Filter:
     pattern: str | None = None
     headers: Mapping[str, Any] | None = None
     value: Mapping[str, Any] | None = None
+
+
+def encode(data: object) -> bytes | None:
+    if isinstance(data, str):
+        return data.encode()
+    if isinstance(data, bytes | bytearray | memoryview):
+        return bytes(data)
+    if data is not None:
+        raise TypeError(f"expected bytes, str or None, not {type(data).__name__}")
+    return None
+
+
+def encode_headers(headers: Headers) -> list[dict[str, bytes | None]]:
+    # Slicing rejects an iterator, which a second attempt would find empty.
+    pairs = headers.items() if isinstance(headers, Mapping) else headers[:]
+    return [
+        {"name": it.encode(errors="surrogateescape"), "value": encode(data)} for it, data in pairs
+    ]
 
 
 def encode_filters(filters: Iterable[Filter]) -> list[types_pb2.RecordFilter]:
