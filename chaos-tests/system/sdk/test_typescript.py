@@ -64,12 +64,13 @@ def test_the_node_tests_pass():
 
 def test_the_examples_of_the_readme_run(project, stack):
     cluster = stack.enter_context(Cluster(secure=True, binary=binary()))
-    write, read, work, copy = (
+    write, read, work, copy, keys = (
         save(project / f"example-{number}.mjs", code)
         for number, code in enumerate(blocks("typescript", "js"))
     )
     for example in write, read, copy:
         assert not run("node", example, env=os.environ | cluster.env).stderr
+    assert run("node", keys, env=os.environ | cluster.env).stdout.split() == ["100", "-70"]
     worker = stack.enter_context(LineProcess(["node", work], env=cluster.env))
     assert len(set(worker.take(1_001))) == 1_001
     stop(worker)

@@ -19,19 +19,18 @@ export class Deferred<T = void> {
 
 /** Aborts with any parent, or on disposal. Unlike `AbortSignal.any`, it detaches from its parents. */
 export class Scope extends AbortController {
-  readonly #parents: (AbortSignal | undefined)[];
+  readonly #detachers: ((() => void) | undefined)[];
   readonly #end = () => this[Symbol.dispose]();
 
   constructor(...parents: (AbortSignal | undefined)[]) {
     super();
     setMaxListeners(Infinity, this.signal);
-    this.#parents = parents;
-    for (const parent of parents) parent?.addEventListener("abort", this.#end);
+    this.#detachers = parents.map((it) => it && onAbort(it, this.#end));
     if (parents.some((it) => it?.aborted)) this.#end();
   }
 
   [Symbol.dispose](): void {
-    for (const parent of this.#parents) parent?.removeEventListener("abort", this.#end);
+    for (const detach of this.#detachers) detach?.();
     this.abort("the scope ended");
   }
 }

@@ -3,12 +3,14 @@ import { Cluster } from "./cluster.js";
 import { Consumer, type ConsumerOptions } from "./consumer/consumer.js";
 import { credentialsFromEnv, type Credentials } from "./credentials.js";
 import { ClosedError } from "./errors.js";
+import { KeyedTopic } from "./keys/keyed-topic.js";
+import { ProducerPool } from "./keys/producer-pool.js";
 import { defaultLogger, type Logger } from "./logger.js";
 import type { SendOptions } from "./producer/accumulator.js";
 import { Producer, type ProducerOptions } from "./producer/producer.js";
 import type { Data, Position } from "./record.js";
 import { Transport } from "./transport.js";
-import { rejectUnknown, requireIntegers } from "./validate.js";
+import { rejectUnknown, requireIntegers, requireName } from "./validate.js";
 import { Worker, type WorkerOptions } from "./worker/worker.js";
 
 export interface ClientOptions {
@@ -18,7 +20,7 @@ export interface ClientOptions {
   credentials?: Credentials;
   /** Identifies the application for quotas. */
   clientId?: string;
-  /** How long a request is retried. Writes have `deliveryTimeoutMs` instead. Default: 30 s. */
+  /** How long a request is retried. Producers have `deliveryTimeoutMs` instead. Default: 30 s. */
   timeoutMs?: number;
   /** When a node counts as frozen. It must cover the transfer of a batch. Default: 6 s. */
   silenceTimeoutMs?: number;
@@ -41,6 +43,7 @@ function parseAddresses(bootstrap: string | readonly string[]): string[] {
 /** The connections to a cluster, which are opened on first use. */
 export class Client extends Admin implements AsyncDisposable {
   readonly #resources = new Set<Resource>();
+  #appenders?: ProducerPool;
   #producer?: Producer;
   #closing?: Promise<void>;
 
@@ -85,6 +88,12 @@ export class Client extends Admin implements AsyncDisposable {
 
   worker(queue: string, options: WorkerOptions = {}): Worker {
     return this.#adopt((onClose) => new Worker(this.cluster, queue, options, onClose));
+  }
+
+  /** Returns a handle for reads by key and conditional appends. */
+  keys(topic: string): KeyedTopic {
+    this.#appenders ??= new ProducerPool(this.cluster);
+    return new KeyedTopic(this.cluster, this.#appenders, requireName(topic));
   }
 
   /** Closes the client's producers, consumers and workers, and then its connections. */

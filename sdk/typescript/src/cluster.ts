@@ -88,6 +88,12 @@ export class Cluster {
     return performance.now() + this.timeoutMs;
   }
 
+  /** Sleeps, but not beyond an abort or the end of the client. */
+  async pause(ms: number, signal?: AbortSignal): Promise<void> {
+    using scope = new Scope(this.#lifetime.signal, signal);
+    await sleep(ms, scope.signal);
+  }
+
   /** Sends an idempotent request until it succeeds. */
   async call<R>(sent: Request<R>, options: CallOptions = {}): Promise<R> {
     const { route, deadline = this.deadline(), final, signal } = options;

@@ -123,3 +123,22 @@ export class FencedError extends OttlaError {
 export class LeaseLostError extends OttlaError {
   static override readonly reasons = ["JOB_NOT_LEASED"];
 }
+
+/** A condition of an append does not hold. Nothing was written. */
+export class ConflictError extends OttlaError {
+  static override readonly reasons = ["CONDITION_FAILED"];
+  /** The key that has another version. Undefined if `expectedEnd` failed. */
+  readonly key: Buffer | undefined;
+  /** The version of `key`, or null if it has no record. Undefined if `expectedEnd` failed. */
+  readonly currentVersion: bigint | null | undefined;
+  /** The end of the partition, if `expectedEnd` failed. */
+  readonly currentEnd: bigint | undefined;
+
+  constructor(message: string, details: ErrorDetails & { key?: Buffer } = {}) {
+    super(message, details);
+    const { current_version: version, current_end: end } = this.metadata;
+    this.key = details.key;
+    if (end) this.currentEnd = BigInt(end);
+    else this.currentVersion = version ? BigInt(version) : null;
+  }
+}

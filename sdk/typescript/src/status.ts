@@ -74,3 +74,8 @@ export function toError(cause: unknown): errors.OttlaError {
   if (cause instanceof errors.OttlaError) return cause;
   return new errors.OttlaError(String(cause), { cause, indefinite: true });
 }
+
+/** Rethrows the error of a request that cannot have written a record. */
+export function throwDefinite(cause: unknown): never {
+  throw toError(cause).with({ indefinite: false });
+}

@@ -25,3 +25,8 @@ export function requireName(name: string): string {
     throw new TypeError(`expected a name, not ${inspect(name)}`);
   return name;
 }
+
+export function requireOffset(name: string, offset: bigint): bigint {
+  if (typeof offset === "bigint" && offset === BigInt.asUintN(64, offset)) return offset;
+  throw new RangeError(`${name} must be an unsigned 64-bit bigint, not ${inspect(offset)}`);
+}

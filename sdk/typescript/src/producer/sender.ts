@@ -8,7 +8,7 @@ import { toError } from "../status.js";
 import { request } from "../transport.js";
 import { appendRecords } from "./encoding.js";
 
-const MAX_EPOCH = 32_767;
+export const MAX_EPOCH = 32_767;
 
 // One record may be the cause, so the batch is split.
 const RECORD_ERRORS = new Set(["RECORD_TOO_LARGE", "INVALID_RECORD", "INVALID_TIMESTAMP"]);
