@@ -94,6 +94,8 @@ ALL = [
     Accepted("members refused", "no id.*", LENIENT),
     Accepted("describe topic options", "all.*.Configs.durability", TOPIC_OPTIONS, ABSENT),
     Accepted("describe topic options", "all.*.Configs.deletion.protection", TOPIC_OPTIONS, ABSENT),
+    Accepted("describe topic options", "all.*.Configs.key.expiry.enable", TOPIC_OPTIONS, ABSENT),
+    Accepted("describe topic options", "all.*.Configs.key.index", TOPIC_OPTIONS, ABSENT),
     Accepted("* options", "*.Configs.max.message.bytes.Value", TOPIC_OPTIONS, "1048588"),
     Accepted("describe broker options", "*.min.insync.replicas.Value", REPLICAS, "1", "2"),
     Accepted("* options", "*.Configs.min.insync.replicas.ConfigSource", REPLICAS, 3),
