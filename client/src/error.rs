@@ -195,7 +195,7 @@ impl ClientError {
     /// Returns the current state if an append was rejected because of its conditions.
     #[must_use]
     pub fn conflict(&self) -> Option<Conflict> {
-        self.api()?.conflict()
+        self.api().filter(|_| !self.is_indefinite())?.conflict()
     }
 
     /// Whether the node does not know the topic or partition.

@@ -54,6 +54,7 @@ use ottla_proto::{
 use ottla_trace::Tracer;
 use parking_lot::{Mutex, RwLock};
 use state::PartitionMap;
+use state::batched_io::BatchedIo;
 use state::clock::Clock;
 use state::disks::Disks;
 use state::health::{Integrity, Stalls, Watermark};
@@ -65,7 +66,6 @@ use state::outbox::Outboxes;
 use state::partition::Partition;
 use state::reports::{IsrProposals, OfflineReports};
 use state::session::Sessions;
-use state::small_appends::SmallAppends;
 use state::throttle::Traffics;
 use std::collections::HashMap;
 use std::sync::atomic::AtomicBool;
@@ -88,7 +88,7 @@ pub(crate) struct Context {
     /// Does writes to the page cache.
     pub(crate) inline_io: InlineIo,
     /// One for each data directory.
-    pub(crate) small_appends: Vec<Arc<SmallAppends>>,
+    pub(crate) small_appends: Vec<Arc<BatchedIo>>,
     /// One for each data directory.
     pub(crate) disk_threads: Vec<BlockingLimit>,
     /// One for each data directory.

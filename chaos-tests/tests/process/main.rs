@@ -38,6 +38,7 @@ mod kafka_pipelining;
 mod kafka_port;
 mod kafka_tools;
 mod kafka_transactions;
+mod keys;
 mod large_records;
 mod late_requests;
 mod leader_kills;

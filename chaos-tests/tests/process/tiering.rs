@@ -92,7 +92,7 @@ pub(crate) async fn until_offloaded(client: &Client, topic: &str) -> anyhow::Res
 }
 
 /// The files in and below a directory, sorted.
-fn files(dir: &Path, extension: &str) -> Vec<PathBuf> {
+pub(crate) fn files(dir: &Path, extension: &str) -> Vec<PathBuf> {
     let entries = std::fs::read_dir(dir).into_iter().flatten().flatten().map(|entry| entry.path());
     let found =
         entries.flat_map(|path| if path.is_dir() { files(&path, extension) } else { vec![path] });

@@ -1,9 +1,7 @@
 //! Conditional appends.
 
 use super::KeyedTopic;
-use crate::channel::Connection;
-use crate::client::with_timeout;
-use crate::{ClientError, ProducerRecord};
+use crate::{ClientError, Conflict, ProducerRecord};
 use bytes::Bytes;
 use ottla_proto::v1;
 
@@ -94,20 +92,19 @@ impl KeyedTopic {
         request.producer =
             Some(v1::ProducerPlace { producer_id, producer_epoch: epoch.into(), base_sequence: 0 });
         (request.topic, request.topic_id) = (self.name.to_string(), self.topic_id());
-        let call = |connection: Connection, timeout| {
-            let request = with_timeout(request.clone(), timeout);
-            async move { connection.keys().append(request).await }
+        let (partition, mut in_doubt) = (request.partition.unwrap_or(route), false);
+        let call = |connection, timeout| {
+            self.batcher.send(connection, partition, request.clone(), timeout)
         };
-        let (partition, mut in_doubt) = ((&*self.name, request.partition.unwrap_or(route)), false);
-        let result =
-            client.call_leader("appending", partition, deadline, call, &mut in_doubt).await;
+        let result = client
+            .call_leader("appending", (&self.name, partition), deadline, call, &mut in_doubt)
+            .await;
         client.appenders().lock().extend(epoch.checked_add(1).map(|next| (producer_id, next)));
         let response = match result {
-            // The leader detects a repeated append before it checks the conditions.
-            Err(error) if in_doubt && error.conflict().is_none() => {
+            Err(error) if in_doubt && !is_overtaken(&request, &error) => {
                 return Err(ClientError::MaybeWritten(Box::new(error)));
             }
-            result => result?.into_inner(),
+            result => result?,
         };
         self.on_response(&response.topic_id, response.throttle_ms).await;
         let v1::AppendResponse { partition, base_offset, .. } = response;
@@ -117,4 +114,15 @@ impl KeyedTopic {
             last_offset: base_offset + request.records.len() as u64 - 1,
         })
     }
+}
+
+/// Whether a conflict also rules out all other attempts. The leader detects one that was written, and
+/// a delayed one fails too unless the log has yet to reach what it expects.
+fn is_overtaken(request: &v1::AppendRequest, error: &ClientError) -> bool {
+    error.conflict().is_some_and(|conflict| match conflict {
+        Conflict::End(end) => Some(end) > request.expected_end,
+        Conflict::Key { condition, version } => {
+            request.conditions.get(condition).is_some_and(|it| version > it.version)
+        }
+    })
 }

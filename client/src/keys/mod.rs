@@ -1,6 +1,7 @@
 //! Reads by key and conditional appends.
 
 mod append;
+mod batcher;
 mod read;
 mod update;
 
@@ -17,7 +18,8 @@ use std::time::Duration;
 /// The version of a key is the offset of its last record. Except for [`Append::expect_end`], the topic
 /// needs the option `key.index=true`.
 ///
-/// Cloning is cheap. If the topic is deleted and created again, versions lose their meaning, so a
+/// Cloning is cheap, and the concurrent appends of clones share requests.
+/// If the topic is deleted and created again, versions lose their meaning, so a
 /// handle that has been used fails with `UNKNOWN_TOPIC`.
 ///
 /// # Examples
@@ -41,13 +43,19 @@ pub struct KeyedTopic {
     name: Arc<str>,
     /// From the first response.
     id: Arc<OnceLock<Bytes>>,
+    batcher: Arc<batcher::Batcher>,
 }
 
 impl Client {
     /// Returns a handle for reads by key and conditional appends.
     #[must_use]
     pub fn keys(&self, topic: &str) -> KeyedTopic {
-        KeyedTopic { client: self.clone(), name: topic.into(), id: Arc::default() }
+        KeyedTopic {
+            client: self.clone(),
+            name: topic.into(),
+            id: Arc::default(),
+            batcher: Arc::default(),
+        }
     }
 }
 

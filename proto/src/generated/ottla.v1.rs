@@ -8739,6 +8739,35 @@ pub struct AppendResponse {
     #[prost(bytes = "bytes", tag = "5")]
     pub topic_id: ::prost::bytes::Bytes,
 }
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct AppendManyRequest {
+    #[prost(message, repeated, tag = "1")]
+    pub appends: ::prost::alloc::vec::Vec<AppendRequest>,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct AppendManyResponse {
+    #[prost(message, optional, tag = "1")]
+    pub header: ::core::option::Option<ResponseHeader>,
+    /// In the order of the request.
+    #[prost(message, repeated, tag = "2")]
+    pub results: ::prost::alloc::vec::Vec<AppendResult>,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct AppendResult {
+    #[prost(oneof = "append_result::Outcome", tags = "1, 2")]
+    pub outcome: ::core::option::Option<append_result::Outcome>,
+}
+/// Nested message and enum types in `AppendResult`.
+pub mod append_result {
+    #[derive(Clone, PartialEq, ::prost::Oneof)]
+    pub enum Outcome {
+        /// Without its header.
+        #[prost(message, tag = "1")]
+        Response(super::AppendResponse),
+        #[prost(message, tag = "2")]
+        Error(super::Error),
+    }
+}
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ReadKeyRequest {
     #[prost(string, tag = "1")]
@@ -8906,6 +8935,17 @@ pub mod key_service_client {
             let path = "/ottla.v1.KeyService/Append";
             crate::unary::call(&mut self.inner, path, request.into_request()).await
         }
+        /// Runs up to 256 independent appends concurrently, at a fraction of the cost of as many calls.
+        pub async fn append_many(
+            &mut self,
+            request: impl tonic::IntoRequest<super::AppendManyRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::AppendManyResponse>,
+            tonic::Status,
+        > {
+            let path = "/ottla.v1.KeyService/AppendMany";
+            crate::unary::call(&mut self.inner, path, request.into_request()).await
+        }
         /// Reads a page of one key's records. By default, that is the latest record.
         pub async fn read_key(
             &mut self,
@@ -8949,6 +8989,14 @@ pub mod key_service_server {
             &self,
             request: tonic::Request<super::AppendRequest>,
         ) -> std::result::Result<tonic::Response<super::AppendResponse>, tonic::Status>;
+        /// Runs up to 256 independent appends concurrently, at a fraction of the cost of as many calls.
+        async fn append_many(
+            &self,
+            request: tonic::Request<super::AppendManyRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::AppendManyResponse>,
+            tonic::Status,
+        >;
         /// Reads a page of one key's records. By default, that is the latest record.
         async fn read_key(
             &self,
@@ -9049,6 +9097,13 @@ pub mod key_service_server {
                         max_bytes: (self.max_decoding_message_size, self.max_encoding_message_size),
                     };
                     crate::unary::serve(config, req, &self.inner, |it, req| it.append(req))
+                }
+                "/ottla.v1.KeyService/AppendMany" => {
+                    let config = crate::unary::ServerConfig {
+                        compression: (self.accept_compression_encodings, self.send_compression_encodings),
+                        max_bytes: (self.max_decoding_message_size, self.max_encoding_message_size),
+                    };
+                    crate::unary::serve(config, req, &self.inner, |it, req| it.append_many(req))
                 }
                 "/ottla.v1.KeyService/ReadKey" => {
                     let config = crate::unary::ServerConfig {

@@ -2,6 +2,7 @@
 
 use crate::RemoteBatches;
 use crate::local::Context;
+use crate::local::state::batched_io::BatchedIo;
 use crate::local::state::partition::{LocalPartition, Partition};
 use ottla_commitlog::{Evicted, KeyIndexStatus, Log, LogError};
 use ottla_host::BlockingLimit;
@@ -23,11 +24,14 @@ const FLUSH_INTERVAL: Duration = Duration::from_secs(60);
 
 const MERGE_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 const MAX_BACKOFF: Duration = Duration::from_secs(30);
+const METADATA_TIMEOUT: Duration = Duration::from_secs(2);
 const DOWNLOAD_BYTES: usize = 1024 * 1024;
 
 /// The threads of a data directory's key indexes. Neither a rebuild nor a merge delays a request.
 pub(crate) struct KeyThreads {
     pub(crate) requests: BlockingLimit,
+    /// Several, so that lookups that miss the page cache overlap.
+    pub(crate) lookups: [Arc<BatchedIo>; 4],
     indexing: BlockingLimit,
     merging: BlockingLimit,
 }
@@ -36,6 +40,7 @@ impl Default for KeyThreads {
     fn default() -> Self {
         Self {
             requests: BlockingLimit::new(4),
+            lookups: Default::default(),
             indexing: BlockingLimit::new(1),
             merging: BlockingLimit::new(1),
         }
@@ -143,7 +148,18 @@ impl<'a> Indexer<'a> {
                     .read(self.partition.id, &remote, offsets, DOWNLOAD_BYTES)
                     .await?
             }
-            false => RemoteBatches::gap(offsets),
+            false => {
+                // A follower's metadata may lack the uploads after which its leader has evicted these records.
+                let current =
+                    self.context.cluster.current_image(Instant::now() + METADATA_TIMEOUT).await?;
+                if offset < current.remote.log(self.partition.id).end {
+                    return Err(ApiError::new(
+                        ErrorReason::RemoteStorageUnavailable,
+                        "this node's metadata is stale",
+                    ));
+                }
+                RemoteBatches::gap(offsets)
+            }
         };
         Ok(Some(Evicted { batches, aborted }))
     }

@@ -1,6 +1,7 @@
 //! The parts of the node's `Context`. None of them knows the context or the tasks that use it.
 
 mod batch_queue;
+pub(crate) mod batched_io;
 pub(crate) mod clock;
 pub(crate) mod disks;
 pub(crate) mod health;
@@ -12,7 +13,6 @@ pub(crate) mod outbox;
 pub(crate) mod partition;
 pub(crate) mod reports;
 pub(crate) mod session;
-pub(crate) mod small_appends;
 pub(crate) mod throttle;
 pub(crate) mod wire;
 

@@ -13,7 +13,11 @@ use ottla_commitlog::{Direction, KeyIndexStatus, KeySpace};
 use ottla_proto::conflict::Conflict;
 use ottla_proto::v1::{self, ErrorReason as R};
 use ottla_proto::{ApiError, LeaderEpoch, Offset, PartitionId};
+use std::time::Duration;
 use tokio::time::{Instant, timeout_at};
+
+/// After this long, the log may have forgotten which keys were written since the first lookup.
+const SLOW_LOOKUPS: Duration = Duration::from_millis(100);
 
 /// Selects some records of a key.
 pub struct KeyQuery {
@@ -74,9 +78,14 @@ impl Replicas {
     ) -> Result<Conditions, ApiError> {
         let (target, status) = self.leading(&request.topic, partition, deadline).await?;
         let lookup = Lookup::new(self, &target, status.leader_epoch, deadline)?;
-        let mut keys = Vec::with_capacity(request.conditions.len());
+        let (mut keys, started) = (Vec::with_capacity(request.conditions.len()), Instant::now());
         for condition in &request.conditions {
             keys.push(lookup.in_time(lookup.prepare(condition)).await?);
+        }
+        if started.elapsed() > SLOW_LOOKUPS {
+            for (requested, condition) in request.conditions.iter().zip(&mut keys) {
+                Box::pin(lookup.in_time(lookup.refresh(&requested.key, condition))).await?;
+            }
         }
         Ok(Conditions {
             topic: target.id.topic,

@@ -9,7 +9,9 @@ use bytes::{Buf as _, BufMut as _, Bytes};
 use ottla_access::{Operation as O, ResourceKind as K};
 use ottla_chaos::process::wait_until;
 use ottla_client::processing::{ProcessingError, redrive};
-use ottla_client::{NewTopic, PartitionReader, ReaderOptions, StartPosition};
+use ottla_client::{
+    Append, NewTopic, PartitionReader, ProducerRecord, ReaderOptions, StartPosition,
+};
 use ottla_proto::v1::{self, ErrorReason as R};
 use ottla_proto::{AUDIT_TOPIC, ApiError, FILE_DESCRIPTOR_SET};
 use prost::Message;
@@ -76,6 +78,7 @@ fn table() -> Vec<(&'static str, Bytes, Needs)> {
     let produce = v1::ProduceRequest { topic: name(), ..Default::default() };
     let stream = v1::ProduceStreamRequest { request: Some(produce.clone()), ..Default::default() };
     let start = v1::ConsumeStart { topic: name(), offset: 99, ..Default::default() };
+    let append = v1::AppendRequest { topic: name(), ..Default::default() };
     let (records, bytes) = (1, 1);
     let consume = v1::ConsumeRequest {
         start: Some(start),
@@ -101,6 +104,22 @@ fn table() -> Vec<(&'static str, Bytes, Needs)> {
             "ottla.v1.LogService/Search",
             body(v1::SearchRequest { topic: name(), until: Some(0), ..Default::default() }),
             topic(O::Read),
+        ),
+        ("ottla.v1.KeyService/Append", body(append.clone()), topic(O::All)),
+        (
+            "ottla.v1.KeyService/AppendMany",
+            body(v1::AppendManyRequest { appends: vec![append] }),
+            topic(O::All),
+        ),
+        (
+            "ottla.v1.KeyService/ReadKey",
+            body(v1::ReadKeyRequest { topic: name(), ..Default::default() }),
+            topic(O::Read),
+        ),
+        (
+            "ottla.v1.KeyService/DescribeKeyIndex",
+            body(v1::DescribeKeyIndexRequest { topic: name(), ..Default::default() }),
+            topic(O::Describe),
         ),
         (
             "ottla.v1.LogService/ListOffsets",
@@ -411,6 +430,12 @@ async fn is_refused(
                 _ => None,
             }
         }
+        Ok(Ok(Some(response))) if path.ends_with("/AppendMany") => {
+            match v1::AppendManyResponse::decode(response)?.results.remove(0).outcome {
+                Some(v1::append_result::Outcome::Error(error)) => Some(error.into()),
+                _ => None,
+            }
+        }
         Ok(Ok(_)) => None,
     };
     Ok(error.is_some_and(|error| matches!(error.reason, R::AccessDenied | R::AuthenticationFailed)))
@@ -448,6 +473,25 @@ async fn every_grpc_call_needs_its_right() -> anyhow::Result<()> {
                 "{caller:?} calls {call}, which needs {needs:?}"
             );
         }
+    }
+    Ok(())
+}
+
+#[tokio::test]
+async fn an_append_needs_read_and_write() -> anyhow::Result<()> {
+    let guarded = Guarded::start().await?;
+    let needed = [O::Read, O::Write].map(|operation| acl("alice", operation, K::Topic, NAME));
+    guarded.admin.alter_acls(needed.to_vec(), vec![]).await?;
+    let topic = guarded.client_as("alice").await?.keys(NAME);
+    let append = || topic.append(Append::new([ProducerRecord::value("")]).expect_end(0, 0));
+    append().await?;
+    for missing in needed {
+        guarded.admin.alter_acls(vec![], vec![missing.clone()]).await?;
+        assert!(
+            append().await.is_err_and(|error| error.is(R::AccessDenied)),
+            "without {missing:?}"
+        );
+        guarded.admin.alter_acls(vec![missing], vec![]).await?;
     }
     Ok(())
 }

@@ -47,13 +47,15 @@ pub struct PendingAppend {
 impl Operation for Produce {
     type Response = PendingAppend;
 
-    fn execute(self, call: Call<'_>) -> impl Future<Output = Result<PendingAppend, ApiError>> {
-        self.enqueue(call, None)
+    async fn execute(self, call: Call<'_>) -> Result<PendingAppend, ApiError> {
+        call.context.quota.admit(Quota::ProducerBytes)?;
+        self.enqueue(call, None).await
     }
 }
 
 impl Produce {
-    pub(crate) async fn enqueue(
+    /// The caller has admitted the request under its quota.
+    pub(super) async fn enqueue(
         self,
         Call { broker, context, deadline }: Call<'_>,
         conditions: Option<Conditions>,
@@ -68,7 +70,6 @@ impl Produce {
             trace_parent,
             ..
         } = self.request;
-        context.quota.admit(Quota::ProducerBytes)?;
         let (acks, is_awaited) = match v1::Acks::try_from(acks) {
             Ok(v1::Acks::Unspecified | v1::Acks::All) => (Acks::All, true),
             Ok(v1::Acks::Leader) => (Acks::Leader, true),

@@ -7,8 +7,8 @@ use siphasher::sip128::SipHasher24;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use std::sync::{Arc, OnceLock};
 
-/// An uncompressed record is never smaller. Hashes of smaller ones would dwarf their batch.
-const MIN_HASHED_RECORD_BYTES: usize = 7;
+/// Limits the memory of a batch's hashes. Conditions wait until a batch with more keys is indexed.
+const MAX_HASHED_KEYS: usize = 128 * 1024;
 
 #[derive(Default)]
 pub(crate) struct SharedKeys {
@@ -66,11 +66,10 @@ impl Shared {
     /// another partition.
     #[must_use]
     pub fn check_keys(&self, batch: &mut ValidBatch, space: KeySpace) -> bool {
-        let (count, mut is_placed) = (batch.header().record_count as usize, true);
-        let mut hashes =
-            (count <= batch.len() / MIN_HASHED_RECORD_BYTES).then(|| Vec::with_capacity(count));
+        let (mut hashes, mut is_placed) = (Some(Vec::new()), true);
         let parsed = for_each_key(batch.header(), batch.as_bytes(), |delta, key| {
             is_placed &= space.contains(key);
+            hashes.take_if(|it| it.len() == MAX_HASHED_KEYS);
             if let Some(hashes) = &mut hashes {
                 hashes.push((delta, self.hash_key(key)));
             }

@@ -6,7 +6,6 @@ use crate::local::Context;
 use crate::local::actor::fit::reset_point;
 use crate::local::state::outbox::Credit;
 use crate::local::state::partition::Admission;
-use crate::local::state::small_appends;
 use crate::remote::continues;
 use bytes::Bytes;
 use futures::FutureExt as _;
@@ -27,6 +26,9 @@ const BRIEF_BYTES: usize = 2 * 1024 * 1024;
 /// The same for a log that is synced, whose writes the file system holds up more often: only so few
 /// that waking another thread would cost as much as writing them.
 const BRIEF_SYNCED_BYTES: usize = 256 * 1024;
+
+/// Larger appends run by themselves, in parallel.
+const SMALL_BYTES: usize = 128 * 1024;
 
 /// Writes that are appended together.
 pub(super) struct Writes {
@@ -138,7 +140,7 @@ impl Op {
 
     /// Completes a small append in the write cache. After `None`, what is left of it needs the disk.
     pub(super) fn try_cache(&mut self, context: &Context, log: &Log) -> Option<Done> {
-        let is_small = |bytes: usize| bytes <= small_appends::MAX_BYTES;
+        let is_small = |bytes: usize| bytes <= SMALL_BYTES;
         if self.removes() {
             return None;
         }
@@ -260,7 +262,7 @@ impl Running {
         let work = move || carry_out(&log, op, now_ms);
         let elsewhere = |work| context.disk_threads[directory].run(work);
         let work = match brief {
-            Some(..=small_appends::MAX_BYTES) => {
+            Some(..=SMALL_BYTES) => {
                 Either::Right(context.small_appends[directory].run(&context.inline_io, work))
             }
             Some(_) => Either::Left(context.inline_io.try_run(work).unwrap_or_else(elsewhere)),

@@ -4,7 +4,7 @@
 use parking_lot::Mutex;
 use std::collections::VecDeque;
 
-/// Holds at most one item for each partition.
+/// Holds at most one item for each partition or request.
 pub(crate) struct BatchQueue<T>(Mutex<State<T>>);
 
 struct State<T> {

@@ -116,15 +116,20 @@ impl<'a> Lookup<'a> {
         loop {
             // In this order, a record is ignored as deleted only if its successors are searched.
             let start = index.partition.log_start();
-            let goal = goal.unwrap_or(self.status()?.high_watermark).max(index.log.compacted_to());
+            let goal = goal
+                .unwrap_or(self.status()?.high_watermark)
+                .max(index.log.compacted_to())
+                .max(start);
             self.catch_up(goal).await?;
             let (log, key, offsets) =
                 (Arc::clone(index.log), key.clone(), offsets.start.max(start)..offsets.end);
-            let search = index
-                .context
-                .inline_io
-                .try_run(move || log.find_key(&key, offsets, direction, limit));
-            let found = search.unwrap_or_else(|search| index.threads.requests.run(search)).await;
+            let queues = &index.threads.lookups;
+            let queue = &queues[index.partition.id.index as usize % queues.len()];
+            let found = queue
+                .run(&index.context.inline_io, move || {
+                    log.find_key(&key, offsets, direction, limit)
+                })
+                .await;
             // Damage may have set the index back.
             if let Some(found) =
                 found.map_err(|lost| index.unavailable(lost))?.filter(|it| it.indexed_to >= goal)
@@ -215,6 +220,18 @@ impl<'a> Lookup<'a> {
             indexed,
             indexed_to,
         })
+    }
+
+    /// Adds what was indexed since `prepare`. Unlike that, it reads no record.
+    pub(super) async fn refresh(
+        &self,
+        key: &Bytes,
+        condition: &mut KeyCondition,
+    ) -> Result<(), ApiError> {
+        let newer = self.find(key, condition.indexed_to..Offset::MAX, NewestFirst, 1, None).await?;
+        condition.indexed = newer.offsets.first().copied().or(condition.indexed);
+        condition.indexed_to = newer.indexed_to;
+        Ok(())
     }
 
     pub(super) async fn page(&self, query: &KeyQuery) -> Result<KeyPage, ApiError> {

@@ -126,10 +126,20 @@ class KeysCore:
         try:
             response = await self.cluster.call(request, AppendResponse, route, deadline=deadline)
         except ConflictError as conflict:
-            # The leader detects a repeated append before it checks the conditions.
-            conflict.indefinite = False
+            current, expected = conflict.metadata.get("current_end", -1), request.expected_end
             if "condition" in conflict.metadata:
-                conflict.key = request.conditions[int(conflict.metadata["condition"])].key
+                failed = request.conditions[int(conflict.metadata["condition"])]
+                conflict.key, current = failed.key, conflict.metadata.get("current_version", -1)
+                expected = failed.version if failed.HasField("version") else -1
+            # The leader detects an attempt that was written. A delayed one fails too, unless the log
+            # has yet to reach what it expects.
+            if conflict.indefinite and int(current) < expected:
+                raise OttlaError(
+                    "an earlier attempt may still be written",
+                    reason=conflict.reason,
+                    indefinite=True,
+                ) from conflict
+            conflict.indefinite = False
             raise
         finally:
             self._producers.release(producer)

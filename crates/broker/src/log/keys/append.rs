@@ -24,6 +24,11 @@ impl Operation for Append {
 
     async fn execute(self, call: Call<'_>) -> Result<Self::Response, ApiError> {
         let (mut request, Call { broker, context, deadline }) = (self.request, call);
+        context.quota.admit(Quota::ProducerBytes)?;
+        context.quota.charge(
+            Quota::ProducerBytes,
+            request.conditions.iter().map(|it| it.encoded_len()).sum(),
+        );
         check_not_internal(&request.topic)?;
         if let Some(discarded) = self.discarded {
             return Err(discarded.error(&broker.catalog(), &request.topic));
@@ -38,11 +43,12 @@ impl Operation for Append {
         (request.topic_id, request.partition) = (topic.id.to_wire().into(), Some(partition));
         let local = || append(call, &topic, partition, request.clone()).boxed();
         let remote = |leader: &Leader, timeout| {
-            let admitted = context.quota.admit(Quota::ProducerBytes);
-            let throttle = admitted
-                .map(|()| context.quota.charge(Quota::ProducerBytes, request.encoded_len()));
+            let throttle = context.quota.charge(
+                Quota::ProducerBytes,
+                request.records.iter().map(|it| it.encoded_len()).sum(),
+            );
             let response = broker.peers.append(leader, request.clone(), timeout);
-            async move { Ok(v1::AppendResponse { throttle_ms: throttle?.ms(), ..response.await? }) }
+            async move { Ok(v1::AppendResponse { throttle_ms: throttle.ms(), ..response.await? }) }
                 .boxed()
         };
         Box::pin(broker.partitions.on_leader((&topic.name, partition), deadline, local, remote))

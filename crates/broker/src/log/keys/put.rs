@@ -10,7 +10,7 @@ use ottla_proto::{ApiError, Offset};
 /// The record header by which a retry recognizes its first attempt.
 const APPEND_ID: &str = "ottla-append-id";
 
-/// Error metadata of a conflict: an earlier attempt may have been written, and then compacted away.
+/// Error metadata of a conflict: an earlier attempt may have been written, and then deleted.
 pub const HISTORY_INCOMPLETE: &str = "history_incomplete";
 
 pub struct PutKey {
@@ -93,6 +93,7 @@ impl Operation for PutKey {
             {
                 Err(error.with(HISTORY_INCOMPLETE, true))
             }
+            _ if topic.config.key_expiry_enable => Err(error.with(HISTORY_INCOMPLETE, true)),
             _ => Err(error),
         }
     }

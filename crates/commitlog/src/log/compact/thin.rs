@@ -29,8 +29,11 @@ impl Log {
         pace: &mut dyn FnMut(u64) -> ControlFlow<()>,
     ) -> Result<Compacted, LogError> {
         let (config, mut done) = (self.config(), Compacted::default());
-        let applies =
-            config.cleanup.delete && !held.finished.is_empty() && !self.state.read().uncleanable;
+        // Removing a key's newer record would revive an older one.
+        let applies = config.key_index.is_none()
+            && config.cleanup.delete
+            && !held.finished.is_empty()
+            && !self.state.read().uncleanable;
         let Some(mut thinned) = self.cleaning.try_lock().filter(|_| applies) else {
             return Ok(done);
         };

@@ -21,13 +21,23 @@ struct Fixture {
 impl Fixture {
     fn new(segment_bytes: u64) -> Self {
         let cleanup = Cleanup { delete: false, compact: true };
-        let config = LogConfig { segment_bytes, cleanup, delete_retention_ms: 0, key_index: Some(SPACE), ..LogConfig::default() };
+        let config = LogConfig {
+            segment_bytes,
+            cleanup,
+            delete_retention_ms: 0,
+            key_index: Some(SPACE),
+            ..LogConfig::default()
+        };
         Self::open(SimVfs::new(), config, LeaderEpoch(1))
     }
 
     fn open(vfs: SimVfs, config: LogConfig, epoch: LeaderEpoch) -> Self {
         let shared = Shared::new(Arc::new(vfs.clone()));
-        Self { vfs, log: Log::open(&shared, "/log".as_ref(), config, OpenMode::Recover).unwrap().0, epoch }
+        Self {
+            vfs,
+            log: Log::open(&shared, "/log".as_ref(), config, OpenMode::Recover).unwrap().0,
+            epoch,
+        }
     }
 
     fn lose_power(self, seed: u64) -> Self {
@@ -48,7 +58,8 @@ impl Fixture {
             ..NewRecord::default()
         };
         let records = Vec::from_iter(keys.iter().map(|it| record(it.as_ref())));
-        let mut batch = ValidBatch::new(encode_batch(&records, options).unwrap(), usize::MAX).unwrap();
+        let mut batch =
+            ValidBatch::new(encode_batch(&records, options).unwrap(), usize::MAX).unwrap();
         assert!(self.log.shared.check_keys(&mut batch, SPACE));
         batch
     }
@@ -56,9 +67,20 @@ impl Fixture {
     fn conditional(&self, key: &str, expected: Option<Offset>, producer: i64) -> ValidBatch {
         let producer = Some(ProducerSequence { id: producer, epoch: 0, base_sequence: 0 });
         let mut batch = self.batch(&[key], &BatchOptions { producer, ..Default::default() });
-        let KeyOffsets { offsets, indexed_to } = self.log.find_key(key.as_bytes(), ALL, NewestFirst, 1).unwrap();
-        let key = KeyCondition { hash: self.log.shared.hash_key(key.as_bytes()), expected, indexed: offsets.first().copied(), indexed_to };
-        batch.set_conditions(Conditions { topic: TopicId::random(), epoch: self.epoch, end: None, keys: vec![key] });
+        let KeyOffsets { offsets, indexed_to } =
+            self.log.find_key(key.as_bytes(), ALL, NewestFirst, 1).unwrap();
+        let key = KeyCondition {
+            hash: self.log.shared.hash_key(key.as_bytes()),
+            expected,
+            indexed: offsets.first().copied(),
+            indexed_to,
+        };
+        batch.set_conditions(Conditions {
+            topic: TopicId::random(),
+            epoch: self.epoch,
+            end: None,
+            keys: vec![key],
+        });
         batch
     }
 
@@ -94,10 +116,18 @@ impl Fixture {
         self.log.compact(1, end, &mut Cleaner::new(1 << 20), &mut |_| Continue(())).unwrap();
     }
 
-    fn find(&self, key: &str, offsets: Range<Offset>, direction: Direction, limit: usize) -> Vec<Offset> {
+    fn find(
+        &self,
+        key: &str,
+        offsets: Range<Offset>,
+        direction: Direction,
+        limit: usize,
+    ) -> Vec<Offset> {
         loop {
             self.catch_up();
-            if let Some(found) = self.log.find_key(key.as_bytes(), offsets.clone(), direction, limit) {
+            if let Some(found) =
+                self.log.find_key(key.as_bytes(), offsets.clone(), direction, limit)
+            {
                 return found.offsets;
             }
         }
@@ -108,7 +138,9 @@ impl Fixture {
         let mut next = start;
         while next < end {
             let batches = self.log.read(next, end, 1 << 20).unwrap();
-            records.extend(decode_records(&batches).map(Result::unwrap).filter(|it| it.offset >= start));
+            records.extend(
+                decode_records(&batches).map(Result::unwrap).filter(|it| it.offset >= start),
+            );
             next = batch_headers(&batches).last().unwrap().unwrap().0.next_offset();
         }
         records
@@ -125,10 +157,22 @@ const STALE: Placement = Placement::Refused(ProducerRefusal::StaleKeys);
 fn conditions_see_every_earlier_batch() {
     let it = Fixture::new(1 << 20);
     it.catch_up();
-    let plain = it.batch(&["b", "c", "b"], &BatchOptions { compression: Compression::Zstd, ..Default::default() });
+    let plain = it.batch(
+        &["b", "c", "b"],
+        &BatchOptions { compression: Compression::Zstd, ..Default::default() },
+    );
     let late = it.conditional("c", None, 5);
-    let together = vec![it.conditional("a", None, 1), it.conditional("a", None, 2), plain, it.conditional("b", None, 3), it.conditional("b", Some(3), 4)];
-    assert_eq!(it.append(together), [Placement::At(0), conflict(0), Placement::At(1), conflict(3), Placement::At(4)]);
+    let together = vec![
+        it.conditional("a", None, 1),
+        it.conditional("a", None, 2),
+        plain,
+        it.conditional("b", None, 3),
+        it.conditional("b", Some(3), 4),
+    ];
+    assert_eq!(
+        it.append(together),
+        [Placement::At(0), conflict(0), Placement::At(1), conflict(3), Placement::At(4)]
+    );
     assert_eq!(it.append(vec![late]), [conflict(2)]);
 }
 
@@ -138,7 +182,10 @@ fn a_retry_is_a_duplicate_and_a_conflict_uses_no_sequence() {
     it.catch_up();
     let attempt = |expected, producer| it.append(vec![it.conditional("a", expected, producer)])[0];
     assert_eq!([attempt(None, 1), attempt(None, 2)], [Placement::At(0), conflict(0)]);
-    assert_eq!([attempt(Some(0), 2), attempt(None, 1)], [Placement::At(1), Placement::Duplicate(0)]);
+    assert_eq!(
+        [attempt(Some(0), 2), attempt(None, 1)],
+        [Placement::At(1), Placement::Duplicate(0)]
+    );
 }
 
 #[test]
@@ -147,17 +194,18 @@ fn a_lookup_that_may_have_missed_a_record_is_stale() {
         it.write(&["a", "b"]);
         it.log.forget_recent_keys(1);
     };
-    let compress = |it: &mut Fixture| {
-        it.append(vec![it.batch(&["a"; 1_000], &BatchOptions { compression: Compression::Zstd, ..Default::default() })]);
-    };
-    for change in [forget, compress, |it| it.epoch = it.epoch.next()] {
+    let overflow = |it: &mut Fixture| it.write(&vec!["a"; 140_000]);
+    for change in [forget, overflow, |it| it.epoch = it.epoch.next()] {
         let mut it = Fixture::new(1 << 20);
         it.catch_up();
         let batch = it.conditional("a", None, 1);
         change(&mut it);
         assert_eq!(it.append(vec![batch]), [STALE]);
     }
-    assert_eq!(Fixture::new(1 << 20).append(vec![crate::log::tests::batch(&["unchecked"])]), [STALE]);
+    assert_eq!(
+        Fixture::new(1 << 20).append(vec![crate::log::tests::batch(&["unchecked"])]),
+        [STALE]
+    );
 }
 
 #[test]
@@ -174,7 +222,8 @@ fn a_failed_append_changes_no_version() {
 #[test]
 fn memory_is_bounded_and_large_runs_are_searched() {
     let (it, mut peak) = (Fixture::new(1 << 30), 0);
-    let key = |offset: u64| if offset.is_multiple_of(4) { "hot".to_owned() } else { offset.to_string() };
+    let key =
+        |offset: u64| if offset.is_multiple_of(4) { "hot".to_owned() } else { offset.to_string() };
     for first in (0..600_000).step_by(20_000) {
         it.write(&Vec::from_iter((first..first + 20_000).map(key)));
         it.catch_up();
@@ -186,8 +235,14 @@ fn memory_is_bounded_and_large_runs_are_searched() {
         assert_eq!(it.find(&key(offset), ALL, NewestFirst, 1), [offset]);
         assert_eq!(it.find(&format!("no {offset}"), ALL, NewestFirst, 1), [0; 0]);
         let hot = offset.next_multiple_of(4);
-        assert_eq!(it.find("hot", offset..Offset::MAX, OldestFirst, 200), Vec::from_iter((hot..600_000).step_by(4).take(200)));
-        assert_eq!(it.find("hot", 0..offset, NewestFirst, 200), Vec::from_iter((0..hot / 4).rev().map(|it| it * 4).take(200)));
+        assert_eq!(
+            it.find("hot", offset..Offset::MAX, OldestFirst, 200),
+            Vec::from_iter((hot..600_000).step_by(4).take(200))
+        );
+        assert_eq!(
+            it.find("hot", 0..offset, NewestFirst, 200),
+            Vec::from_iter((0..hot / 4).rev().map(|it| it * 4).take(200))
+        );
     }
 }
 
@@ -224,7 +279,10 @@ fn a_restart_keeps_the_runs_unless_the_partition_count_has_changed() {
         it.log.key_index_status().map(|it| (it.flushed_to, it.misplaced.is_some()))
     };
     assert_eq!(status(), Some((6, false)));
-    it.log.configure(LogConfig { key_index: Some(KeySpace { partitions: 9, ..SPACE }), ..it.log.config() });
+    it.log.configure(LogConfig {
+        key_index: Some(KeySpace { partitions: 9, ..SPACE }),
+        ..it.log.config()
+    });
     assert_eq!(status(), Some((0, true)));
 }
 
@@ -233,13 +291,18 @@ fn the_index_agrees_with_a_scan_whatever_happens() {
     for seed in 0..150 {
         let (mut it, mut random) = (Fixture::new(600), StdRng::seed_from_u64(seed));
         for _ in 0..150 {
-            let (Bounds { start, end, .. }, files) = (it.log.bounds(), it.log.key_index_files().unwrap());
+            let (Bounds { start, end, .. }, files) =
+                (it.log.bounds(), it.log.key_index_files().unwrap());
             let (offset, choice) = (random.random_range(start..=end), random.random::<u32>());
-            let file = files.get(choice as usize % files.len().max(1)).map(|name| it.log.dir.join(name));
+            let file =
+                files.get(choice as usize % files.len().max(1)).map(|name| it.log.dir.join(name));
             match random.random_range(0..30) {
                 0 => it = it.lose_power(seed),
                 1 => (it.epoch, ()) = (it.epoch.next(), it.log.truncate_to(offset).unwrap()),
-                2 if seed % 3 == 0 => (it.epoch, ()) = (it.epoch.next(), it.log.reset_to(u64::from(choice % 500)).unwrap()),
+                2 if seed % 3 == 0 => {
+                    (it.epoch, ()) =
+                        (it.epoch.next(), it.log.reset_to(u64::from(choice % 500)).unwrap())
+                }
                 3 if seed % 5 < 2 => it.log.delete_before(offset).unwrap(),
                 4 if seed % 2 == 0 => it.compact(),
                 5 => drop(file.map(|path| it.vfs.corrupt(&path, u64::from(choice % 4_096), 1))),
@@ -252,7 +315,10 @@ fn the_index_agrees_with_a_scan_whatever_happens() {
                 8 | 9 => drop(it.log.merge_key_index(start)),
                 10..=13 => assert_eq!(it.step().unwrap(), None),
                 14..=16 => check_against_scan(&it, seed),
-                _ => it.write(&Vec::from_iter((0..=choice % 20).map(|_| ["a", "a", "b", "c", "c!", "d!"][random.random_range(0..6)]))),
+                _ => it.write(&Vec::from_iter(
+                    (0..=choice % 20)
+                        .map(|_| ["a", "a", "b", "c", "c!", "d!"][random.random_range(0..6)]),
+                )),
             }
         }
     }
@@ -260,8 +326,13 @@ fn the_index_agrees_with_a_scan_whatever_happens() {
 
 fn check_against_scan(it: &Fixture, seed: u64) {
     let (records, Bounds { start, end, .. }) = (it.scan(), it.log.bounds());
-    for (key, direction) in [("a", OldestFirst), ("b", NewestFirst), ("c", OldestFirst), ("d", NewestFirst)] {
-        let expected = records.iter().filter(|it| it.key.as_deref() == Some(key.as_bytes())).map(|it| it.offset);
+    for (key, direction) in
+        [("a", OldestFirst), ("b", NewestFirst), ("c", OldestFirst), ("d", NewestFirst)]
+    {
+        let expected = records
+            .iter()
+            .filter(|it| it.key.as_deref() == Some(key.as_bytes()))
+            .map(|it| it.offset);
         let mut found = it.find(key, start..Offset::MAX, direction, usize::MAX);
         // An entry may outlive its record, but must never point at another one.
         found.retain(|offset| *offset >= end || records.iter().any(|it| it.offset == *offset));

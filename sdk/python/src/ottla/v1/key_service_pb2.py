@@ -12,31 +12,38 @@ from google.protobuf.internal import builder as _builder
 _sym_db = _symbol_database.Default()
 
 
+from ottla.v1 import error_pb2 as ottla_dot_v1_dot_error__pb2
 from ottla.v1 import log_service_pb2 as ottla_dot_v1_dot_log__service__pb2
 from ottla.v1 import types_pb2 as ottla_dot_v1_dot_types__pb2
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x1aottla/v1/key_service.proto\x12\x08ottla.v1\x1a\x1aottla/v1/log_service.proto\x1a\x14ottla/v1/types.proto\"\x8e\x02\n\rAppendRequest\x12\r\n\x05topic\x18\x01 \x01(\t\x12\x10\n\x08topic_id\x18\x02 \x01(\x0c\x12\x16\n\tpartition\x18\x03 \x01(\rH\x00\x88\x01\x01\x12!\n\x07records\x18\x04 \x03(\x0b\x32\x10.ottla.v1.Record\x12*\n\nconditions\x18\x05 \x03(\x0b\x32\x16.ottla.v1.KeyCondition\x12\x19\n\x0c\x65xpected_end\x18\x06 \x01(\x04H\x01\x88\x01\x01\x12)\n\x08producer\x18\x07 \x01(\x0b\x32\x17.ottla.v1.ProducerPlace\x12\x10\n\x08\x61ny_node\x18\x08 \x01(\x08\x42\x0c\n\n_partitionB\x0f\n\r_expected_end\"=\n\x0cKeyCondition\x12\x0b\n\x03key\x18\x01 \x01(\x0c\x12\x14\n\x07version\x18\x02 \x01(\x04H\x00\x88\x01\x01\x42\n\n\x08_version\"\x89\x01\n\x0e\x41ppendResponse\x12(\n\x06header\x18\x01 \x01(\x0b\x32\x18.ottla.v1.ResponseHeader\x12\x11\n\tpartition\x18\x02 \x01(\r\x12\x13\n\x0b\x62\x61se_offset\x18\x03 \x01(\x04\x12\x13\n\x0bthrottle_ms\x18\x04 \x01(\r\x12\x10\n\x08topic_id\x18\x05 \x01(\x0c\"\xa5\x01\n\x0eReadKeyRequest\x12\r\n\x05topic\x18\x01 \x01(\t\x12\x10\n\x08topic_id\x18\x02 \x01(\x0c\x12\x0b\n\x03key\x18\x03 \x01(\x0c\x12\x14\n\x0coldest_first\x18\x04 \x01(\x08\x12\x18\n\x0b\x66rom_offset\x18\x05 \x01(\x04H\x00\x88\x01\x01\x12\x13\n\x0bmax_records\x18\x06 \x01(\r\x12\x10\n\x08\x61ny_node\x18\x07 \x01(\x08\x42\x0e\n\x0c_from_offset\"\xec\x01\n\x0fReadKeyResponse\x12(\n\x06header\x18\x01 \x01(\x0b\x32\x18.ottla.v1.ResponseHeader\x12\x10\n\x08topic_id\x18\x02 \x01(\x0c\x12\x11\n\tpartition\x18\x03 \x01(\r\x12\x14\n\x07version\x18\x04 \x01(\x04H\x00\x88\x01\x01\x12)\n\x07records\x18\x05 \x03(\x0b\x32\x18.ottla.v1.ConsumedRecord\x12\x18\n\x0bnext_offset\x18\x06 \x01(\x04H\x01\x88\x01\x01\x12\x13\n\x0bthrottle_ms\x18\x07 \x01(\rB\n\n\x08_versionB\x0e\n\x0c_next_offset\"M\n\x17\x44\x65scribeKeyIndexRequest\x12\r\n\x05topic\x18\x01 \x01(\t\x12\x10\n\x08topic_id\x18\x02 \x01(\x0c\x12\x11\n\tpartition\x18\x03 \x01(\r\"\x8c\x01\n\x18\x44\x65scribeKeyIndexResponse\x12(\n\x06header\x18\x01 \x01(\x0b\x32\x18.ottla.v1.ResponseHeader\x12\x12\n\ndisk_bytes\x18\x02 \x01(\x04\x12\x1d\n\x10misplaced_offset\x18\x03 \x01(\x04H\x00\x88\x01\x01\x42\x13\n\x11_misplaced_offset2\xe4\x01\n\nKeyService\x12;\n\x06\x41ppend\x12\x17.ottla.v1.AppendRequest\x1a\x18.ottla.v1.AppendResponse\x12>\n\x07ReadKey\x12\x18.ottla.v1.ReadKeyRequest\x1a\x19.ottla.v1.ReadKeyResponse\x12Y\n\x10\x44\x65scribeKeyIndex\x12!.ottla.v1.DescribeKeyIndexRequest\x1a\".ottla.v1.DescribeKeyIndexResponseb\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x1aottla/v1/key_service.proto\x12\x08ottla.v1\x1a\x14ottla/v1/error.proto\x1a\x1aottla/v1/log_service.proto\x1a\x14ottla/v1/types.proto\"\x8e\x02\n\rAppendRequest\x12\r\n\x05topic\x18\x01 \x01(\t\x12\x10\n\x08topic_id\x18\x02 \x01(\x0c\x12\x16\n\tpartition\x18\x03 \x01(\rH\x00\x88\x01\x01\x12!\n\x07records\x18\x04 \x03(\x0b\x32\x10.ottla.v1.Record\x12*\n\nconditions\x18\x05 \x03(\x0b\x32\x16.ottla.v1.KeyCondition\x12\x19\n\x0c\x65xpected_end\x18\x06 \x01(\x04H\x01\x88\x01\x01\x12)\n\x08producer\x18\x07 \x01(\x0b\x32\x17.ottla.v1.ProducerPlace\x12\x10\n\x08\x61ny_node\x18\x08 \x01(\x08\x42\x0c\n\n_partitionB\x0f\n\r_expected_end\"=\n\x0cKeyCondition\x12\x0b\n\x03key\x18\x01 \x01(\x0c\x12\x14\n\x07version\x18\x02 \x01(\x04H\x00\x88\x01\x01\x42\n\n\x08_version\"\x89\x01\n\x0e\x41ppendResponse\x12(\n\x06header\x18\x01 \x01(\x0b\x32\x18.ottla.v1.ResponseHeader\x12\x11\n\tpartition\x18\x02 \x01(\r\x12\x13\n\x0b\x62\x61se_offset\x18\x03 \x01(\x04\x12\x13\n\x0bthrottle_ms\x18\x04 \x01(\r\x12\x10\n\x08topic_id\x18\x05 \x01(\x0c\"=\n\x11\x41ppendManyRequest\x12(\n\x07\x61ppends\x18\x01 \x03(\x0b\x32\x17.ottla.v1.AppendRequest\"g\n\x12\x41ppendManyResponse\x12(\n\x06header\x18\x01 \x01(\x0b\x32\x18.ottla.v1.ResponseHeader\x12\'\n\x07results\x18\x02 \x03(\x0b\x32\x16.ottla.v1.AppendResult\"i\n\x0c\x41ppendResult\x12,\n\x08response\x18\x01 \x01(\x0b\x32\x18.ottla.v1.AppendResponseH\x00\x12 \n\x05\x65rror\x18\x02 \x01(\x0b\x32\x0f.ottla.v1.ErrorH\x00\x42\t\n\x07outcome\"\xa5\x01\n\x0eReadKeyRequest\x12\r\n\x05topic\x18\x01 \x01(\t\x12\x10\n\x08topic_id\x18\x02 \x01(\x0c\x12\x0b\n\x03key\x18\x03 \x01(\x0c\x12\x14\n\x0coldest_first\x18\x04 \x01(\x08\x12\x18\n\x0b\x66rom_offset\x18\x05 \x01(\x04H\x00\x88\x01\x01\x12\x13\n\x0bmax_records\x18\x06 \x01(\r\x12\x10\n\x08\x61ny_node\x18\x07 \x01(\x08\x42\x0e\n\x0c_from_offset\"\xec\x01\n\x0fReadKeyResponse\x12(\n\x06header\x18\x01 \x01(\x0b\x32\x18.ottla.v1.ResponseHeader\x12\x10\n\x08topic_id\x18\x02 \x01(\x0c\x12\x11\n\tpartition\x18\x03 \x01(\r\x12\x14\n\x07version\x18\x04 \x01(\x04H\x00\x88\x01\x01\x12)\n\x07records\x18\x05 \x03(\x0b\x32\x18.ottla.v1.ConsumedRecord\x12\x18\n\x0bnext_offset\x18\x06 \x01(\x04H\x01\x88\x01\x01\x12\x13\n\x0bthrottle_ms\x18\x07 \x01(\rB\n\n\x08_versionB\x0e\n\x0c_next_offset\"M\n\x17\x44\x65scribeKeyIndexRequest\x12\r\n\x05topic\x18\x01 \x01(\t\x12\x10\n\x08topic_id\x18\x02 \x01(\x0c\x12\x11\n\tpartition\x18\x03 \x01(\r\"\x8c\x01\n\x18\x44\x65scribeKeyIndexResponse\x12(\n\x06header\x18\x01 \x01(\x0b\x32\x18.ottla.v1.ResponseHeader\x12\x12\n\ndisk_bytes\x18\x02 \x01(\x04\x12\x1d\n\x10misplaced_offset\x18\x03 \x01(\x04H\x00\x88\x01\x01\x42\x13\n\x11_misplaced_offset2\xad\x02\n\nKeyService\x12;\n\x06\x41ppend\x12\x17.ottla.v1.AppendRequest\x1a\x18.ottla.v1.AppendResponse\x12G\n\nAppendMany\x12\x1b.ottla.v1.AppendManyRequest\x1a\x1c.ottla.v1.AppendManyResponse\x12>\n\x07ReadKey\x12\x18.ottla.v1.ReadKeyRequest\x1a\x19.ottla.v1.ReadKeyResponse\x12Y\n\x10\x44\x65scribeKeyIndex\x12!.ottla.v1.DescribeKeyIndexRequest\x1a\".ottla.v1.DescribeKeyIndexResponseb\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
 _builder.BuildTopDescriptorsAndMessages(DESCRIPTOR, 'ottla.v1.key_service_pb2', _globals)
 if _descriptor._USE_C_DESCRIPTORS == False:
   DESCRIPTOR._options = None
-  _globals['_APPENDREQUEST']._serialized_start=91
-  _globals['_APPENDREQUEST']._serialized_end=361
-  _globals['_KEYCONDITION']._serialized_start=363
-  _globals['_KEYCONDITION']._serialized_end=424
-  _globals['_APPENDRESPONSE']._serialized_start=427
-  _globals['_APPENDRESPONSE']._serialized_end=564
-  _globals['_READKEYREQUEST']._serialized_start=567
-  _globals['_READKEYREQUEST']._serialized_end=732
-  _globals['_READKEYRESPONSE']._serialized_start=735
-  _globals['_READKEYRESPONSE']._serialized_end=971
-  _globals['_DESCRIBEKEYINDEXREQUEST']._serialized_start=973
-  _globals['_DESCRIBEKEYINDEXREQUEST']._serialized_end=1050
-  _globals['_DESCRIBEKEYINDEXRESPONSE']._serialized_start=1053
-  _globals['_DESCRIBEKEYINDEXRESPONSE']._serialized_end=1193
-  _globals['_KEYSERVICE']._serialized_start=1196
-  _globals['_KEYSERVICE']._serialized_end=1424
+  _globals['_APPENDREQUEST']._serialized_start=113
+  _globals['_APPENDREQUEST']._serialized_end=383
+  _globals['_KEYCONDITION']._serialized_start=385
+  _globals['_KEYCONDITION']._serialized_end=446
+  _globals['_APPENDRESPONSE']._serialized_start=449
+  _globals['_APPENDRESPONSE']._serialized_end=586
+  _globals['_APPENDMANYREQUEST']._serialized_start=588
+  _globals['_APPENDMANYREQUEST']._serialized_end=649
+  _globals['_APPENDMANYRESPONSE']._serialized_start=651
+  _globals['_APPENDMANYRESPONSE']._serialized_end=754
+  _globals['_APPENDRESULT']._serialized_start=756
+  _globals['_APPENDRESULT']._serialized_end=861
+  _globals['_READKEYREQUEST']._serialized_start=864
+  _globals['_READKEYREQUEST']._serialized_end=1029
+  _globals['_READKEYRESPONSE']._serialized_start=1032
+  _globals['_READKEYRESPONSE']._serialized_end=1268
+  _globals['_DESCRIBEKEYINDEXREQUEST']._serialized_start=1270
+  _globals['_DESCRIBEKEYINDEXREQUEST']._serialized_end=1347
+  _globals['_DESCRIBEKEYINDEXRESPONSE']._serialized_start=1350
+  _globals['_DESCRIBEKEYINDEXRESPONSE']._serialized_end=1490
+  _globals['_KEYSERVICE']._serialized_start=1493
+  _globals['_KEYSERVICE']._serialized_end=1794
 # @@protoc_insertion_point(module_scope)

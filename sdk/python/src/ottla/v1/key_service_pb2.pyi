@@ -1,4 +1,5 @@
 # mypy: ignore-errors
+from ottla.v1 import error_pb2 as _error_pb2
 from ottla.v1 import log_service_pb2 as _log_service_pb2
 from ottla.v1 import types_pb2 as _types_pb2
 from google.protobuf.internal import containers as _containers
@@ -49,6 +50,28 @@ class AppendResponse(_message.Message):
     throttle_ms: int
     topic_id: bytes
     def __init__(self, header: _Optional[_Union[_types_pb2.ResponseHeader, _Mapping]] = ..., partition: _Optional[int] = ..., base_offset: _Optional[int] = ..., throttle_ms: _Optional[int] = ..., topic_id: _Optional[bytes] = ...) -> None: ...
+
+class AppendManyRequest(_message.Message):
+    __slots__ = ("appends",)
+    APPENDS_FIELD_NUMBER: _ClassVar[int]
+    appends: _containers.RepeatedCompositeFieldContainer[AppendRequest]
+    def __init__(self, appends: _Optional[_Iterable[_Union[AppendRequest, _Mapping]]] = ...) -> None: ...
+
+class AppendManyResponse(_message.Message):
+    __slots__ = ("header", "results")
+    HEADER_FIELD_NUMBER: _ClassVar[int]
+    RESULTS_FIELD_NUMBER: _ClassVar[int]
+    header: _types_pb2.ResponseHeader
+    results: _containers.RepeatedCompositeFieldContainer[AppendResult]
+    def __init__(self, header: _Optional[_Union[_types_pb2.ResponseHeader, _Mapping]] = ..., results: _Optional[_Iterable[_Union[AppendResult, _Mapping]]] = ...) -> None: ...
+
+class AppendResult(_message.Message):
+    __slots__ = ("response", "error")
+    RESPONSE_FIELD_NUMBER: _ClassVar[int]
+    ERROR_FIELD_NUMBER: _ClassVar[int]
+    response: AppendResponse
+    error: _error_pb2.Error
+    def __init__(self, response: _Optional[_Union[AppendResponse, _Mapping]] = ..., error: _Optional[_Union[_error_pb2.Error, _Mapping]] = ...) -> None: ...
 
 class ReadKeyRequest(_message.Message):
     __slots__ = ("topic", "topic_id", "key", "oldest_first", "from_offset", "max_records", "any_node")

@@ -92,7 +92,7 @@ impl Run {
                 && let Some(step) = &last.step
                 && last.header.last_offset() >= self.model.start
             {
-                let verdict = Judge::new(&state.producers).judge(step, Premise::Nothing);
+                let verdict = Judge::new(&state.producers).judge(step, Premise::Nothing, None);
                 let has_ended =
                     last.header.is_transactional() && matches!(verdict, Verdict::Refused(_));
                 assert!(has_ended || verdict == Verdict::Duplicate(last.header.base_offset));
