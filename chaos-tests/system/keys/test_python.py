@@ -204,6 +204,16 @@ def test_a_retry_after_a_lost_response_returns_the_first_result(keys, intercept)
     assert values(keys.history("a")) == [0, 1]
 
 
+def test_a_delayed_attempt_may_still_reach_a_future_end(keys, intercept):
+    async def lose_request(*_):
+        raise connection_lost()
+
+    intercept(AppendRequest, lose_request)
+    with pytest.raises(ottla.OttlaError, match="CONDITION_FAILED") as raised:
+        keys.append(records(1), expected_end=5)
+    assert raised.value.indefinite and not isinstance(raised.value, ottla.ConflictError)
+
+
 def test_a_conflict_is_definite_after_a_lost_request(keys, intercept):
     async def lose_request(*_):
         await asyncio.to_thread(keys.append, records(1))
