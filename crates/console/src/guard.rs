@@ -7,8 +7,8 @@ use ottla_proto::v1::ErrorReason;
 use std::net::IpAddr;
 
 /// Method name prefixes of read-only calls.
-const READ_ONLY_PREFIXES: [&str; 9] =
-    ["Check", "Consume", "Describe", "Fetch", "Find", "Get", "List", "Search", "Watch"];
+const READ_ONLY_PREFIXES: [&str; 10] =
+    ["Check", "Consume", "Describe", "Fetch", "Find", "Get", "List", "Read", "Search", "Watch"];
 
 pub(super) struct Guard {
     pub(super) is_read_only: bool,
@@ -111,7 +111,8 @@ mod tests {
         }
         rejected.sort();
         let writes = "AbortTransaction AddVoter AlterAcls AlterConfig AlterMirror AlterPush AlterShareGroup \
-            AlterTopicConfig AlterUser BindShareGroup CancelJobs CancelReassignments CommitOffsets \
+            AlterTopicConfig AlterUser Append AppendMany \
+            BindShareGroup CancelJobs CancelReassignments CommitOffsets \
             CreateMirror CreatePartitions CreateTopic DeleteGroup DeleteMirror \
             DeleteRecords DeleteShareGroup DeleteTopic \
             DeleteUser DrainNode ElectLeader EndTransaction ExportAccess FlushBucket \

@@ -48,7 +48,7 @@ let seesCluster;
 let staysSaid = false;
 
 /** What a page works with, until another one takes its place. */
-class Page {
+export class Page {
   title = "";
   content = () => [];
   trouble = "";

@@ -19,7 +19,7 @@ const TRIES = 8;
 const PAUSE_MS = 250;
 
 /** Calls that change nothing can be repeated whatever became of the first one. */
-const READING = /^(Check|Describe|Find|Get|List|Search)/;
+const READING = /^(Check|Describe|Find|Get|List|Read|Search)/;
 
 /** Who leads what: a partition, or a group. */
 const leaders = new Map();
@@ -140,10 +140,10 @@ function told(error, method) {
 
 /**
  * The answer of a call. `node` is the only one to be asked; `leads` names a partition or a group
- * whose leader is to be found.
+ * whose leader is to be found; `final` is a retriable reason that is not retried.
  */
 export async function call(method, request = {}, options = {}) {
-  const { node, leads, signal, patience = PATIENCE_MS } = options;
+  const { node, leads, final, signal, patience = PATIENCE_MS } = options;
   const late = AbortSignal.timeout(patience);
   const until = signal ? AbortSignal.any([signal, late]) : late;
   for (let tries = 1; ; tries++) {
@@ -157,7 +157,7 @@ export async function call(method, request = {}, options = {}) {
       const { leader_id: leader, retriable, indefinite } = error.metadata ?? {};
       const again = retriable === "true" ? indefinite !== "true" : error.reason === "UNAVAILABLE";
       const may = leader || (again && (READING.test(method) || retriable === "true"));
-      if (node || tries === TRIES || !may || until.aborted) throw error;
+      if (node || tries === TRIES || !may || error.reason === final || until.aborted) throw error;
       if (leader && leads && Number(leader) !== to) leaders.set(leads, Number(leader));
       else await new Promise((resolve) => setTimeout(resolve, PAUSE_MS));
     }

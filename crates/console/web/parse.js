@@ -29,6 +29,16 @@ export function parseInteger(typed, name, { signed = false } = {}) {
 }
 
 /**
+ * Accepts spaces between bytes, because the console prints them.
+ * @param {string} typed
+ * @param {string} name The field, for the error message.
+ */
+export function parseHex(typed, name) {
+  if (!/^\s*([\da-f]{2}\s*)*$/i.test(typed)) throw new Error(`Invalid ${name} "${typed}": expected pairs of hex digits, such as 00 ff.`);
+  return Uint8Array.from(typed.match(/\S\S/g) ?? [], (pair) => parseInt(pair, 16));
+}
+
+/**
  * Converts an integer with a unit, such as `7d`, to the base unit.
  * @param {string} typed
  * @param {Record<string, number>} [units]

@@ -1,11 +1,9 @@
 // The records of a topic: the newest, from a place on, as they come, or those with a text in them.
 
 import { call, each, everywhere, stream } from "./call.js";
-import { download } from "./export.js";
 import { parseInteger, parseTime, timeHint, timeZone } from "./parse.js";
-import { draft } from "./write.js";
 import { Cursor, merged, searched } from "./reader.js";
-import { brief, count, number, shown, size, text, time } from "./text.js";
+import { count, number, time } from "./text.js";
 import { button, checkbox, field, form, h, input, select } from "./ui.js";
 
 /** Records that are added at once, and of a search or live ones at most. */
@@ -15,13 +13,8 @@ const MOST = 500;
 /** How often new records are asked for. */
 const LIVE_MS = 1000;
 
-/** Letters of a value that are shown until more are asked for. */
-const LONG = 20_000;
-
 /** Above all offsets. */
 const END = Number.MAX_SAFE_INTEGER;
-
-const TITLES = ["Partition/offset", `Time (${timeZone()})`, "Key", "Value"];
 
 const FROM = [
   ["newest", "Newest first"],
@@ -59,20 +52,16 @@ async function openTransactions(topic) {
   return Map.groupBy(found.flat(), (one) => one.partition);
 }
 
-const summaryOf = (bytes) => (bytes?.length ? brief(bytes) : h("i", {}, bytes ? "empty" : "null"));
-
 export class Records {
   /** Partitions whose newest records are behind an open transaction. */
   blocked = [];
   found = [];
-  /** Those that are laid open. */
-  open = new Set();
-  whole = new Set();
   state = "";
   cursors = [];
 
-  constructor(page, topic, partitions) {
+  constructor(page, topic, partitions, list) {
     this.page = page;
+    this.list = list;
     this.topic = topic;
     this.partitions = partitions;
     this.wanted = { from: "newest", at: "", partition: "", text: "", ...page.query };
@@ -87,7 +76,7 @@ export class Records {
     const when = from === "time" ? parseTime(at, Date.now()) : null;
     const offset = from === "offset" ? parseInteger(at, "offset") : null;
     if (when !== null) this.origin = `Starting at ${time(when)} (${timeZone()}).`;
-    if (this.page.hasSchemas) this.schemas = await import("./schemas.js");
+    await this.list.loadDecoder();
     const places = await ends(this.topic, chosen);
     const deleted = offset === null ? [] : places.filter(({ first }) => first > offset);
     this.origin ??= deleted.map((one) => `Partition ${one.partition} starts at offset ${number(one.first)}.`).join(" ");
@@ -197,7 +186,6 @@ export class Records {
   }
 
   view() {
-    this.schemas?.decode(this.topic, this.found, () => this.page.draw());
     const isLive = this.wanted.from === "live";
     const goOn = () => this.page.act(() => (this.wanted.text ? this.search() : this.more()));
     const isSearching = this.progress !== undefined;
@@ -205,12 +193,7 @@ export class Records {
     return [
       this.controls(),
       h("div", {}, this.origin && h("p", {}, this.origin), this.blocked.map((one) => this.blockedWarning(one))),
-      h(
-        "div",
-        { class: "bar status" },
-        h("p", { role: "status" }, this.state),
-        this.found.length > 0 && button(`Export ${count(this.found.length, "record")}`, () => download(this.topic, this.found)),
-      ),
+      this.list.statusBar(this.state, this.found),
       isSearching &&
         h(
           "div",
@@ -218,8 +201,7 @@ export class Records {
           h("progress", { value: this.progress, "aria-label": "Search progress" }),
           button("Stop", () => this.stopped.abort()),
         ),
-      h("div", { class: "titles", hidden: !this.found.length }, TITLES.map((one) => h("span", {}, one))),
-      h("div", { class: "records" }, this.found.map((record) => this.record(record))),
+      this.list.view(this.found),
       !isLive && !isSearching && this.hasMore && (this.found.length > 0 || wasStopped) && button(this.wanted.text ? "Continue search" : "Load more", goOn),
     ];
   }
@@ -251,80 +233,5 @@ export class Records {
         h("button", {}, "Show records"),
       ),
     );
-  }
-
-  /** A key or value that was decoded with its schema, as the bytes of its JSON. */
-  json(bytes) {
-    const json = this.schemas?.decoded.get(bytes)?.json;
-    return json && new TextEncoder().encode(json);
-  }
-
-  record(record) {
-    const { partition, offset, key, value } = record;
-    const id = `${partition}/${offset}`;
-    const toggle = (event) => {
-      const isOpen = event.target.open;
-      if (isOpen === this.open.has(id)) return;
-      if (isOpen) this.open.add(id);
-      else this.open.delete(id);
-      this.page.draw();
-    };
-    const summary = h(
-      "summary",
-      {},
-      h("span", { class: "place" }, id),
-      h("time", {}, time(record.timestamp_ms)),
-      h("span", { class: "key" }, summaryOf(this.json(key) ?? key)),
-      h("span", { class: "value" }, summaryOf(this.json(value) ?? value)),
-    );
-    const detail = this.open.has(id) && this.detail(record, id);
-    return h("details", { "data-key": id, ontoggle: toggle }, summary, h("div", {}, detail));
-  }
-
-  detail(record, id) {
-    const { partition, offset, key, value, headers } = record;
-    const bytes = (key?.length ?? 0) + (value?.length ?? 0);
-    const again = () => {
-      Object.assign(draft, { topic: this.topic, record });
-      this.page.go(`#/topics/${encodeURIComponent(this.topic)}/write`);
-    };
-    const copy = value && text(value) === null ? "hex dump" : "value";
-    const copied = () =>
-      this.page.act(() => navigator.clipboard.writeText(text(value) ?? shown(value).whole), `Copied the ${copy}.`);
-    return [
-      h(
-        "p",
-        {},
-        `Partition ${partition}, offset ${number(offset)}, ${size(bytes)}, timestamp `,
-        h("time", {}, `${time(record.timestamp_ms)} (${new Date(record.timestamp_ms).toJSON() ?? "out of range"})`),
-      ),
-      this.part("Key", key, `${id}/key`),
-      this.part("Value", value, `${id}/value`),
-      headers.map((one, index) => this.part(`Header ${text(one.name) ?? shown(one.name).whole}`, one.value, `${id}/${index}`)),
-      h(
-        "div",
-        { class: "bar" },
-        // Browsers let pages of other hosts write to the clipboard by HTTPS only.
-        value && navigator.clipboard && button(`Copy ${copy}`, copied),
-        this.page.mayWrite && button("Resend…", again),
-      ),
-    ];
-  }
-
-  part(name, bytes, id) {
-    if (!bytes) return h("p", {}, `${name}: null`);
-    const [json, error] = [this.json(bytes), this.schemas?.decoded.get(bytes)?.error];
-    const { kind, whole } = shown(json ?? bytes, 1 << 20);
-    const isCut = whole.length > LONG && !this.whole.has(id);
-    const all = () => {
-      this.whole.add(id);
-      this.page.draw();
-    };
-    return [
-      h("h2", {}, `${name} `, h("small", {}, `${json ? "decoded with its schema" : kind}, ${size(bytes.length)}`)),
-      error && h("p", { class: "warn" }, `Cannot decode: ${error}`),
-      h("pre", { tabindex: 0, "aria-label": name }, isCut ? `${whole.slice(0, LONG)}…` : whole),
-      isCut && button("Show all", all),
-    ];
   }
 }

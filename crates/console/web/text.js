@@ -64,7 +64,7 @@ export function text(bytes, part = false) {
   }
 }
 
-const hex = (byte) => byte.toString(16).padStart(2, "0");
+export const hex = (byte) => byte.toString(16).padStart(2, "0");
 
 /** Bytes by number and, where they have one, as a letter. */
 export function dump(bytes) {

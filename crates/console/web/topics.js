@@ -2,6 +2,7 @@
 
 import { call, known, logs, requestId } from "./call.js";
 import { groups } from "./groups.js";
+import { RecordList } from "./record-list.js";
 import { Records } from "./records.js";
 import { count, duration, meaning, number, plain, size } from "./text.js";
 import { List, button, checkbox, confirmed, field, form, h, input, table } from "./ui.js";
@@ -94,6 +95,7 @@ export async function topics(page) {
 
 const PARTS = [
   ["", "Records"],
+  ["keys", "Key lookup"],
   ["write", "Produce"],
   ["partitions", "Partitions"],
   ["groups", "Consumers"],
@@ -103,10 +105,12 @@ const PARTS = [
 export async function topic(page, name, part = "") {
   const answer = await known("DescribeTopic", { name });
   const partitions = answer.topic.partitions.map((one) => one.partition);
+  const isIndexed = answer.options.some((one) => one.name === "key.index" && one.value !== "false");
+  const hidden = { keys: !isIndexed, write: !page.mayWrite };
   const nav = h(
     "nav",
     { "aria-label": "Topic", class: "parts" },
-    PARTS.filter(([of]) => of !== "write" || page.mayWrite).map(([of, title]) => {
+    PARTS.filter(([of]) => !hidden[of]).map(([of, title]) => {
       const current = of === part && "page";
       return h("a", { href: link(name, of && `/${of}`), "aria-current": current }, title);
     }),
@@ -115,10 +119,16 @@ export async function topic(page, name, part = "") {
   if (part === "write") {
     return show(writeForm(page, name, partitions, takeDraft(name)));
   }
+  if (part === "keys") {
+    const { KeyLookup } = await import("./keys.js");
+    const lookup = new KeyLookup(page, name);
+    show(() => lookup.view());
+    return lookup.start();
+  }
   if (part === "partitions") return placement(page, name, show);
   if (part === "groups") return groups(page, { topic: name, show });
   if (part === "options") return options(page, name, answer, show);
-  const records = new Records(page, name, partitions);
+  const records = new Records(page, name, partitions, new RecordList(page, name, { linksKeys: isIndexed }));
   show(() => records.view());
   await records.start();
 }
