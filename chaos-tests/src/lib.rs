@@ -10,6 +10,7 @@ pub mod damage;
 pub mod history;
 pub mod kafka;
 mod kafka_workload;
+mod key_workload;
 pub mod liveness;
 mod members;
 pub mod nemesis;

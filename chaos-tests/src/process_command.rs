@@ -38,6 +38,10 @@ pub(crate) struct ProcessArgs {
     #[arg(long, conflicts_with = "loopback")]
     degraded: bool,
 
+    /// Also run conditional appends and reads by key. Their history is `keys.json`.
+    #[arg(long)]
+    keys: bool,
+
     /// Where histories and their reports go; otherwise they are kept only if something is
     /// wrong.
     #[arg(long, value_name = "DIR")]
@@ -67,6 +71,7 @@ pub(crate) fn run(args: &ProcessArgs) -> anyhow::Result<ExitCode> {
         means,
         is_tiered: args.tiered,
         is_degraded: args.degraded,
+        has_keys: args.keys,
     })?;
     tell(&report);
     for dir in args.histories.iter().chain(&report.kept) {
@@ -81,8 +86,9 @@ pub(crate) fn run(args: &ProcessArgs) -> anyhow::Result<ExitCode> {
     };
     let loopback = if loopback && !args.tiered { " --loopback" } else { "" };
     let degraded = if args.degraded { " --degraded" } else { "" };
+    let keys = if args.keys { " --keys" } else { "" };
     println!(
-        "again: {command} --nodes {} --minutes {} --seed {seed}{loopback}{degraded}",
+        "again: {command} --nodes {} --minutes {} --seed {seed}{loopback}{degraded}{keys}",
         args.nodes, args.minutes
     );
     Ok(if report.is_good() { ExitCode::SUCCESS } else { ExitCode::FAILURE })
@@ -106,6 +112,11 @@ fn save(report: &Report, dir: &Path) -> anyhow::Result<()> {
         let folder = dir.join(name);
         keep(&folder, &history.entries(), verdict, &report.failures)
             .with_context(|| format!("cannot write to {}", folder.display()))?;
+    }
+    if let Some(history) = &report.keys {
+        let path = dir.join("keys.json");
+        std::fs::write(&path, serde_json::to_vec(history)?)
+            .with_context(|| format!("cannot write {}", path.display()))?;
     }
     Ok(())
 }

@@ -68,6 +68,11 @@ pub(crate) struct SimArgs {
     #[arg(long, conflicts_with_all = ["scenario", "report", "mirror"])]
     queues: bool,
 
+    /// Run conditional appends and reads by key, and check that they are linearizable.
+    #[arg(long)]
+    #[arg(conflicts_with_all = ["scenario", "report", "mirror", "queues", "degraded", "disasters", "level"])]
+    keys: bool,
+
     /// Run lasting faults of disks and links, and check that clients progress and health is true.
     #[arg(long, conflicts_with_all = ["scenario", "mirror", "queues"])]
     degraded: bool,
@@ -153,6 +158,7 @@ impl SimArgs {
         let flags = [
             ("mirror", self.mirror),
             ("queues", self.queues),
+            ("keys", self.keys),
             ("degraded", self.degraded),
             ("disasters", self.disasters),
             ("tiered", self.tiered),
@@ -186,6 +192,7 @@ pub(crate) fn sim(args: SimArgs) -> anyhow::Result<ExitCode> {
         scenario,
         mirror: args.mirror,
         queues: args.queues,
+        keys: args.keys,
         degraded: args.degraded,
         disasters: args.disasters,
         tiered: args.tiered,

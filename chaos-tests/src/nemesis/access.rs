@@ -9,8 +9,11 @@ use std::path::PathBuf;
 pub(super) const USER: &str = "application";
 pub(super) const PASSWORD: &str = "correct horse";
 
-/// The nemesis itself probes and operates the cluster without a login. It cannot read or write.
+/// The nemesis itself probes and operates the cluster without a login.
 const NEMESIS: &str = "ANONYMOUS";
+
+/// The only topic that the nemesis can read and write, for its calls to single nodes.
+pub(super) const KEYS_TOPIC: &str = "keys";
 
 const GRANTS: [(&str, Kind, &[Op]); 6] = [
     (USER, Kind::Topic, &[Op::Read, Op::Write, Op::Create]),
@@ -30,7 +33,11 @@ pub(super) struct Connector {
 
 impl Connector {
     pub(super) async fn connect(&self) -> Result<Client, ClientError> {
-        let (bootstrap, options) = (&self.bootstrap, ClientOptions::default());
+        self.connect_with(ClientOptions::default()).await
+    }
+
+    pub(super) async fn connect_with(&self, options: ClientOptions) -> Result<Client, ClientError> {
+        let bootstrap = &self.bootstrap;
         let Some(dir) = &self.tls_dir else { return Client::connect(bootstrap, options).await };
         let login = Login::new(USER, PASSWORD);
         Client::connect_as(&login, certificates::of_client(dir), bootstrap, options).await
@@ -46,16 +53,20 @@ impl Connector {
         // Users need a feature level that the new cluster may not have reached yet.
         let create = async || Ok(node.admin().alter_user(USER, change.clone()).await.map(drop)?);
         wait_until("the user exists", create).await?;
-        let acls = GRANTS.into_iter().flat_map(|(user, kind, operations)| {
-            operations.iter().map(move |operation| v1::Acl {
-                kind: kind.into(),
-                name: if kind == Kind::Cluster { "kafka-cluster" } else { "*" }.to_owned(),
-                user: user.to_owned(),
-                operation: (*operation).into(),
-                permission: v1::AclPermission::Allow.into(),
-                ..v1::Acl::default()
-            })
-        });
+        let grants =
+            GRANTS.map(|it| (it, if it.1 == Kind::Cluster { "kafka-cluster" } else { "*" }));
+        let on_keys = ((NEMESIS, Kind::Topic, &[Op::Read, Op::Write][..]), KEYS_TOPIC);
+        let acls =
+            grants.into_iter().chain([on_keys]).flat_map(|((user, kind, operations), name)| {
+                operations.iter().map(move |operation| v1::Acl {
+                    kind: kind.into(),
+                    name: name.to_owned(),
+                    user: user.to_owned(),
+                    operation: (*operation).into(),
+                    permission: v1::AclPermission::Allow.into(),
+                    ..v1::Acl::default()
+                })
+            });
         Ok(node.admin().alter_acls(acls.collect(), Vec::new()).await.map(drop)?)
     }
 }

@@ -13,6 +13,7 @@
 
 mod access;
 mod hurt;
+mod keys;
 mod load;
 mod mortal;
 mod operators;
@@ -20,6 +21,7 @@ mod plan;
 mod roles;
 mod say;
 
+pub use crate::key_workload::KeyHistory;
 pub use plan::{Fault, Means, Who, Window, windows};
 
 use crate::certificates;
@@ -27,6 +29,7 @@ use crate::checker::{self, Verdict};
 use crate::crew::{self, Crew};
 use crate::history::Recorder;
 use crate::kafka_workload::{self, Environment, KafkaWorkload};
+use crate::key_workload::KeyWorkload;
 use crate::liveness::{Degradation, Monitor};
 use crate::members::{Habits, Members, Witness};
 use crate::process::world::{World, address};
@@ -95,6 +98,8 @@ pub struct Options {
     pub is_tiered: bool,
     /// Whether there are only lasting faults.
     pub is_degraded: bool,
+    /// Whether conditional appends and reads by key run too.
+    pub has_keys: bool,
 }
 
 /// What came of it.
@@ -106,6 +111,8 @@ pub struct Report {
     pub weak: Verdict,
     /// The histories that were judged.
     pub histories: Histories,
+    /// The history of the key workload, if it ran to its end.
+    pub keys: Option<KeyHistory>,
     /// What did not work again after the last fault, and nodes that ended by themselves.
     pub failures: Vec<String>,
     /// The directory with logs and data, if it was kept.
@@ -167,6 +174,12 @@ async fn in_place(options: Options, world: Option<Arc<World>>) -> anyhow::Result
         (Monitor::default(), kafka_environment(&cluster, tls_dir, say).await?);
     let channels = cluster.members().map(Node::channel).collect::<Result<_, _>>()?;
     let _probes = monitor.start(&connector.connect().await?, environment, channels).await?;
+    let keys = match options.has_keys {
+        true => {
+            Some((Box::pin(keys::start(&connector, &cluster)).await?, connector.connect().await?))
+        }
+        false => None,
+    };
     let mut rng = StdRng::seed_from_u64(options.seed);
     let operators = Operators::new(options.nodes + 1, StdRng::from_rng(&mut rng));
     let observer = client.clone();
@@ -184,7 +197,7 @@ async fn in_place(options: Options, world: Option<Arc<World>>) -> anyhow::Result
     let evicted = crate::tiering::until_evicted(&observer, KEPT[0], PARTITIONS);
     let unevicted =
         options.is_tiered && tokio::time::timeout(HEALED_WITHIN, evicted).await.is_err();
-    let mut report = nemesis.heal(load, members, (bank, crew, kafka)).await?;
+    let mut report = nemesis.heal(load, members, (bank, crew, kafka), keys).await?;
     report
         .failures
         .extend(unevicted.then(|| "no records were evicted during the faults".to_owned()));
@@ -356,20 +369,33 @@ impl Nemesis {
         mut load: Load,
         members: Members,
         others: (Bank, Crew, KafkaWorkload),
+        keys: Option<(KeyWorkload, Client)>,
     ) -> anyhow::Result<Report> {
         self.say.line("nothing is wrong any more");
         let deadline = Instant::now() + HEALED_WITHIN;
         if let Err(why) = self.well_again(&mut load, members, others, deadline).await {
             self.failures.push(format!("{why:#}"));
         }
+        let keys = self.check_keys(keys).await;
         let judge = |history: &Recorder| checker::check(&history.entries()).context("the history");
         let (strict, weak) = (judge(&self.histories.strict)?, judge(&self.histories.weak)?);
         let (histories, failures) = (self.histories, self.failures);
-        let mut report = Report { strict, weak, histories, failures, kept: None };
+        let mut report = Report { strict, weak, histories, keys, failures, kept: None };
         if !report.is_good() {
             report.kept = Some(self.hand.cluster.keep());
         }
         Ok(report)
+    }
+
+    async fn check_keys(&mut self, keys: Option<(KeyWorkload, Client)>) -> Option<KeyHistory> {
+        let (workload, client) = keys?;
+        let mut fail = |error: anyhow::Error| self.failures.push(format!("keys: {error:#}"));
+        let history = workload.finish(&client, HEALED_WITHIN).await.map_err(&mut fail).ok()?;
+        match history.check() {
+            Ok(summary) => self.say.line(&format!("the keys are linearizable: {summary}")),
+            Err(error) => fail(error),
+        }
+        Some(history)
     }
 
     async fn well_again(

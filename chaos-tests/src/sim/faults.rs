@@ -109,6 +109,12 @@ impl Cluster {
                 .into_iter()
                 .map(Undo::Clock)
                 .collect(),
+            Fault::IndexDamage { restarts, seed } => {
+                let killed = if *restarts { self.all() } else { vec![] };
+                killed.iter().for_each(|node| self.kill(*node));
+                self.damage_key_indexes(*seed)?;
+                killed.into_iter().map(Undo::Start).collect()
+            }
             Fault::Degrade { how, .. } => {
                 self.degrade(*how, node, &stage.handle.0.monitor).map(|()| vec![])?
             }

@@ -68,6 +68,7 @@ mod degraded;
 mod disasters;
 mod faults;
 mod interruption;
+mod keys;
 mod load;
 mod mirror;
 mod network;
@@ -141,6 +142,8 @@ pub struct Options {
     pub mirror: bool,
     /// Work queues in combination with other features, on five nodes by default.
     pub queues: bool,
+    /// Conditional appends and reads by key, on three or five nodes by default.
+    pub keys: bool,
     /// Lasting faults of disks and links, with the liveness oracles.
     pub degraded: bool,
     /// Losses of whole clusters: with `mirror`, followed by failbacks, and otherwise by restores.
@@ -159,6 +162,7 @@ impl Default for Options {
             scenario: None,
             mirror: false,
             queues: false,
+            keys: false,
             degraded: false,
             disasters: false,
             tiered: false,
@@ -267,6 +271,7 @@ pub fn run(seed: u64, options: Options, lines: Option<Lines>) -> anyhow::Result<
             Options { disasters: true, .. } => disasters::simulate(seed, options, dir),
             Options { mirror: true, .. } => mirror::simulate(seed, options, dir),
             Options { queues: true, .. } => queues::simulate(seed, options, dir),
+            Options { keys: true, .. } => keys::simulate(seed, options, dir),
             _ => simulate(seed, options, dir),
         };
         // The receiver may have given up.

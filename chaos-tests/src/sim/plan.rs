@@ -132,6 +132,8 @@ pub enum Fault {
     /// All nodes go down, and start in a random order. The files of `victims` nodes are damaged, and
     /// their clocks are `ahead_days` wrong until the window ends.
     Damage { who: Target, victims: usize, damage: Damage, ahead_days: i64, seed: u64 },
+    /// Key index files are damaged on every node. With `restarts`, all nodes are killed first.
+    IndexDamage { restarts: bool, seed: u64 },
     /// A lasting fault under the liveness oracles. It is over when its window starts.
     Degrade { who: Target, how: Degradation },
     /// A rolling upgrade to the newest feature level.
@@ -199,6 +201,7 @@ impl Fault {
             Self::FullDisk { .. } => "full disk",
             Self::Clock { .. } => "clock skew",
             Self::Damage { .. } => "damaged files",
+            Self::IndexDamage { .. } => "damaged key indexes",
             Self::Degrade { .. } => "degraded",
             Self::Upgrade => "upgrade",
             Self::Join => "node joins",

@@ -1,10 +1,10 @@
-//! Damages files while a whole cluster is down, and checks that the cluster repairs them.
+//! Damages the files of nodes, and checks that the cluster repairs them.
 
 use super::application::{client_of, retry};
 use super::cluster::{Cluster, SECOND_CLUSTER};
 
 use super::{os, trace};
-use crate::damage::Damage;
+use crate::damage::{Damage, Files};
 use anyhow::ensure;
 use rand::rngs::StdRng;
 use rand::seq::SliceRandom as _;
@@ -72,6 +72,22 @@ impl Cluster {
             self.run_for(Duration::from_secs(3))?;
         }
         Ok(victims)
+    }
+
+    /// Damages half of all key index files. They are derived from the log, so no copy has to survive.
+    pub(super) fn damage_key_indexes(&self, seed: u64) -> io::Result<()> {
+        let mut rng = StdRng::seed_from_u64(seed);
+        for (id, node) in &self.nodes {
+            for path in self.files(*id)?.keys() {
+                if path.extension().is_some_and(|it| it == "keys") && rng.random() {
+                    let damage =
+                        [Damage::FlipBit, Damage::Shorten, Damage::Remove][rng.random_range(0..3)];
+                    trace::told(&format!("{damage:?}: {}", path.display()));
+                    damage.apply(&node.disk.files, path, &Files::new(), rng.random())?;
+                }
+            }
+        }
+        Ok(())
     }
 
     /// Stops the nodes gracefully, kills them or cuts their power.

@@ -55,6 +55,12 @@ fn queues_lose_and_repeat_nothing_on_five_nodes() {
 }
 
 #[test]
+fn keys_are_linearizable_through_faults_and_compaction() {
+    let (good, said) = sim(&["--keys", "--seed=1", "--nodes=3", "--windows=2"]);
+    assert!(good && said.contains("conflicts") && said.contains("written and compacted"), "{said}");
+}
+
+#[test]
 fn clients_progress_despite_a_hung_disk_or_a_blocked_port() {
     let (good, said) =
         sim(&["--degraded", "--seeds=14..16", "--nodes=3", "--windows=1", "--jobs=2"]);
