@@ -214,6 +214,18 @@ def test_a_delayed_attempt_may_still_reach_a_future_end(keys, intercept):
     assert raised.value.indefinite and not isinstance(raised.value, ottla.ConflictError)
 
 
+def test_a_retry_stays_in_its_partition_if_the_topic_grows(client, intercept):
+    async def lose_response(_, send):
+        await send()
+        await asyncio.to_thread(client.create_partitions, "growing", 6)
+        raise connection_lost()
+
+    client.create_topic("growing", partitions=1)
+    client.keys("growing").append(records(1))
+    intercept(AppendRequest, lose_response)
+    assert client.keys("growing").append(records(2)) == (0, 1, 1)
+
+
 def test_a_conflict_is_definite_after_a_lost_request(keys, intercept):
     async def lose_request(*_):
         await asyncio.to_thread(keys.append, records(1))

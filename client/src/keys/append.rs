@@ -1,7 +1,7 @@
 //! Conditional appends.
 
 use super::KeyedTopic;
-use crate::{ClientError, Conflict, ProducerRecord};
+use crate::{ClientError, Conflict, ProducerRecord, partition_for_key};
 use bytes::Bytes;
 use ottla_proto::v1;
 
@@ -81,8 +81,7 @@ impl KeyedTopic {
     /// For other errors, see [`ClientError::is_indefinite`].
     pub async fn append(&self, append: Append) -> Result<Appended, ClientError> {
         let (mut request, client) = (append.into_request()?, &self.client);
-        let written = request.records.iter().find_map(|it| it.key.as_ref());
-        let route = self.route(request.conditions.first().map(|it| &it.key).or(written)).await?;
+        let partition = route(&mut request, self.partitions().await?);
         let (deadline, idle) = (client.deadline(), client.appenders().lock().pop());
         // Each append has its own epoch, so no sequence depends on the outcome of another.
         let (producer_id, epoch) = match idle {
@@ -92,7 +91,7 @@ impl KeyedTopic {
         request.producer =
             Some(v1::ProducerPlace { producer_id, producer_epoch: epoch.into(), base_sequence: 0 });
         (request.topic, request.topic_id) = (self.name.to_string(), self.topic_id());
-        let (partition, mut in_doubt) = (request.partition.unwrap_or(route), false);
+        let mut in_doubt = false;
         let call = |connection, timeout| {
             self.batcher.send(connection, partition, request.clone(), timeout)
         };
@@ -125,4 +124,43 @@ fn is_overtaken(request: &v1::AppendRequest, error: &ClientError) -> bool {
             request.conditions.get(condition).is_some_and(|it| version > it.version)
         }
     })
+}
+
+/// Returns the partition whose leader gets the request.
+fn route(request: &mut v1::AppendRequest, count: u32) -> u32 {
+    let written = request.records.iter().filter_map(|it| it.key.as_ref());
+    let mut partitions = request
+        .conditions
+        .iter()
+        .map(|it| &it.key)
+        .chain(written)
+        .map(|key| partition_for_key(key, count));
+    let first = request.partition.or_else(|| partitions.next()).or((count == 1).then_some(0));
+    // Without an index the topic may grow, and a retry must not go to another partition. The node
+    // rejects an append with several.
+    if request.conditions.is_empty() && partitions.all(|it| Some(it) == first) {
+        request.partition = first;
+    }
+    first.unwrap_or(0)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use ottla_proto::ApiError;
+
+    #[test]
+    fn an_append_that_needs_no_index_names_its_partition() {
+        let mut request = Append::new([ProducerRecord::keyed("a", "")]).into_request().unwrap();
+        assert_eq!((route(&mut request, 6), request.partition), (4, Some(4)));
+    }
+
+    #[test]
+    fn a_delayed_attempt_may_still_reach_a_future_end() {
+        let request = Append::new([]).expect_end(0, 5).into_request().unwrap();
+        let at = |end| {
+            ApiError::new(v1::ErrorReason::ConditionFailed, "").with("current_end", end).into()
+        };
+        assert_eq!([4, 6].map(|end| is_overtaken(&request, &at(end))), [false, true]);
+    }
 }

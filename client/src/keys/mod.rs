@@ -8,7 +8,7 @@ mod update;
 pub use append::{Append, Appended};
 pub use read::{HistoryOptions, KeyPage};
 
-use crate::{Client, ClientError, partition_for_key};
+use crate::{Client, ClientError};
 use bytes::Bytes;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
@@ -60,8 +60,8 @@ impl Client {
 }
 
 impl KeyedTopic {
-    /// The partition whose leader gets a request. If the metadata is stale, that node forwards it.
-    async fn route(&self, key: Option<&Bytes>) -> Result<u32, ClientError> {
+    /// If the count is stale, a request reaches the wrong node, which forwards it.
+    async fn partitions(&self) -> Result<u32, ClientError> {
         let shape = match self.client.metadata().topic(&self.name) {
             Some(shape) => shape,
             None => Box::pin(self.client.topic_shape(&self.name)).await?,
@@ -69,7 +69,7 @@ impl KeyedTopic {
         if self.id.get().is_none() {
             self.client.follow(&self.name);
         }
-        Ok(key.map_or(0, |key| partition_for_key(key, shape.partitions)))
+        Ok(shape.partitions)
     }
 
     fn topic_id(&self) -> Bytes {

@@ -3,7 +3,7 @@
 use super::KeyedTopic;
 use crate::channel::Connection;
 use crate::client::with_timeout;
-use crate::{ClientError, Record, RecordHeader};
+use crate::{ClientError, Record, RecordHeader, partition_for_key};
 use bytes::Bytes;
 use ottla_proto::v1;
 
@@ -60,7 +60,7 @@ impl KeyedTopic {
         options: HistoryOptions,
     ) -> Result<KeyPage, ClientError> {
         let key = key.into();
-        let route = self.route(Some(&key)).await?;
+        let route = partition_for_key(&key, self.partitions().await?);
         let call = |connection: Connection, timeout| {
             let request = v1::ReadKeyRequest {
                 topic: self.name.to_string(),

@@ -139,6 +139,16 @@ test("a conflict after a lost request is definite", async (t) => {
   });
 });
 
+test("a delayed attempt may still reach a future version", async (t) => {
+  const { keys } = await setupKeys(t);
+  intercept(t, "Append", () => Promise.reject(lost()));
+  await assert.rejects(keys.append(records("a", "mine"), { expectedVersions: { a: 5n } }), {
+    name: "OttlaError",
+    reason: "CONDITION_FAILED",
+    indefinite: true,
+  });
+});
+
 test("an aborted update is indefinite only if its append was sent", async (t) => {
   const { keys } = await setupKeys(t);
   for (const value of ["ReadKey", "InitProducerId", "Append"]) {

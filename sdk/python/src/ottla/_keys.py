@@ -7,7 +7,8 @@ from typing import NamedTuple, TypeVar
 
 from ._cluster import Cluster
 from ._errors import ConflictError, OttlaError
-from ._producer import MAX_EPOCH
+from ._partitioner import partition_for_key
+from ._producer import MAX_EPOCH, METADATA_MAX_AGE
 from ._types import Appended, ProducerRecord, Record, encode, encode_headers
 from .v1.key_service_pb2 import AppendRequest, AppendResponse, ReadKeyRequest, ReadKeyResponse
 from .v1.log_service_pb2 import ProducerPlace
@@ -118,6 +119,8 @@ class KeysCore:
         request.topic, request.topic_id = self._topic, self._topic_id
         keys = [it.key for it in request.conditions]
         keys += [it.key for it in request.records if it.HasField("key")]
+        if not (request.conditions or request.HasField("partition")):
+            await self._pin_partition(request, keys)
         target = request.partition if request.HasField("partition") or not keys else keys[0]
         route = self.cluster.leader(self._topic, target, self._topic_id)
         deadline = monotonic() + self.cluster.timeout
@@ -146,6 +149,21 @@ class KeysCore:
         await self._on_response(response)
         last_offset = response.base_offset + len(request.records) - 1
         return Appended(response.partition, response.base_offset, last_offset)
+
+    async def _pin_partition(self, request: AppendRequest, keys: list[bytes]) -> None:
+        """Without an index the topic may grow, and a retry must not go to another partition."""
+        try:
+            topic = await self.cluster.topics.get(self._topic, monotonic() - METADATA_MAX_AGE)
+        except OttlaError as error:
+            error.indefinite = False
+            raise
+        count = len(topic.partitions)
+        # The node rejects an append with several.
+        if (
+            len(partitions := {partition_for_key(it, count) for it in keys} or set(range(count)))
+            == 1
+        ):
+            request.partition = partitions.pop()
 
     async def _on_response(self, response: AppendResponse | ReadKeyResponse) -> None:
         self._topic_id = self._topic_id or response.topic_id

@@ -1,6 +1,6 @@
 import { abortable, backoff, checkSignal, type Cancellable } from "../async.js";
 import type { Cluster, Route } from "../cluster.js";
-import { ConflictError } from "../errors.js";
+import { ConflictError, OttlaError } from "../errors.js";
 import { KeyService } from "../generated/ottla/v1/key_service_pb.js";
 import { partitionForKey } from "../producer/partitioner.js";
 import { ConsumedRecord } from "../record.js";
@@ -112,12 +112,16 @@ export class KeyedTopic {
       return { topic, partition: response.partition, baseOffset, lastOffset };
     } catch (error) {
       if (!(error instanceof ConflictError)) throw error;
-      // Definite even after an attempt in doubt: the leader detects a repeated append first.
-      const { message, metadata } = error;
-      throw new ConflictError(message, {
-        metadata,
-        key: conditions[Number(metadata.condition)]?.key,
-      });
+      const { message, metadata, reason } = error;
+      const failed = conditions[Number(metadata.condition)];
+      const current = error.currentEnd ?? error.currentVersion ?? -1n;
+      // The leader detects an attempt that was written. A delayed one fails too, unless the log has
+      // yet to reach what it expects.
+      if (error.indefinite && current < ((failed ? failed.version : expectedEnd) ?? -1n)) {
+        const details = { reason, indefinite: true, cause: error };
+        throw new OttlaError("an earlier attempt may still be written", details);
+      }
+      throw new ConflictError(message, { metadata, key: failed?.key });
     } finally {
       this.producers.release(producer);
     }
