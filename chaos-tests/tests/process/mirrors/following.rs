@@ -99,3 +99,22 @@ async fn the_bandwidth_limit_holds_until_it_is_removed() -> anyhow::Result<()> {
     assert!(started.elapsed().as_secs() < BATCHES / BATCHES_PER_SECOND - 1, "it is still limited");
     Ok(())
 }
+
+/// A mirror takes a successful fetch at offset 0 as proof that the source starts there.
+#[tokio::test]
+async fn a_full_fetch_response_still_reports_deleted_offsets() -> anyhow::Result<()> {
+    use ottla_kafka::ErrorCode;
+    use ottla_kafka::messages::{FetchPartition, FetchRequest, FetchTopic};
+    let source = super::Side::start(1).await?;
+    source.cluster.create_topic(TOPIC, 2, &[]).await?;
+    source.write(TOPIC, 0, &["fills the response"]).await?;
+    source.write(TOPIC, 1, &["deleted", "kept"]).await?;
+    source.client.admin().delete_records(TOPIC, 1, Some(1)).await?;
+    let partitions =
+        [0, 1].map(|index| FetchPartition { index, max_bytes: 1, ..Default::default() });
+    let topics = vec![FetchTopic { name: TOPIC.to_owned(), partitions: partitions.into() }];
+    let request = FetchRequest { max_bytes: 1, topics, ..Default::default() };
+    let response = crate::kafka_calls::connect(&source.cluster, 1).await?.ask(12, &request).await?;
+    assert_eq!(response.topics[0].partitions[1].error_code, ErrorCode::OffsetOutOfRange);
+    Ok(())
+}

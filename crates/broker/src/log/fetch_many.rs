@@ -229,10 +229,13 @@ async fn read_partition(
         let not_leader =
             || ApiError::new(ErrorReason::NotLeader, "another node leads this partition");
         let status = local_status(broker, requested, from).ok_or_else(not_leader)?;
-        return Ok(FetchedPartition::skipped(status, requested.offset));
+        // Otherwise the read below fails without reading, as it does in Kafka.
+        if requested.offset >= status.log_start {
+            return Ok(FetchedPartition::skipped(status, requested.offset));
+        }
     }
     let mut params =
-        FetchParams { max_bytes: requested.max_bytes.clamp(1, left), from, ..requested.clone() };
+        FetchParams { max_bytes: requested.max_bytes.min(left).max(1), from, ..requested.clone() };
     loop {
         // A slow bucket must not delay the other partitions of the request.
         if let Some(status) = awaits_download(broker, &params) {

@@ -332,6 +332,11 @@ fn apply(mut step: Step, observation: Observation, at: Situation) -> Step {
         Observation::OutOfRange { start, end } => {
             checkpoint::out_of_range(stored, position, (start, end), at.now_ms);
         }
+        // Earlier releases do not check the offset of a partition for which a response has no space.
+        Observation::Fetched(it)
+            if it.records.is_empty()
+                && it.log_start_offset
+                    > checkpoint::fetch_offset(stored, position).cast_signed() => {}
         Observation::Fetched(partition) if stored.stopped.is_none() => {
             let offset = |offset: i64| Offset::try_from(offset).unwrap_or(0);
             let source_end = offset(partition.high_watermark);
