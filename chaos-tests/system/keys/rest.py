@@ -49,7 +49,7 @@ class RestClient:
             validate(response.body, described)
         if response.etag:
             assert "ETag" in described["headers"]
-            assert method != "GET" or raw.getheader("cache-control") == "no-cache"
+            assert method != "GET" or raw.getheader("cache-control") == "no-store"
         if text and response.status == 200:
             validate(body, operation["requestBody"])
         return response

@@ -109,6 +109,14 @@ def test_compaction_makes_the_conflict_of_a_retry_indefinite(dev, client):
     assert (response.status, response.body["error"]["indefinite"]) == (412, True)
 
 
+def test_deleted_records_make_the_conflict_of_a_retry_indefinite(dev, rest, topic):
+    partition = rest("PUT", "a", VALUE, if_none_match="*", idempotency_key="id").body["partition"]
+    rest("PUT", "a", VALUE)
+    dev.cli("topic", "delete-records", topic, "--partition", partition, "--before=1")
+    response = rest("PUT", "a", VALUE, if_none_match="*", idempotency_key="id")
+    assert (response.status, response.body["error"]["indefinite"]) == (412, True)
+
+
 def test_history_is_paged(rest, client, topic):
     def pages(query):
         start = ""

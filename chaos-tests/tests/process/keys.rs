@@ -177,6 +177,12 @@ async fn an_existing_topic_is_checked_before_its_keys_are_served() -> anyhow::Re
     producer.send_and_wait(TOPIC, record("a", "committed")).await?;
     alter(&cluster, TOPIC, "key.index=true")?;
     assert_rejected(put(&topic, "a", "", None).await, "offset 200");
+    wait_until("health warns", async || {
+        let health = cluster.ottla(&["cluster", "health"])?.to_string();
+        ensure!(health.contains("key.index=checked"), "{health}");
+        Ok(())
+    })
+    .await?;
     client.admin().delete_records(TOPIC, other, Some(201)).await?;
     assert_eq!(index_state(&client, TOPIC).await?, "checking");
     transaction.commit().await?;
@@ -295,7 +301,18 @@ async fn evicted_keys_survive_a_move_damage_a_backup_and_a_mirror() -> anyhow::R
             2_050,
         )?;
     }
+    let verified = ottla(&cluster, &["log", "verify", &data.display().to_string()], b"")?;
+    assert!(String::from_utf8(verified.stdout)?.contains(".keys"));
+    let (bucket, hidden) = (dir.path().join("bucket/topics"), dir.path().join("hidden"));
+    std::fs::rename(&bucket, &hidden)?;
     cluster.node(new).start()?;
+    wait_until("health reports the index", async || {
+        let health = String::from_utf8(ottla(&cluster, &["cluster", "health"], b"")?.stdout)?;
+        ensure!(health.contains("cannot index its keys"), "{health}");
+        Ok(())
+    })
+    .await?;
+    std::fs::rename(&hidden, &bucket)?;
     assert_eq!(
         conflict(put(&topic, "a", "", None).await),
         Conflict::Key { condition: 0, version: Some(19) }

@@ -124,7 +124,7 @@ export const messages = {
   ProducerPlace: "producer_id:1I producer_epoch:2i base_sequence:3i",
   Push: "url:1?s secrets:2*s paused:3?b max_concurrency:4?u ca:5?s headers:6?s",
   ReadKeyRequest: "topic:1s topic_id:2y key:3y oldest_first:4b from_offset:5?U max_records:6u any_node:7b",
-  ReadKeyResponse: "header:1ResponseHeader topic_id:2y partition:3u version:4?U records:5*ConsumedRecord next_offset:6?U throttle_ms:7u",
+  ReadKeyResponse: "header:1ResponseHeader topic_id:2y partition:3u version:4?U records:5*ConsumedRecord next_offset:6?U throttle_ms:7u cleaned_offset:8U",
   Record: "key:1?y value:2?y headers:3*Header timestamp_ms:4?I",
   RecordFilter: "key:1?s pattern:2?s headers:3s value:4s",
   RecordSet: "records:1*Record",

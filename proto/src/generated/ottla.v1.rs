@@ -8809,6 +8809,9 @@ pub struct ReadKeyResponse {
     /// Milliseconds to wait before the next read from this node.
     #[prost(uint32, tag = "7")]
     pub throttle_ms: u32,
+    /// Retention, compaction or `DeleteRecords` may have removed records below this offset.
+    #[prost(uint64, tag = "8")]
+    pub cleaned_offset: u64,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct DescribeKeyIndexRequest {

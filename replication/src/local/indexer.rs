@@ -22,6 +22,9 @@ const RECENT_KEYS_TIME: Duration = Duration::from_secs(1);
 /// How long entries stay only in memory.
 const FLUSH_INTERVAL: Duration = Duration::from_secs(60);
 
+/// Health reports a failure that has lasted about twice as long.
+const REPORTED_BACKOFF: Duration = Duration::from_secs(2);
+
 const MERGE_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 const MAX_BACKOFF: Duration = Duration::from_secs(30);
 const METADATA_TIMEOUT: Duration = Duration::from_secs(2);
@@ -130,9 +133,9 @@ impl<'a> Indexer<'a> {
             let Some(offset) = self.on(threads, advance).await? else {
                 return Ok(self.log.key_index_status() != before);
             };
-            evicted = Box::pin(self.download(offset))
-                .await
-                .map_err(|error| self.unavailable(error.message))?;
+            evicted = Box::pin(self.download(offset)).await.map_err(|error| {
+                self.unavailable(format!("cannot read offset {offset}: {}", error.message))
+            })?;
         }
     }
 
@@ -177,7 +180,13 @@ impl<'a> Indexer<'a> {
                 }
                 Ok(())
             };
-            backoff = self.backoff(result.await, backoff).unwrap_or(INDEX_INTERVAL);
+            let result: Result<(), ApiError> = result.await;
+            *self.partition.index_error.lock() = result
+                .as_ref()
+                .err()
+                .filter(|_| backoff >= REPORTED_BACKOFF)
+                .map(|it| it.message.clone());
+            backoff = self.backoff(result, backoff).unwrap_or(INDEX_INTERVAL);
             if let Some(status) = self.log.key_index_status() {
                 if recent.0.elapsed() >= RECENT_KEYS_TIME {
                     self.log.forget_recent_keys(

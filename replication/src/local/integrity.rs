@@ -38,6 +38,9 @@ pub(crate) fn report(context: &Context) -> Integrity {
                 damage.offset, damage.reason
             ));
         }
+        if let Some(error) = log.config().key_index.and(partition.index_error.lock().as_ref()) {
+            add(format!("cannot index its keys: {error}"));
+        }
         if log.has_lost_producers() {
             add("has lost producer state, which is not yet repaired".to_owned());
         }

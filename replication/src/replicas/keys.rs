@@ -30,12 +30,13 @@ pub struct KeyQuery {
     pub max_bytes: usize,
 }
 
-#[derive(Default)]
 pub struct KeyPage {
     pub version: Option<Offset>,
     pub records: Vec<v1::ConsumedRecord>,
     /// Where the next page starts, if there may be one.
     pub next: Option<Offset>,
+    /// Records below it may have been deleted.
+    pub cleaned_to: Offset,
 }
 
 impl Replicas {

@@ -25,6 +25,7 @@ impl Broker {
         add(COORDINATOR_STUCK, self.stuck_coordinators());
         add(INTEGRITY, integrity(self).problems);
         add(MISCONFIGURED, (self.settings.warnings)(&image));
+        add(MISCONFIGURED, self.key_placement.problems.lock().clone());
         add(BUCKET_FAILING, self.tier.iter().flat_map(|tier| tier.problems()).collect());
         for mirror in self.mirrors.status("") {
             let is_paused = image.mirrors.links.get(&mirror.name).is_some_and(|it| it.is_paused);

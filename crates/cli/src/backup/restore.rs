@@ -143,6 +143,14 @@ pub(super) async fn run(args: Restore) -> anyhow::Result<ExitCode> {
         super::import::check(feature_level)?;
     }
     warnings.extend(restore_access(&args, &manifest, &client.admin()).await?);
+    for topic in topics.iter().filter(|it| {
+        !args.keep_offsets && it.options.get("key.index").is_some_and(|it| it != "false")
+    }) {
+        warnings.push(format!(
+            "without --keep-offsets, the keys of {} may get other versions",
+            topic.name
+        ));
+    }
     warn(&warnings);
     if !args.dry_run {
         tokio::select! {

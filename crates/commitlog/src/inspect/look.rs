@@ -7,6 +7,7 @@ use super::scan::{Found, Scan, check_records};
 use crate::format::BatchHeader;
 use crate::inspect::verification::{BeingWritten, Owner, Verification};
 use crate::log::epochs::Epochs;
+use crate::log::keys::verify_run;
 use crate::log::segment::log_path;
 use crate::log::{
     CLEANER_FILE, EPOCHS_FILE, MAX_SEGMENT_BYTES, RECOVERY_POINT_FILE, START_FILE, snapshots,
@@ -75,6 +76,18 @@ impl<'a> Look<'a> {
         self.check_start(recorded, &bases);
         self.check_epochs();
         self.check_hints();
+        for name in names.iter().filter(|it| FileKind::of(it) == FileKind::KeyIndex) {
+            match verify_run(self.vfs, self.dir, name, self.owner == Owner::Running) {
+                Err(LogError::Corrupt { path, position, reason }) => self.problems.add(
+                    &path,
+                    position,
+                    Severity::Derived,
+                    reason,
+                    "rebuilt from the log",
+                ),
+                result => result?,
+            }
+        }
         self.found.problems = self.problems.0;
         Ok(self.found)
     }

@@ -8,7 +8,7 @@ use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use std::sync::{Arc, OnceLock};
 
 /// Limits the memory of a batch's hashes. Conditions wait until a batch with more keys is indexed.
-const MAX_HASHED_KEYS: usize = 128 * 1024;
+const MAX_HASHED_KEYS: usize = 64 * 1024;
 
 #[derive(Default)]
 pub(crate) struct SharedKeys {

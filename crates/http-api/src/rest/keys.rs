@@ -44,10 +44,10 @@ fn parse_entity_tag(tag: &[u8]) -> Option<(Offset, Bytes)> {
     }
 }
 
-/// A cache must revalidate, or a read could miss an earlier write.
+/// Even a cache that revalidates could return a lost record, whose version a restore has reused.
 fn tagged(page: &v1::ReadKeyResponse, response: Response) -> Response {
     let tag = page.version.map(|version| [(ETAG, entity_tag(version, &page.topic_id))]);
-    (tag, [(CACHE_CONTROL, "no-cache")], response).into_response()
+    (tag, [(CACHE_CONTROL, "no-store")], response).into_response()
 }
 
 pub(super) async fn get(

@@ -88,7 +88,10 @@ fn every_option_can_be_set_to_its_default_and_deleted() {
 #[test]
 fn a_new_topic_describes_the_options_of_kafka_4() {
     let mut described = TopicConfig::default().describe(Some(1));
-    described.retain(|entry| !["deletion.protection", "durability", "key.expiry.enable", "key.index"].contains(&entry.info.name));
+    described.retain(|entry| {
+        !["deletion.protection", "durability", "key.expiry.enable", "key.index"]
+            .contains(&entry.info.name)
+    });
     assert_eq!(described.len(), KAFKA_4.len());
     for (entry, (name, default)) in described.iter().zip(KAFKA_4) {
         let default = if name == "max.message.bytes" { "1048576" } else { default };

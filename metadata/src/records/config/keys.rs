@@ -75,7 +75,8 @@ impl TopicConfig {
     /// The option, and its remedy.
     pub fn check_key_index(&self) -> Result<(), ConfigError> {
         const UNLIMITED: &str = "-1 with key.index, because retention deletes the history of keys. \
-            Alternatively, set cleanup.policy=compact, or accept the loss with key.expiry.enable=true";
+            If only the latest values matter, set cleanup.policy=compact instead. To accept the loss, \
+            set key.expiry.enable=true";
         let retention = Some(self.total_retention()).filter(|_| !self.key_expiry_enable);
         let (name, value, expected) = match retention.map_or((None, None), |it| (it.ms, it.bytes)) {
             _ if !self.key_index.is_enabled() => return Ok(()),

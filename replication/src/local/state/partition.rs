@@ -145,6 +145,8 @@ pub(crate) struct Partition {
     pub(crate) traced: Traced,
     /// Held by the request that advances the key index, so that others wait without a thread.
     pub(crate) indexing: tokio::sync::Mutex<()>,
+    /// Why the key index keeps failing to advance.
+    pub(crate) index_error: Mutex<Option<String>>,
 }
 
 impl Partition {
@@ -169,6 +171,7 @@ impl Partition {
             writes: Gate::default(),
             traced: Traced::default(),
             indexing: Default::default(),
+            index_error: Mutex::default(),
         }
     }
 

@@ -99,7 +99,12 @@ impl<'a> Lookup<'a> {
             .await
             .map_err(|_| {
                 let end = index.log.key_index_status().map_or(0, |it| it.offsets.end);
-                index.unavailable(format!("it has reached offset {end} of {goal}"))
+                let cause = if index.log.last_stable_offset(goal) <= end {
+                    ", where a transaction is open"
+                } else {
+                    ""
+                };
+                index.unavailable(format!("it has reached offset {end} of {goal}{cause}"))
             })?
     }
 
@@ -209,8 +214,9 @@ impl<'a> Lookup<'a> {
         let (key, expected, log) = (&condition.key, condition.version, self.index.log);
         let found = self.find(key, ALL, NewestFirst, 1, Some(log.key_horizon(self.epoch))).await?;
         let (mut indexed, mut indexed_to) = (found.offsets.first().copied(), found.indexed_to);
-        // The entry may have outlived its record, and a condition must agree with a read.
-        if indexed > expected || indexed.is_some_and(|it| it < log.compacted_to()) {
+        // A local entry may have outlived its record, and a condition must agree with a read.
+        let local = indexed.filter(|it| *it >= log.bounds().start);
+        if local > expected || indexed.is_some_and(|it| it < log.compacted_to()) {
             let (record, searched_to) = Box::pin(self.latest(key)).await?;
             (indexed, indexed_to) = (record.map(|it| it.offset), searched_to);
         }
@@ -236,7 +242,15 @@ impl<'a> Lookup<'a> {
 
     pub(super) async fn page(&self, query: &KeyQuery) -> Result<KeyPage, ApiError> {
         let KeyQuery { ref key, direction, from, max_records, max_bytes } = *query;
-        let (Some(latest), _) = self.latest(key).await? else { return Ok(KeyPage::default()) };
+        let finish = |version, records, next| KeyPage {
+            version,
+            records,
+            next,
+            cleaned_to: self.index.partition.log_start().max(self.index.log.compacted_to()),
+        };
+        let (Some(latest), _) = self.latest(key).await? else {
+            return Ok(finish(None, Vec::new(), None));
+        };
         let version = latest.offset;
         let offsets = match direction {
             OldestFirst => from.unwrap_or(0)..Offset::MAX,
@@ -250,11 +264,7 @@ impl<'a> Lookup<'a> {
         }
         let limit = max_records - page.records.len();
         if limit == 0 {
-            return Ok(KeyPage {
-                version: Some(version),
-                records: page.records,
-                next: version.checked_sub(1),
-            });
+            return Ok(finish(Some(version), page.records, version.checked_sub(1)));
         }
         let older = offsets.start..offsets.end.min(version);
         let mut older = self.find(key, older, direction, limit + 1, Some(version)).await?.offsets;
@@ -266,6 +276,6 @@ impl<'a> Lookup<'a> {
             let last = latest?;
             (page.records.len() == max_records || !page.push(last)).then_some(version)
         });
-        Ok(KeyPage { version: Some(version), records: page.records, next })
+        Ok(finish(Some(version), page.records, next))
     }
 }

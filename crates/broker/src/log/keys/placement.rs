@@ -35,9 +35,13 @@ const SAMPLE_TIMEOUT: Duration = Duration::from_secs(1);
 /// When a check ended, and its result.
 type Outcome = Arc<OnceCell<(Instant, Result<(), ApiError>)>>;
 
-/// The latest checks, by topic and whether it was a mirror. Requests share them.
 #[derive(Default)]
-pub(crate) struct Placement(Mutex<BTreeMap<(TopicId, bool), Outcome>>);
+pub(crate) struct Placement {
+    /// The latest checks, by topic and whether it was a mirror. Requests share them.
+    checks: Mutex<BTreeMap<(TopicId, bool), Outcome>>,
+    /// On the controller: a message for each topic with a misplaced key.
+    pub(crate) problems: Mutex<Vec<String>>,
+}
 
 impl Placement {
     /// Fails unless every partition is indexed and has only its own keys. Ends the state `checking`,
@@ -50,7 +54,7 @@ impl Placement {
     ) -> Result<(), ApiError> {
         let is_mirror = broker.metadata.image().mirrors.following(topic.id).is_some();
         let outcome = {
-            let mut checks = self.0.lock();
+            let mut checks = self.checks.lock();
             checks.retain(|_, it| {
                 it.get().map_or(Arc::strong_count(it) > 1, |(at, _)| at.elapsed() < CHECK_INTERVAL)
             });
@@ -100,10 +104,15 @@ async fn check_all(
 }
 
 fn misplaced(topic: &Topic, partition: u32, offset: Offset) -> ApiError {
+    let alternative = if topic.config.key_index.is_enabled() {
+        ", or set key.index=checked to ignore misplaced records"
+    } else {
+        ""
+    };
     let message = format!(
         "topic `{}` cannot have a key index: the key at offset {offset} of partition {partition} belongs \
          in another partition. Copy the records to a new topic with the partitioner of Kafka's Java \
-         client (in librdkafka, partitioner=murmur2_random)",
+         client (in librdkafka, partitioner=murmur2_random){alternative}",
         topic.name
     );
     ApiError::new(R::InvalidConfig, message).with("option", KEY_INDEX)
@@ -118,9 +127,7 @@ pub(crate) async fn run(broker: &Broker) {
     let mut images = broker.metadata.images();
     loop {
         let topics = unchecked(&images.borrow_and_update());
-        if topics.is_empty() && images.changed().await.is_err() {
-            return;
-        }
+        let (is_idle, mut problems) = (topics.is_empty(), Vec::new());
         for topic in topics {
             if broker.controller_id() == Some(broker.node_id)
                 && let Err(error) = Box::pin(broker.key_placement.check(
@@ -130,8 +137,12 @@ pub(crate) async fn run(broker: &Broker) {
                 ))
                 .await
             {
-                tracing::debug!(%error, "a key index is not ready");
+                problems.extend((error.reason == R::InvalidConfig).then_some(error.message));
             }
+        }
+        *broker.key_placement.problems.lock() = problems;
+        if is_idle && images.changed().await.is_err() {
+            return;
         }
         sleep(CHECK_INTERVAL).await;
     }

@@ -75,9 +75,9 @@ impl Operation for PutKey {
         let from_offset = expected.flatten().map(|it| it.saturating_add(1));
         let (page, _) =
             call.run(v1::ReadKeyRequest { oldest_first: true, from_offset, ..read }).await?;
-        let is_uncompacted = |it: &v1::ConsumedRecord| {
-            call.broker.now_ms().abs_diff(it.timestamp_ms) < topic.config.min_compaction_lag_ms
-        };
+        // A replica can also copy records that another one has compacted.
+        let is_complete = from_offset.unwrap_or(0) >= page.cleaned_offset
+            && !topic.config.cleanup_policy.compacts();
         match page.records.first() {
             Some(first) if first.headers.contains(&id) && first.value == value => {
                 Ok(v1::AppendResponse {
@@ -88,12 +88,13 @@ impl Operation for PutKey {
                     topic_id: page.topic_id,
                 })
             }
-            first
-                if topic.config.cleanup_policy.compacts() && !first.is_some_and(is_uncompacted) =>
-            {
-                Err(error.with(HISTORY_INCOMPLETE, true))
+            _ if !is_complete => {
+                let message = format!(
+                    "{} by this attempt, but an earlier one may have been written and deleted",
+                    error.message
+                );
+                Err(ApiError { message, ..error }.with(HISTORY_INCOMPLETE, true))
             }
-            _ if topic.config.key_expiry_enable => Err(error.with(HISTORY_INCOMPLETE, true)),
             _ => Err(error),
         }
     }

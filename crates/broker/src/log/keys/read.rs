@@ -45,13 +45,14 @@ impl Operation for v1::ReadKeyRequest {
                 let admitted = async { admit().await.map(|it| memory = it) };
                 let page =
                     broker.replicas.read_key((&topic.name, partition), &query, admitted, deadline);
-                let KeyPage { version, records, next } =
+                let KeyPage { version, records, next, cleaned_to } =
                     broker.partitions.in_topic(&topic.name, Some(topic.id), page).await?;
                 Ok((
                     v1::ReadKeyResponse {
                         version,
                         records,
                         next_offset: next,
+                        cleaned_offset: cleaned_to,
                         ..Default::default()
                     },
                     Some(memory),

@@ -17,7 +17,7 @@ const MAX_UNFLUSHED_BYTES: usize = 16 * 1024 * 1024;
 const MAX_TAIL_BYTES: u64 = 64 * 1024 * 1024;
 
 /// The limits of one step.
-const STEP_BYTES: usize = 1024 * 1024;
+const STEP_BYTES: usize = 256 * 1024;
 const STEP_ENTRIES: usize = 16 * 1024;
 
 /// Batches that are no longer in the local log.
@@ -192,17 +192,17 @@ impl Log {
     }
 
     fn flush_tail(&self) -> Result<(), LogError> {
-        let copy = self
-            .keys
-            .index
-            .read()
-            .as_ref()
-            .map(|it| (it.tail, Vec::from_iter(it.unflushed.iter().copied())));
-        let Some((tail, entries)) = copy.filter(|(tail, _)| tail.from < tail.end) else {
-            return Ok(());
+        // Lookups share this lock, and nobody waits to write while the caller holds `updating`.
+        let run = match self.keys.index.read().as_deref() {
+            Some(Index { tail, unflushed, .. }) if tail.from < tail.end => Run::create(
+                self.vfs(),
+                &self.dir,
+                *tail,
+                tail.from,
+                &mut unflushed.iter().copied().map(Ok),
+            )?,
+            _ => return Ok(()),
         };
-        let run =
-            Run::create(self.vfs(), &self.dir, tail, tail.from, &mut entries.into_iter().map(Ok))?;
         if let Some(index) = &mut *self.keys.index.write() {
             index.push(run);
         }

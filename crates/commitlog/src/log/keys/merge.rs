@@ -16,7 +16,7 @@ const MAX_INPUTS: usize = 32;
 /// A run is merged with the newer ones unless it is this many times as large as all of them.
 const SIZE_RATIO: u64 = 2;
 
-const READ_BYTES: usize = 1024 * 1024;
+const READ_BYTES: usize = 256 * 1024;
 
 /// The limit of the bitmap of the records that survived compaction.
 const MAX_SURVIVOR_BITS: u64 = 64 * 1024 * 1024;

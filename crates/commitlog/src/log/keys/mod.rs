@@ -16,6 +16,7 @@ mod tests;
 
 pub use build::Evicted;
 pub(super) use recent::KeyAdmission;
+pub(crate) use run::verify_run;
 
 use super::Log;
 use crate::LogError;
@@ -34,7 +35,7 @@ pub(crate) const EXTENSION: &str = "keys";
 pub(super) struct Keys {
     /// Held by whoever changes the index, including the I/O.
     updating: Mutex<()>,
-    /// Never held during I/O, nor while a lock of the log is taken.
+    /// Written only under `updating`, and never during I/O.
     index: RwLock<Option<Box<Index>>>,
     pub(super) recent: Mutex<Option<Recent>>,
 }

@@ -9,16 +9,17 @@ use crate::shared::Usage;
 use crate::{KeySpace, ProducerRefusal, Shared};
 use ottla_proto::{LeaderEpoch, Offset};
 use parking_lot::Mutex;
-use std::collections::HashMap;
+use std::collections::BTreeMap;
 use std::ops::Range;
 
 /// For all logs of a node.
 const MAX_BYTES: usize = 16 * 1024 * 1024;
 
-/// Including the hash table's overhead.
-const SLOT_BYTES: usize = 29;
+/// Including the tree's overhead.
+const ENTRY_BYTES: usize = 48;
 
-type Versions = HashMap<KeyHash, Offset, foldhash::fast::FixedState>;
+/// A hash table's large reallocations would fragment the heap.
+type Versions = BTreeMap<KeyHash, Offset>;
 
 /// The last record of every key in `offsets`.
 pub(in crate::log) struct Recent {
@@ -49,8 +50,7 @@ impl Recent {
     pub(super) fn forget_below(&mut self, offset: Offset) -> bool {
         self.offsets.start = offset.clamp(self.offsets.start, self.offsets.end);
         self.versions.retain(|_, version| *version >= offset);
-        self.versions.shrink_to_fit();
-        self.usage.set(self.versions.capacity() * SLOT_BYTES);
+        self.usage.set(self.versions.len() * ENTRY_BYTES);
         !self.offsets.is_empty()
     }
 }
@@ -125,7 +125,7 @@ impl<'a> KeyAdmission<'a> {
     pub(in crate::log) fn accept(&mut self, batch: &ValidBatch) {
         let header = batch.header();
         match batch.keys.as_ref().and_then(|it| it.hashes.as_ref()) {
-            Some(hashes) if self.accepted.len() + hashes.len() < MAX_BYTES / SLOT_BYTES / 4 => {
+            Some(hashes) if self.accepted.len() + hashes.len() < MAX_BYTES / ENTRY_BYTES / 4 => {
                 self.accepted.extend(
                     hashes
                         .iter()
@@ -152,7 +152,7 @@ impl<'a> KeyAdmission<'a> {
         });
         recent.offsets = recent.offsets.start.max(self.unknown_to)..offsets.end;
         recent.versions.extend(self.accepted);
-        recent.usage.set(recent.versions.capacity() * SLOT_BYTES);
+        recent.usage.set(recent.versions.len() * ENTRY_BYTES);
         table.take_if(|it| it.usage.exceeds_share(MAX_BYTES));
     }
 }

@@ -267,3 +267,16 @@ impl Run {
         }
     }
 }
+
+/// Checks every page of a file.
+pub(crate) fn verify_run(
+    vfs: &dyn Vfs,
+    dir: &Path,
+    name: &str,
+    may_be_incomplete: bool,
+) -> Result<(), LogError> {
+    match Run::open(vfs, dir, name) {
+        Err(_) if may_be_incomplete => Ok(()),
+        run => run?.scan().try_for_each(|chunk| chunk.map(drop)),
+    }
+}

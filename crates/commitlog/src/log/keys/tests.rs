@@ -194,7 +194,7 @@ fn a_lookup_that_may_have_missed_a_record_is_stale() {
         it.write(&["a", "b"]);
         it.log.forget_recent_keys(1);
     };
-    let overflow = |it: &mut Fixture| it.write(&vec!["a"; 140_000]);
+    let overflow = |it: &mut Fixture| it.write(&vec!["a"; 70_000]);
     for change in [forget, overflow, |it| it.epoch = it.epoch.next()] {
         let mut it = Fixture::new(1 << 20);
         it.catch_up();

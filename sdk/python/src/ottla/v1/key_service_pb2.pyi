@@ -92,7 +92,7 @@ class ReadKeyRequest(_message.Message):
     def __init__(self, topic: _Optional[str] = ..., topic_id: _Optional[bytes] = ..., key: _Optional[bytes] = ..., oldest_first: bool = ..., from_offset: _Optional[int] = ..., max_records: _Optional[int] = ..., any_node: bool = ...) -> None: ...
 
 class ReadKeyResponse(_message.Message):
-    __slots__ = ("header", "topic_id", "partition", "version", "records", "next_offset", "throttle_ms")
+    __slots__ = ("header", "topic_id", "partition", "version", "records", "next_offset", "throttle_ms", "cleaned_offset")
     HEADER_FIELD_NUMBER: _ClassVar[int]
     TOPIC_ID_FIELD_NUMBER: _ClassVar[int]
     PARTITION_FIELD_NUMBER: _ClassVar[int]
@@ -100,6 +100,7 @@ class ReadKeyResponse(_message.Message):
     RECORDS_FIELD_NUMBER: _ClassVar[int]
     NEXT_OFFSET_FIELD_NUMBER: _ClassVar[int]
     THROTTLE_MS_FIELD_NUMBER: _ClassVar[int]
+    CLEANED_OFFSET_FIELD_NUMBER: _ClassVar[int]
     header: _types_pb2.ResponseHeader
     topic_id: bytes
     partition: int
@@ -107,7 +108,8 @@ class ReadKeyResponse(_message.Message):
     records: _containers.RepeatedCompositeFieldContainer[_types_pb2.ConsumedRecord]
     next_offset: int
     throttle_ms: int
-    def __init__(self, header: _Optional[_Union[_types_pb2.ResponseHeader, _Mapping]] = ..., topic_id: _Optional[bytes] = ..., partition: _Optional[int] = ..., version: _Optional[int] = ..., records: _Optional[_Iterable[_Union[_types_pb2.ConsumedRecord, _Mapping]]] = ..., next_offset: _Optional[int] = ..., throttle_ms: _Optional[int] = ...) -> None: ...
+    cleaned_offset: int
+    def __init__(self, header: _Optional[_Union[_types_pb2.ResponseHeader, _Mapping]] = ..., topic_id: _Optional[bytes] = ..., partition: _Optional[int] = ..., version: _Optional[int] = ..., records: _Optional[_Iterable[_Union[_types_pb2.ConsumedRecord, _Mapping]]] = ..., next_offset: _Optional[int] = ..., throttle_ms: _Optional[int] = ..., cleaned_offset: _Optional[int] = ...) -> None: ...
 
 class DescribeKeyIndexRequest(_message.Message):
     __slots__ = ("topic", "topic_id", "partition")
