@@ -104,6 +104,7 @@ mod tests {
             journaled: false,
             mirrored: false,
             rewind: None,
+            keeps_tombstones: false,
             key_index: None,
             renamed_at: None,
         };

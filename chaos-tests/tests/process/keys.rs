@@ -11,6 +11,13 @@ use ottla_client::*;
 
 const TOPIC: &str = "accounts";
 const INDEXED: [(&str, &str); 2] = [("key.index", "true"), ("retention.ms", "-1")];
+const COMPACTED: [(&str, &str); 5] = [
+    ("cleanup.policy", "compact"),
+    ("segment.bytes", "4096"),
+    ("delete.retention.ms", "0"),
+    ("min.cleanable.dirty.ratio", "0"),
+    INDEXED[0],
+];
 
 fn record(key: &str, value: &str) -> ProducerRecord {
     ProducerRecord::keyed(key.to_owned(), value.to_owned())
@@ -230,14 +237,7 @@ async fn a_retry_and_a_read_are_right_after_a_leader_froze() -> anyhow::Result<(
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn compaction_keeps_versions_until_a_tombstone_is_gone() -> anyhow::Result<()> {
     let (_dir, cluster, client) = start(1).await?;
-    let compacted = [
-        ("cleanup.policy", "compact"),
-        ("segment.bytes", "4096"),
-        ("delete.retention.ms", "0"),
-        ("min.cleanable.dirty.ratio", "0"),
-        INDEXED[0],
-    ];
-    cluster.create_topic(TOPIC, 1, &compacted).await?;
+    cluster.create_topic(TOPIC, 1, &COMPACTED).await?;
     let topic = client.keys(TOPIC);
     topic
         .append(Append::new([
@@ -380,4 +380,37 @@ async fn dead_letters_go_to_the_partitions_of_their_keys() -> anyhow::Result<()>
         Ok(())
     })
     .await
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_returning_replica_does_not_revive_a_deleted_key() -> anyhow::Result<()> {
+    let (_dir, mut cluster, client) = start(3).await?;
+    cluster.create_topic(TOPIC, 1, &COMPACTED).await?;
+    let (topic, away) = (client.keys(TOPIC), cluster.leader(TOPIC, 0).await? % 3 + 1);
+    put(&topic, "a", "deleted", None).await?;
+    cluster.node(away).stop()?;
+    topic.append(Append::new([ProducerRecord::default().with_key("a")])).await?;
+    // The first compaction sets the tombstone's horizon, and the others find it passed.
+    for _ in 0..3 {
+        let fill = || topic.append(Append::new([record("filler", &"x".repeat(4_096))]));
+        let offset = fill().await?.last_offset;
+        wait_until("the filler is compacted", async || {
+            fill().await?;
+            ensure!(
+                topic.history("filler", HistoryOptions::default()).await?.records[0].offset
+                    > offset
+            );
+            Ok(())
+        })
+        .await?;
+    }
+    cluster.node(away).start()?;
+    client.admin().reassign(TOPIC, [(0, vec![away])].into(), false).await?;
+    wait_until("the replica leads", async || {
+        ensure!(cluster.leader(TOPIC, 0).await? == away);
+        Ok(())
+    })
+    .await?;
+    assert_eq!(topic.get("a").await?.and_then(|it| it.value), None);
+    Ok(())
 }

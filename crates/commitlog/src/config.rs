@@ -43,6 +43,8 @@ pub struct LogConfig {
     /// `delete.retention.ms`: how long compaction keeps a tombstone or a transaction marker
     /// after the first pass over it. Milliseconds.
     pub delete_retention_ms: u64,
+    /// Whether tombstones and markers outlive that time, because a replica may still lack them.
+    pub keeps_tombstones: bool,
     /// `min.compaction.lag.ms`: younger records are not compacted. Milliseconds.
     pub min_compaction_lag_ms: u64,
     /// `max.compaction.lag.ms`: older records are compacted whatever the dirty ratio is.
@@ -145,6 +147,7 @@ impl Default for LogConfig {
             mirrored: false,
             renamed_at: None,
             rewind: None,
+            keeps_tombstones: false,
             key_index: None,
         }
     }

@@ -205,6 +205,7 @@ fn settle(context: &Arc<Context>, image: &Image, id: PartitionId, start: Option<
         renamed_at,
         rewind,
         key_index,
+        keeps_tombstones: partition.isr.len() < partition.replicas.len(),
         ..log_config(&topic.config)
     };
     let config =

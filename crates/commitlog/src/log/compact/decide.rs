@@ -14,8 +14,8 @@
 //!
 //! The rules are those of Kafka's `LogCleaner` (KIP-534, KAFKA-14055), except for placeholders
 //! and for records without a key, which Kafka removes. A batch that would grow past a size limit
-//! with the horizon, or as re-encoded, stays as it is. As in Kafka, a replica that lags by more
-//! than `delete.retention.ms` can miss a tombstone.
+//! with the horizon, or as re-encoded, stays as it is. Unlike in Kafka, no horizon passes while a
+//! replica is out of sync: it would miss the tombstone, and revive the key if it became the leader.
 
 use super::keymap::Cleaner;
 use crate::format::{BatchHeader, Record};
@@ -62,6 +62,7 @@ impl Keys<'_> {
 pub(super) struct Rules<'a> {
     pub(super) now_ms: i64,
     pub(super) delete_retention_ms: u64,
+    pub(super) keeps_tombstones: bool,
     /// Log start offset: nothing below can be read.
     pub(super) start: Offset,
     /// The keys from the first dirty offset up to here are known. Records from here on stay.
@@ -204,7 +205,8 @@ impl Rules<'_> {
     }
 
     fn passed(&self, header: &BatchHeader) -> bool {
-        header.delete_horizon_ms().is_some_and(|horizon| self.now_ms >= horizon)
+        !self.keeps_tombstones
+            && header.delete_horizon_ms().is_some_and(|horizon| self.now_ms >= horizon)
     }
 
     /// Only for a batch that is clean as a whole: before that, records that a tombstone

@@ -44,6 +44,7 @@ impl Log {
             let mut rules = Rules {
                 now_ms,
                 delete_retention_ms: config.delete_retention_ms,
+                keeps_tombstones: config.keeps_tombstones,
                 start: range.start,
                 clean_to: range.end,
                 keys: Keys::Ignored(held),
