@@ -88,9 +88,8 @@ mod tests {
                 for method in &service.method {
                     let path = format!("/{}.{}/{}", file.package(), service.name(), method.name());
                     let is_stream = method.client_streaming() || method.server_streaming();
-                    let is_elsewhere =
-                        ["/ottla.v1.LogService/Produce", "/ottla.v1.LogService/Fetch"]
-                            .contains(&&*path);
+                    let is_elsewhere = ["Produce", "Fetch", "Append", "AppendMany", "ReadKey"]
+                        .contains(&method.name());
                     let is_internal = file.package() != "ottla.v1";
                     let is_here = !(is_stream || is_elsewhere || is_internal);
                     assert_eq!(kind(&path).is_some(), is_here, "{path}");
