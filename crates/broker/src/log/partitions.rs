@@ -36,6 +36,8 @@ pub enum ReadFrom {
     Replica,
     /// This node's replica, or else the leader on another node.
     Anywhere,
+    /// The leader, on any node. A follower may lack the latest acknowledged records.
+    AnyLeader,
 }
 
 /// The parameters of one read.
@@ -113,13 +115,14 @@ impl Partitions {
         reserve: impl Future<Output = Result<(), ApiError>>,
     ) -> Result<Fetched, ApiError> {
         let FetchParams { partition, offset, max_bytes, wait, isolation, .. } = *params;
-        let (topic, allow_follower) = (&*params.topic, params.from != ReadFrom::Leader);
+        let topic = &*params.topic;
+        let allow_follower = matches!(params.from, ReadFrom::Replica | ReadFrom::Anywhere);
         let options =
             FetchOptions { topic, partition, offset, max_bytes, wait, allow_follower, isolation };
         let fetch = async {
             match self.replicas.fetch(options, reserve).await {
                 Err(ApiError { reason: R::NotLeader, leader: Some(leader), .. })
-                    if params.from == ReadFrom::Anywhere =>
+                    if matches!(params.from, ReadFrom::Anywhere | ReadFrom::AnyLeader) =>
                 {
                     Box::pin(self.fetch_from(&leader, params)).await
                 }

@@ -3,7 +3,7 @@
 
 use super::find_topic;
 use crate::Broker;
-use crate::log::FetchParams;
+use crate::log::{FetchParams, ReadFrom};
 use crate::operation::{Call, Operation};
 use futures::{FutureExt as _, StreamExt as _, TryStreamExt as _, stream};
 use ottla_commitlog::KeySpace;
@@ -177,13 +177,9 @@ pub(crate) async fn check_sample(
 
 async fn sample(broker: &Broker, topic: &Topic, partition: u32) -> Option<Offset> {
     let read = |offset| {
-        Box::pin(broker.partitions.records(FetchParams::committed(
-            &topic.name,
-            partition,
-            offset,
-            SAMPLE_BYTES,
-            Duration::ZERO,
-        )))
+        let params =
+            FetchParams::committed(&topic.name, partition, offset, SAMPLE_BYTES, Duration::ZERO);
+        Box::pin(broker.partitions.records(FetchParams { from: ReadFrom::AnyLeader, ..params }))
     };
     let oldest = match read(0).await {
         Ok(oldest) => oldest,
