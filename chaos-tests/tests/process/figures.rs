@@ -19,6 +19,17 @@ pub(crate) async fn sum(cluster: &Cluster, name: &str) -> anyhow::Result<f64> {
     Ok(sum)
 }
 
+/// The resident pages of files, summed over the nodes.
+fn mapped_bytes(cluster: &Cluster) -> anyhow::Result<f64> {
+    let mut sum = 0.0;
+    for node in cluster.nodes() {
+        let status = std::fs::read_to_string(format!("/proc/{}/status", node.pid()?))?;
+        let kibibytes = status.split_whitespace().skip_while(|it| *it != "RssFile:").nth(1);
+        sum += kibibytes.unwrap_or_default().parse::<f64>()? * 1024.0;
+    }
+    Ok(sum)
+}
+
 async fn sums_are(cluster: &Cluster, expected: &[(&str, f64)]) -> anyhow::Result<()> {
     for (name, expected) in expected {
         let sum = sum(cluster, name).await?;
@@ -52,9 +63,9 @@ async fn figures_tell_what_is_wrong_and_that_it_is_over() -> anyhow::Result<()> 
         (r#"ottla_request_seconds_count{kind="produce"}"#, 1.0),
     ];
     wait_until("nothing is wrong", async || sums_are(&cluster, &good).await).await?;
-    // Unoptimised nodes take 108 MB each.
-    let memory = sum(&cluster, "ottla_process_resident_bytes").await?;
-    assert!((3e6..3.0 * 126e6).contains(&memory), "{memory} bytes");
+    // A node allocates 43 MB. The rest is code, whose size depends on the build.
+    let memory = sum(&cluster, "ottla_process_resident_bytes").await? - mapped_bytes(&cluster)?;
+    assert!((3e6..3.0 * 60e6).contains(&memory), "{memory} bytes");
     assert!(sum(&cluster, "ottla_process_open_files").await? > 30.0);
     assert!(sum(&cluster, r#"ottla_request_seconds_count{kind="admin"}"#).await? >= 2.0);
     assert!(sum(&cluster, r#"ottla_request_seconds_count{kind="metadata"}"#).await? >= 1.0);
