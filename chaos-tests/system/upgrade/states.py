@@ -200,4 +200,20 @@ class Tiered(State):
         assert self.cli.json("bucket", "verify", self.name, "--deep")["objects"] > 0
 
 
-KINDS = (Offsets, Transactions, Lease, Binding, User, Mirror, Tiered)
+class Keys(State):
+    """The index is rejected until the level is raised, and then covers the older records."""
+
+    topic_options = ("retention.ms=-1",)
+
+    def check(self):
+        self.write("--key=a")
+        enable = ("topic", "alter", self.name, "--config=key.index=true")
+        if self.cli.json("cluster", "features")["feature_level"] < 6:
+            assert self.cli.run(*enable, status=None).returncode != 0
+            return
+        self.cli(*enable)
+        with ottla.Client(self.cluster.bootstrap) as client:
+            assert [it.text() for it in client.keys(self.name).history("a")] == self.written
+
+
+KINDS = (Offsets, Transactions, Lease, Binding, User, Mirror, Tiered, Keys)
