@@ -1059,40 +1059,60 @@ pub struct LeaderHint {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
 #[repr(i32)]
 pub enum ErrorReason {
+    /// The client does not know the reason that the node sent.
     Unspecified = 0,
-    /// The request is invalid; retrying cannot help.
+    /// A field is missing, malformed or out of range.
     InvalidRequest = 1,
+    /// The topic name is malformed or reserved.
     InvalidTopicName = 2,
+    /// The topic cannot have this number of partitions.
     InvalidPartitions = 3,
+    /// The cluster cannot place this number of replicas.
     InvalidReplicationFactor = 4,
+    /// An option is unknown, or cannot have this value. Static options belong in the node's file.
     InvalidConfig = 5,
+    /// `acks` is not none, leader or all.
     InvalidAcks = 6,
+    /// A record or batch exceeds a size limit, usually the topic's `max.message.bytes`.
     RecordTooLarge = 7,
+    /// A batch has a wrong checksum or cannot be decoded.
     CorruptBatch = 8,
+    /// A topic already has this name.
     TopicAlreadyExists = 9,
+    /// The offset is before the start of the log or after its end.
     OffsetOutOfRange = 10,
+    /// The caller or its data directory belongs to another cluster.
     WrongCluster = 11,
-    /// A record without a key in a compacted topic.
+    /// The topic does not accept the record. For example, a compacted topic requires a key.
     InvalidRecord = 12,
     /// The assignment names unknown nodes, or would drop a replica that is needed.
     InvalidReplicaAssignment = 13,
     /// A timestamp is further in the future or past than the topic allows. Check that it is in
     /// milliseconds.
     InvalidTimestamp = 14,
+    /// A user already has this name.
     UserAlreadyExists = 15,
-    /// This node does not know the resource. It may have just been created.
+    /// This node does not know the topic. It may have just been created.
     UnknownTopic = 20,
+    /// This node does not know the partition. It may have just been added.
     UnknownPartition = 21,
+    /// The node is not a member. Start it, and check that `ottla cluster info` lists it.
     UnknownNode = 22,
+    /// No user has this name.
     UnknownUser = 23,
+    /// The transactional ID was never used, or has expired.
     UnknownTransactionalId = 24,
     /// Retry on the node in metadata `leader_id`, `leader_epoch` and `leader_endpoint`.
     NotLeader = 30,
+    /// Retry on the controller, given in `leader_id` and `leader_endpoint`.
     NotController = 31,
     /// The partition currently has no leader.
     LeaderNotAvailable = 32,
+    /// The metadata quorum has no leader that this node can reach.
     ControllerNotAvailable = 33,
+    /// The request's leader epoch is older than the node's. Refresh the metadata.
     FencedLeaderEpoch = 34,
+    /// The request's leader epoch is newer than the node's.
     UnknownLeaderEpoch = 35,
     /// A new leader does not know the high watermark yet.
     OffsetNotAvailable = 36,
@@ -1106,22 +1126,30 @@ pub enum ErrorReason {
     LeadershipLost = 43,
     /// This node cannot serve the partition: its disk failed.
     PartitionOffline = 50,
+    /// The disk named in the message has too little free space. See `ottla cluster disk`.
     DiskFull = 51,
     /// A limit of this node was exceeded; `RetryInfo` gives the backoff.
     Overloaded = 52,
+    /// The node is stopping. Retry on another one.
     ShuttingDown = 53,
-    /// Errors between nodes. `INVALID_UPDATE_VERSION` also reports a stale `fencing_token` to clients.
+    /// Between nodes: the sender has registered again since it sent the request.
     StaleBrokerEpoch = 60,
+    /// Between nodes: another process with this node ID still has a session.
     DuplicateBrokerRegistration = 61,
+    /// Between nodes: the sender must register with the controller first.
     BrokerNotRegistered = 62,
+    /// The change is based on outdated state. Clients retry with metadata `fencing_token`.
     InvalidUpdateVersion = 63,
+    /// The replica cannot join the ISR, for example because its node is fenced.
     IneligibleReplica = 64,
+    /// A member started with another data directory. Follow the procedure for replacing a disk.
     BlankDiskOfKnownVoter = 65,
+    /// Between nodes: the ISR was changed, and another replica now leads.
     NewLeaderElected = 66,
-    /// The node, or its data directory, was removed from the cluster.
+    /// The node, or its data directory, was removed from the cluster. Use a blank directory.
     NodeRemoved = 67,
-    /// Idempotent and transactional producers: the batch was rejected, and retrying it cannot help.
-    /// An earlier batch is missing: see metadata `expected` and `got`.
+    /// The batch does not follow the producer's last one: see metadata `expected` and `got`.
+    /// Indefinite if `got` is behind, because the batch may be an old duplicate.
     OutOfOrderSequence = 70,
     /// A newer producer has taken over the producer ID.
     InvalidProducerEpoch = 71,
@@ -1135,27 +1163,27 @@ pub enum ErrorReason {
     UnknownProducerId = 75,
     /// The transaction timed out and was aborted. Initialize again, and repeat it.
     TransactionTimedOut = 76,
+    /// The transaction timeout is outside the range that the node allows.
     InvalidTransactionTimeout = 77,
-    /// Membership of the metadata quorum; nothing was changed.
-    /// Another change is in progress, and only one at a time is safe.
+    /// Another change of the metadata quorum is in progress. Commands retry until `--timeout`.
     MembershipChangeRunning = 80,
     /// A learner has not applied enough of the metadata log yet to vote.
     LearnerBehind = 81,
-    /// Too few of the resulting voters are up.
+    /// Too few of the resulting voters are up. Start those that the message lists.
     TooFewVoters = 82,
-    /// The node still has replicas, or is still running.
+    /// The node still has replicas, or is still running. Run `ottla cluster drain`, or stop it.
     NodeInUse = 83,
-    /// Feature levels; nothing was changed.
-    /// The release of a node or the controller does not support the feature level.
+    /// The release of a node does not support the feature level. Upgrade or remove that node.
     UnsupportedFeatureLevel = 85,
-    /// The request needs a higher feature level than the cluster's.
+    /// The request needs a higher feature level. Upgrade all nodes, then run `ottla cluster features  --upgrade`.
     FeatureLevelTooLow = 86,
+    /// An unexpected failure in the node, or a broken connection.
     Internal = 90,
-    /// Consumer groups; nothing was changed.
     /// Retry on the coordinator, given in `leader_id` and `leader_endpoint`.
     NotCoordinator = 100,
-    /// The group currently has no coordinator.
+    /// The group, queue or transactional ID currently has no coordinator.
     CoordinatorNotAvailable = 101,
+    /// No group or queue has this name.
     UnknownGroup = 102,
     /// The member never joined, has left, or its session expired. Release all partitions and rejoin
     /// with epoch 0.
@@ -1170,35 +1198,37 @@ pub enum ErrorReason {
     FencedInstance = 107,
     /// The operation requires a group without members.
     GroupNotEmpty = 108,
+    /// The limit on the number of members was reached.
     GroupFull = 109,
+    /// The subscription's pattern is not a valid regular expression, or is too large.
     InvalidSubscription = 110,
+    /// The metadata of a committed offset exceeds its limit.
     OffsetMetadataTooLarge = 111,
     /// Share groups: the worker's lease has ended, so the job may be processed again.
     JobNotLeased = 112,
-    /// Access control.
     /// The username, password or token is invalid. Retriable if metadata has `token_expired`: the
     /// token expired during the call, so retry with a new one.
     AuthenticationFailed = 120,
     /// The user lacks permission: see metadata `user`, `operation` and `resource`.
     AccessDenied = 121,
-    /// Mirrors; nothing was changed.
     /// The topic is mirrored from another cluster: see metadata `mirror`.
     TopicReadOnly = 130,
+    /// No mirror has this name.
     UnknownMirror = 131,
+    /// A mirror already has this name.
     MirrorAlreadyExists = 132,
     /// A planned promotion could not verify that nothing is missing. With metadata `catching_up`, it
     /// suffices to repeat the call.
     MirrorNotReady = 133,
-    /// The source is unreachable, or rejected the login or a request.
+    /// A mirror's source is unreachable, or rejected the login or a request.
     SourceUnavailable = 134,
-    /// Tiered storage.
     /// The bucket is slow or unreachable, or the node lacks its settings, credentials or key.
     RemoteStorageUnavailable = 140,
     /// An object is missing or damaged: see metadata `object`.
     RemoteObjectCorrupt = 141,
-    /// Conditional appends and reads by key.
-    /// Nothing was written. For a key, metadata `condition` is its index in the request, and
-    /// `current_version` is set unless the key has no record. For `expected_end`, see `current_end`.
+    /// A conditional append wrote nothing. For a key, metadata `condition` is its index in the
+    /// request, and `current_version` is set unless the key has no record. For `expected_end`, see
+    /// `current_end`.
     ConditionFailed = 150,
     /// The key index is being built or has not caught up. Nothing was written.
     KeyIndexUnavailable = 151,
