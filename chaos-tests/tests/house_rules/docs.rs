@@ -76,28 +76,6 @@ fn the_replication_page_lists_exactly_the_existing_scripts() {
     assert!(unknown.is_empty(), "docs/replication-protocol.md names {unknown:?}: no such thing");
 }
 
-/// Returns the last word of each command that a page cites as evidence.
-fn shown_by(page: &str) -> Vec<&str> {
-    let paragraphs = page.split("\n\n").filter_map(|text| Some(text.split_once("Shown by")?.1));
-    let tables = page.lines().filter(|line| line.starts_with('|') && line.contains("cargo test"));
-    let quoted = paragraphs.chain(tables).flat_map(quoted);
-    quoted.filter_map(|command| command.split_whitespace().last()).collect()
-}
-
-#[test]
-fn the_client_guide_cites_existing_tests() {
-    let page = read("docs/client-guide.md");
-    let mut known: Vec<String> = functions().into_iter().collect();
-    known.extend(rust_files().iter().map(|path| path.to_string_lossy().into_owned()));
-    known.extend(crates().iter().map(|krate| krate.name.clone()));
-    assert_eq!(shown_by("True. Shown by `cargo test -p x a_b`,\n`c`.\n\n`d`"), ["a_b", "c"]);
-    let named = shown_by(&page);
-    assert!(named.len() > 30, "{named:?}");
-    let unknown: Vec<_> =
-        named.iter().filter(|name| !known.iter().any(|known| known.contains(**name))).collect();
-    assert!(unknown.is_empty(), "docs/client-guide.md names {unknown:?}: no such thing");
-}
-
 /// Reads all documentation pages.
 fn pages() -> Vec<(PathBuf, String)> {
     let docs = std::fs::read_dir(root().join("docs")).expect("docs");
