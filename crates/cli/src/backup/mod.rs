@@ -1,5 +1,5 @@
-//! `ottla backup`: copies topics, their options and the offsets of groups to files, and
-//! restores them into another cluster, over the public protocol alone.
+//! `ottla backup`: copies topics, their options, group offsets, queues and optionally users and
+//! ACLs to files, and restores them into another cluster, over the public protocol alone.
 //!
 //! **Create.** The files hold record batches as the leader has them on disk, compressed and
 //! with the producer's CRC. So damage anywhere between that disk and the next one is found,
@@ -28,9 +28,9 @@
 //! than the expected one, the restore fails for good: its topics have to be deleted, and it
 //! begins again.
 //!
-//! Not kept: boundaries of batches, leader epochs, topic ids, state of idempotent producers,
-//! members of groups. Below feature level 5, a single record of over 8 MiB uncompressed cannot be
-//! restored, and is named.
+//! Not kept: leader epochs, topic ids, producer state, group members, and, without
+//! `--keep-offsets`, batch boundaries. Below feature level 5, a record of over 8 MiB uncompressed
+//! cannot be restored, and the error names it.
 //!
 //! Not its job: a copy of a node's disk, which replicas are for.
 
