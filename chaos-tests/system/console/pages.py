@@ -9,6 +9,12 @@ from system.harness.dev import DevCluster
 from system.harness.ports import port_of
 from system.harness.wait import TIMEOUT
 
+from .browser import Browser
+
+# It would run if the page treated user data as HTML.
+MARKUP = "<img src=x onerror=alert(1)>"
+PASSWORD = "correct horse"
+
 
 def origin(cluster: DevCluster, address: str) -> str:
     return (
@@ -18,6 +24,16 @@ def origin(cluster: DevCluster, address: str) -> str:
 
 def at(cluster: DevCluster, path: str = "", node: int = 1) -> str:
     return f"{origin(cluster, cluster.nodes[node].http)}/console/#/{path}"
+
+
+def open_as(browser: Browser, cluster: DevCluster, user: str, path: str) -> None:
+    browser.open(at(cluster, path))
+    browser.driver.execute_script("sessionStorage.clear()")
+    browser.driver.refresh()
+    browser.fill("User", user)
+    browser.fill("Password", cluster.password if user == "admin" else PASSWORD)
+    browser.press("Log in")
+    browser.see(f"Log out {user}")
 
 
 def post(cluster: DevCluster, path: str, **body: object) -> dict:

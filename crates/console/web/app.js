@@ -16,9 +16,13 @@ const PAGES = {
   queues: lazy("./queues.js", "queues"),
   mirrors: lazy("./mirrors.js", "mirrors"),
   access: lazy("./access.js", "access"),
+  audit: lazy("./audit.js", "audit"),
+  reassignments: lazy("./reassignments.js", "reassignments"),
+  "deleted-topics": lazy("./deleted-topics.js", "deletedTopics"),
 };
 
 const WITHIN = {
+  nodes: lazy("./node.js", "node"),
   topics: topic,
   groups: group,
   queues: lazy("./queues.js", "queue"),
@@ -33,13 +37,17 @@ const TITLES = {
   queues: "Queues",
   mirrors: "Mirrors",
   access: "Access",
+  audit: "Audit log",
 };
+
+/** The navigation entry of each page that has none of its own. */
+const PARENTS = { nodes: "cluster", runbooks: "cluster", reassignments: "topics", "deleted-topics": "topics" };
 
 let settings;
 let shown;
 
 /** The pages that need Describe on the cluster. */
-const OF_CLUSTER = ["cluster", "mirrors", "access"];
+const OF_CLUSTER = ["cluster", "nodes", "mirrors", "access"];
 
 /** Whether the user has that permission. Undefined until a node has responded. */
 let seesCluster;
@@ -59,6 +67,10 @@ export class Page {
     this.signal = this.ended.signal;
     this.mayWrite = !settings.read_only;
     this.hasSchemas = settings.schemas;
+  }
+
+  get seesCluster() {
+    return seesCluster !== false;
   }
 
   /** From now on this is the content. */
@@ -132,7 +144,8 @@ export class Page {
 }
 
 function frame(current) {
-  const permitted = Object.entries(TITLES).filter(([name]) => seesCluster !== false || !OF_CLUSTER.includes(name));
+  const isListed = (name) => (name === "audit" ? settings.login : seesCluster !== false || !OF_CLUSTER.includes(name));
+  const permitted = Object.entries(TITLES).filter(([name]) => isListed(name));
   const links = permitted.map(([name, title]) =>
     h("a", { href: `#/${name}`, "aria-current": name === current && "page" }, title),
   );
@@ -196,7 +209,7 @@ async function route() {
   }
   const home = seesCluster === false ? "topics" : "cluster";
   const view = rest.length ? WITHIN[name] : PAGES[name || home];
-  const header = h("header", {}, frame(name === "runbooks" ? "cluster" : name || home));
+  const header = h("header", {}, frame(PARENTS[name] ?? (name || home)));
   morph(document.querySelector("header"), header);
   if (settings.login && !session.user) return logIn();
   page.show(rest[0] ?? TITLES[name] ?? "Ottla", () => []);

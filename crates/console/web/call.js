@@ -19,10 +19,15 @@ const TRIES = 8;
 const PAUSE_MS = 250;
 
 /** Calls that change nothing can be repeated whatever became of the first one. */
-const READING = /^(Check|Describe|Find|Get|List|Read|Search)/;
+const READING = /^(Check|Describe|Fetch|Find|Get|List|Read|Search)/;
 
 /** Who leads what: a partition, or a group. */
 const leaders = new Map();
+
+/** Caches the leaders of a topic, which saves a redirect for each partition. */
+export function cacheLeaders({ name, partitions }) {
+  for (const { partition, leader_id: leader } of partitions) leaders.set(`${name}/${partition}`, leader);
+}
 
 const login = "ottla-login";
 
@@ -141,6 +146,7 @@ function told(error, method) {
 /**
  * The answer of a call. `node` is the only one to be asked; `leads` names a partition or a group
  * whose leader is to be found; `final` is a retriable reason that is not retried.
+ * @returns {Promise<any>}
  */
 export async function call(method, request = {}, options = {}) {
   const { node, leads, final, signal, patience = PATIENCE_MS } = options;
@@ -154,6 +160,8 @@ export async function call(method, request = {}, options = {}) {
     } catch (failed) {
       const error = told(failed, method);
       leaders.delete(leads);
+      // Otherwise each partition of a frozen node would wait for its own timeout.
+      if (error.reason === "UNAVAILABLE") leaders.forEach((id, name) => id === to && leaders.delete(name));
       const { leader_id: leader, retriable, indefinite } = error.metadata ?? {};
       const again = retriable === "true" ? indefinite !== "true" : error.reason === "UNAVAILABLE";
       const may = leader || (again && (READING.test(method) || retriable === "true"));
@@ -187,7 +195,7 @@ export async function everywhere(method, request = {}) {
       const patience = PATIENCE_WITH_ONE_MS;
       if (!fenced) return await call(method, request, { node, patience });
     } catch (error) {
-      if (!["UNAVAILABLE", "COORDINATOR_NOT_AVAILABLE"].includes(error.reason)) throw error;
+      if (!["UNAVAILABLE", "CONTROLLER_NOT_AVAILABLE", "COORDINATOR_NOT_AVAILABLE"].includes(error.reason)) throw error;
     }
     silent.push(node);
     return null;

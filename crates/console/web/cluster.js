@@ -40,10 +40,24 @@ function conditions(health, nodes) {
 }
 
 /** A condition as a list item. */
-function conditionRow({ node_id: node, message, remedy, alert }) {
+export function conditionRow({ node_id: node, message, remedy, alert }) {
   const text = node ? `Node ${node}: ${message}` : message[0].toUpperCase() + message.slice(1);
   const advice = remedy && `Remedy: ${remedy.replaceAll("`", "")}. `;
   return h("li", {}, text, ". ", advice, h("a", { href: `#/runbooks/${alert}` }, "Runbook"));
+}
+
+export const address = ({ endpoint }) => (endpoint ? `${endpoint.host}:${endpoint.port}` : "");
+
+export function state(node) {
+  if (!node.registered) return h("b", {}, "not registered");
+  if (node.fenced) return h("b", {}, "fenced");
+  return node.draining ? `draining, ${count(node.replicas, "replica")} left` : "up";
+}
+
+/** A node's role in the metadata quorum. */
+export function role({ node_id: id }, { controller_id: controller, voters, learners }) {
+  if (id === controller) return "controller";
+  return voters.includes(id) ? "voter" : learners.includes(id) ? "learner" : "none";
 }
 
 export async function cluster(page) {
@@ -59,23 +73,17 @@ export async function cluster(page) {
       const response = await call("CheckRestart", { node_id: id }).finally(() => checks.delete(id));
       checks.set(id, `${restartVerdict(response)} (checked at ${time(Date.now()).slice(11, 19)})`);
     });
-  const address = ({ endpoint }) => (endpoint ? `${endpoint.host}:${endpoint.port}` : "");
-  const state = (one) => {
-    if (!one.registered) return h("b", {}, "not registered");
-    if (one.fenced) return h("b", {}, "fenced");
-    return one.draining ? `draining, ${count(one.leaving_replicas, "replica")} left` : "up";
-  };
   const room = ({ node_id: id }) => {
     const found = nodes.answers.find((one) => one.header.node_id === id);
     const disk = ({ free_bytes: free }) => (free === undefined ? "?" : size(free));
     return found?.data_directories.map(disk).join(", ");
   };
   const columns = [
-    { title: "Node", number: true, cell: (one) => one.node_id },
+    { title: "Node", cell: ({ node_id: id }) => h("a", { href: `#/nodes/${id}` }, `Node ${id}`) },
     { title: "State", cell: state },
     { title: "Address", wide: true, cell: address },
     { title: "Rack", wide: true, cell: (one) => one.rack },
-    { title: "Role", cell: (one) => (one.node_id === info.controller_id ? "controller" : "broker") },
+    { title: "Role", cell: (one) => role(one, info) },
     { title: "Leaders", number: true, cell: (one) => one.leaders },
     { title: "Replicas", number: true, wide: true, cell: (one) => one.replicas },
     { title: "Free space", number: true, sortKey: false, cell: room },

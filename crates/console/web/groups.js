@@ -3,7 +3,7 @@
 import { call, each, everywhere } from "./call.js";
 import { chart } from "./chart.js";
 import { parseInteger, parseTime, timeHint, timeZone } from "./parse.js";
-import { ends } from "./records.js";
+import { ends } from "./partition.js";
 import { count, duration, number, time } from "./text.js";
 import { List, button, confirmed, field, form, h, input, select, table } from "./ui.js";
 

@@ -1,9 +1,9 @@
 // Cluster totals and their recent history. Each refresh makes a fixed number of requests per node.
 
-import { everywhere, known } from "./call.js";
+import { call, everywhere, known } from "./call.js";
 import { chart } from "./chart.js";
-import { number, size } from "./text.js";
-import { h } from "./ui.js";
+import { count, number, size } from "./text.js";
+import { h, tiles } from "./ui.js";
 
 /** @typedef {import("./chart.js").Point} Point */
 /** @typedef {{header: {node_id: number}, version: string, produced_bytes: number, fetched_bytes: number, data_directories: {path: string, log_bytes?: number}[]}} NodeInfo */
@@ -78,16 +78,17 @@ export class Overview {
   }
 
   async loadTotals() {
-    const [listed, groups, lag, jobs] = await Promise.all([
+    const [listed, groups, lag, jobs, moving] = await Promise.all([
       known("ListTopics").catch(() => undefined),
       clusterTotal("ListGroups", (node) => node.groups.length),
       clusterTotal("DescribeLag", (node) => (node.left_out || node.is_incomplete ? NaN : sum(node.partitions, (one) => one.records))),
       clusterTotal("ListShareGroups", (node) => sum(node.groups, (one) => (one.unmeasured_partitions ? NaN : one.ready + one.unread))),
+      call("ListReassignments").then((response) => response.reassignments.length, () => undefined),
     ]);
     const all = /** @type {{topics: {name: string, partitions: number}[]} | undefined} */ (listed)?.topics;
     const topics = all?.filter((topic) => !topic.name.startsWith("__"));
     const partitions = topics && sum(topics, (topic) => topic.partitions);
-    Object.assign(this.totals, { topics: topics?.length, partitions, groups, lag, jobs });
+    Object.assign(this.totals, { topics: topics?.length, partitions, groups, lag, jobs, moving });
     if (lag !== undefined) record(this.lags, lag);
   }
 
@@ -95,8 +96,8 @@ export class Overview {
   view({ answers }) {
     /** @type {(value?: number, format?: (value: number) => string) => string} */
     const shown = (value, format = number) => (value === undefined || Number.isNaN(value) ? "–" : format(value));
-    const { topics, partitions, groups, lag, jobs, stored, produced_bytes: produced, fetched_bytes: fetched } = this.totals;
-    const tiles = {
+    const { topics, partitions, groups, lag, jobs, moving = 0, stored, produced_bytes: produced, fetched_bytes: fetched } = this.totals;
+    const figures = {
       Version: [...new Set(answers.map((node) => node.version))].join(", "),
       Topics: shown(topics),
       Partitions: shown(partitions),
@@ -107,9 +108,9 @@ export class Overview {
       "Consumer lag": shown(lag),
       "Waiting jobs": shown(jobs),
     };
-    const tile = (/** @type {string[]} */ [name, value]) => h("div", {}, h("dt", {}, name), h("dd", {}, value));
     return [
-      h("dl", { class: "tiles" }, Object.entries(tiles).map(tile)),
+      h("div", {}, moving > 0 && h("p", {}, h("a", { href: "#/reassignments" }, `${count(moving, "reassignment")} in progress`))),
+      tiles(figures),
       h(
         "div",
         { class: "charts" },

@@ -1,10 +1,15 @@
 // Reads partitions piece by piece, in either direction, and merges them by time.
 
+import { each } from "./call.js";
+
+/** Partitions that are searched concurrently. */
+const CONCURRENCY = 6;
+
 /** Offsets of the first piece; while little is found, pieces grow. */
 const FIRST = 50;
 const LONGEST = 100_000;
 
-/** The offsets of one partition from `low` up to `high`. `read` returns their records. */
+/** The offsets of one partition from `low` up to `high`. `read` returns an object with their `records`. */
 export class Cursor {
   waiting = [];
 
@@ -18,6 +23,10 @@ export class Cursor {
     return this.low >= this.high;
   }
 
+  get hasMore() {
+    return this.waiting.length > 0 || !this.isOver;
+  }
+
   /** Offsets that were looked at. */
   get done() {
     return this.all - Math.max(0, this.high - this.low);
@@ -28,7 +37,7 @@ export class Cursor {
     const [low, high] = this.isBackwards
       ? [Math.max(this.low, this.high - this.length), this.high]
       : [this.low, Math.min(this.high, this.low + this.length)];
-    const records = await this.read(this.partition, low, high);
+    const { records } = await this.read(this.partition, low, high);
     if (this.isBackwards) this.high = low;
     else this.low = high;
     if (records.length < FIRST / 2) this.length = Math.min(LONGEST, this.length * 4);
@@ -46,7 +55,7 @@ export class Cursor {
 export async function merged(cursors, most, found) {
   const until = found.length + most;
   while (found.length < until) {
-    await Promise.all(cursors.map((cursor) => cursor.fill()));
+    await each(cursors, (cursor) => cursor.fill());
     const there = cursors.filter((cursor) => cursor.waiting.length);
     if (!there.length) break;
     const time = (cursor) => cursor.waiting[0].timestamp_ms * (cursor.isBackwards ? -1 : 1);
@@ -56,18 +65,25 @@ export async function merged(cursors, most, found) {
 }
 
 /**
- * Reads through all cursors in turn. `tell` gets the records of each piece and how much is done,
- * of 1, and says whether to go on.
+ * Scans all cursors in turn until `limit` records are found. `report` gets each set of new records,
+ * and the fraction of offsets that has been scanned.
  */
-export async function searched(cursors, tell) {
+export async function searched(cursors, limit, report) {
   const all = cursors.reduce((sum, cursor) => sum + cursor.all, 0);
-  for (;;) {
-    const left = cursors.filter((cursor) => !cursor.isOver);
-    if (!left.length) return;
-    for (const cursor of left) {
-      const records = await cursor.piece();
-      const done = cursors.reduce((sum, one) => sum + one.done, 0);
-      if (!tell(records, done / all)) return;
-    }
+  const queue = cursors.filter((cursor) => cursor.hasMore);
+  const advance = async (cursor) => {
+    if (!cursor.waiting.length) cursor.waiting = await cursor.piece();
+  };
+  while (queue.length && limit > 0) {
+    const batch = queue.splice(0, CONCURRENCY);
+    // No read may be in flight after a failure, because the search can be continued.
+    const results = await Promise.allSettled(batch.map(advance));
+    const records = [];
+    for (const cursor of batch) records.push(...cursor.waiting.splice(0, limit - records.length));
+    limit -= records.length;
+    report(records, cursors.reduce((sum, one) => sum + one.done, 0) / all);
+    const failure = results.find((one) => one.status === "rejected");
+    if (failure) throw failure.reason;
+    queue.push(...batch.filter((cursor) => cursor.hasMore));
   }
 }

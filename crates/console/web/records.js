@@ -1,7 +1,8 @@
-// The records of a topic: the newest, from a place on, as they come, or those with a text in them.
+// The records of a topic: the newest, from a place on, as they come, or those that match a search.
 
-import { call, each, everywhere, stream } from "./call.js";
+import { call, each, everywhere } from "./call.js";
 import { parseInteger, parseTime, timeHint, timeZone } from "./parse.js";
+import { ends, findRecords, offsetAt } from "./partition.js";
 import { Cursor, merged, searched } from "./reader.js";
 import { count, number, time } from "./text.js";
 import { button, checkbox, field, form, h, input, select } from "./ui.js";
@@ -12,6 +13,9 @@ const MOST = 500;
 
 /** How often new records are asked for. */
 const LIVE_MS = 1000;
+
+/** The minimum interval between redraws during a search. */
+const PROGRESS_MS = 250;
 
 /** Above all offsets. */
 const END = Number.MAX_SAFE_INTEGER;
@@ -24,20 +28,13 @@ const FROM = [
   ["time", "From a time"],
 ];
 
-/** Returns the first, last stable and last offsets of partitions, confirmed by their leaders. */
-export async function ends(topic, partitions) {
-  return each(partitions, async (partition) => {
-    const ask = (position) =>
-      call("ListOffsets", { topic, partition, position, isolation: "READ_COMMITTED" }, { leads: `${topic}/${partition}` });
-    const [first, last] = await Promise.all([ask("EARLIEST"), ask("LATEST")]);
-    return { partition, first: first.offset, stable: last.offset, last: last.high_watermark ?? last.offset };
-  });
-}
-
-async function fromTime(topic, partition, at) {
-  const request = { topic, partition, position: "TIMESTAMP", timestamp_ms: at };
-  return (await call("ListOffsets", request, { leads: `${topic}/${partition}` })).offset;
-}
+/** The fields of a `RecordFilter`, each with its label and hint. */
+const FILTERS = [
+  ["key", "Routing key", "The ottla-routing-key header or, without it, the record's key"],
+  ["pattern", "Routing pattern", "Such as orders.*.paid: * matches one word, and # any number"],
+  ["headers", "Header policy", 'Such as {"region": ["eu", "us"]}'],
+  ["value", "Value policy", 'Such as {"total": [{"numeric": [">", 100]}]}'],
+];
 
 /** The IDs of the open transactions that have written to a partition, by partition. */
 async function openTransactions(topic) {
@@ -55,6 +52,8 @@ async function openTransactions(topic) {
 export class Records {
   /** Partitions whose newest records are behind an open transaction. */
   blocked = [];
+  /** Selected partitions that have no leader. */
+  skipped = [];
   found = [];
   state = "";
   cursors = [];
@@ -63,13 +62,17 @@ export class Records {
     this.page = page;
     this.list = list;
     this.topic = topic;
-    this.partitions = partitions;
+    this.partitions = partitions.map((one) => one.partition);
+    this.leaderless = new Set(partitions.filter((one) => one.leader_id === undefined).map((one) => one.partition));
     this.wanted = { from: "newest", at: "", partition: "", text: "", ...page.query };
+    const parts = FILTERS.map(([name]) => [name, this.wanted[name]]).filter(([, value]) => value);
+    this.filter = parts.length ? Object.fromEntries(parts) : undefined;
+    this.isSearch = Boolean(this.wanted.text || this.filter);
   }
 
   /** Reads what the address of the page asks for. */
   async start() {
-    const { from, at, partition, text: wanted } = this.wanted;
+    const { from, at, partition } = this.wanted;
     if (!FROM.some(([name]) => name === from)) throw new Error(`Invalid start position "${from}".`);
     const chosen = partition === "" ? this.partitions : [parseInteger(partition, "partition")];
     if (!this.partitions.includes(chosen[0])) throw new Error(`The topic has no partition ${partition}.`);
@@ -77,7 +80,14 @@ export class Records {
     const offset = from === "offset" ? parseInteger(at, "offset") : null;
     if (when !== null) this.origin = `Starting at ${time(when)} (${timeZone()}).`;
     await this.list.loadDecoder();
-    const places = await ends(this.topic, chosen);
+    this.skipped = chosen.filter((one) => this.leaderless.has(one));
+    const available = chosen.filter((one) => !this.leaderless.has(one));
+    if (!available.length) return this.page.draw();
+    this.say("Loading…");
+    const places = await ends(this.topic, available, this.page.signal).catch((error) => {
+      this.say("");
+      throw error;
+    });
     const deleted = offset === null ? [] : places.filter(({ first }) => first > offset);
     this.origin ??= deleted.map((one) => `Partition ${one.partition} starts at offset ${number(one.first)}.`).join(" ");
     this.findBlocked(places);
@@ -85,13 +95,13 @@ export class Records {
     this.cursors = await each(places, async ({ partition: one, first, stable: last }) => {
       let low = first;
       if (from === "offset") low = Math.max(first, offset);
-      if (from === "time") low = await fromTime(this.topic, one, when);
+      if (from === "time") low = await offsetAt(this.topic, one, when, this.page.signal);
       if (from === "live") low = last;
       const range = { partition: one, low, high: last, isBackwards };
       return new Cursor((...piece) => this.read(...piece), range);
     });
     if (from === "live") await this.follow();
-    else if (wanted) await this.search();
+    else if (this.isSearch) await this.search();
     else await this.more();
   }
 
@@ -108,16 +118,15 @@ export class Records {
     return h("p", { class: "warn" }, `Partition ${partition}: ${range} are hidden until an open transaction${ids ? ` (${ids})` : ""} ends.`);
   }
 
-  async read(partition, offset, until) {
-    const { text: wanted, ignore_case: ignoreCase } = this.wanted;
-    const request = { topic: this.topic, partition, offset, until };
-    Object.assign(request, { text: new TextEncoder().encode(wanted), ignore_case: !!ignoreCase });
-    const records = [];
+  skippedWarning() {
+    const named = this.skipped.slice(0, 10).join(", ") + (this.skipped.length > 10 ? "…" : "");
+    return named && h("p", { class: "warn" }, `Skipped ${count(this.skipped.length, "partition")} without a leader: ${named}`);
+  }
+
+  read(partition, offset, until) {
+    const criteria = { text: this.wanted.text, ignoreCase: !!this.wanted.ignore_case, filter: this.filter };
     const signal = AbortSignal.any([this.page.signal, this.stopped.signal]);
-    for await (const answer of stream("Search", request, { signal })) {
-      records.push(...answer.records);
-    }
-    return records;
+    return findRecords({ topic: this.topic, partition, offset, until }, criteria, signal);
   }
 
   stopped = new AbortController();
@@ -139,17 +148,18 @@ export class Records {
   async search() {
     const { from } = this.wanted;
     this.stopped = new AbortController();
-    const until = this.found.length + MOST;
+    let drawnAt = 0;
     this.progress = 0;
     this.say("Searching…");
     try {
-      await searched(this.cursors, (records, done) => {
+      await searched(this.cursors, MOST, (records, done) => {
         this.found.push(...records);
         const order = from === "newest" ? -1 : 1;
         this.found.sort((one, other) => order * (one.timestamp_ms - other.timestamp_ms));
         this.progress = done;
+        if (Date.now() - drawnAt < PROGRESS_MS) return;
         this.say(`${count(this.found.length, "record")} found, ${Math.floor(done * 100)}% searched`);
-        return this.found.length < until;
+        drawnAt = Date.now();
       });
     } catch (error) {
       if (!this.stopped.signal.aborted) throw error;
@@ -164,20 +174,21 @@ export class Records {
     this.say("Waiting for new records…");
     let polls = 0;
     await this.page.repeat(LIVE_MS, async () => {
-      const pieces = await each(this.cursors, async (cursor) => {
-        const records = await this.read(cursor.partition, cursor.low, END);
-        if (records.length) cursor.low = records.at(-1).offset + 1;
-        return records.map((record) => ({ ...record, partition: cursor.partition }));
+      const pieces = await each(this.cursors, (cursor) => this.read(cursor.partition, cursor.low, END));
+      // Advance only after all reads have succeeded, so that a failed poll skips no records.
+      const records = this.cursors.flatMap((cursor, index) => {
+        cursor.low = pieces[index].next;
+        return pieces[index].records.map((record) => ({ ...record, partition: cursor.partition }));
       });
-      const records = pieces.flat().sort((one, other) => other.timestamp_ms - one.timestamp_ms);
+      records.sort((one, other) => other.timestamp_ms - one.timestamp_ms);
       this.found = [...records, ...this.found].slice(0, MOST);
       if (records.length) this.say(`Showing the latest ${count(this.found.length, "record")}`);
-      if (++polls % 5 === 0) await this.findBlocked(await ends(this.topic, this.cursors.map((one) => one.partition)));
+      if (++polls % 5 === 0) await this.findBlocked(await ends(this.topic, this.cursors.map((one) => one.partition), this.page.signal));
     });
   }
 
   get hasMore() {
-    return this.cursors.some((cursor) => cursor.waiting.length || !cursor.isOver);
+    return this.cursors.some((cursor) => cursor.hasMore);
   }
 
   say(state) {
@@ -187,12 +198,12 @@ export class Records {
 
   view() {
     const isLive = this.wanted.from === "live";
-    const goOn = () => this.page.act(() => (this.wanted.text ? this.search() : this.more()));
+    const goOn = () => this.page.act(() => (this.isSearch ? this.search() : this.more()));
     const isSearching = this.progress !== undefined;
     const wasStopped = this.stopped.signal.aborted;
     return [
       this.controls(),
-      h("div", {}, this.origin && h("p", {}, this.origin), this.blocked.map((one) => this.blockedWarning(one))),
+      h("div", {}, this.origin && h("p", {}, this.origin), this.skippedWarning(), this.blocked.map((one) => this.blockedWarning(one))),
       this.list.statusBar(this.state, this.found),
       isSearching &&
         h(
@@ -202,7 +213,7 @@ export class Records {
           button("Stop", () => this.stopped.abort()),
         ),
       this.list.view(this.found),
-      !isLive && !isSearching && this.hasMore && (this.found.length > 0 || wasStopped) && button(this.wanted.text ? "Continue search" : "Load more", goOn),
+      !isLive && !isSearching && this.hasMore && (this.found.length > 0 || wasStopped) && button(this.isSearch ? "Continue search" : "Load more", goOn),
     ];
   }
 
@@ -231,6 +242,16 @@ export class Records {
         field("Contains", input("text", { type: "search", value: wanted })),
         checkbox("ignore_case", "Ignore case", !!ignoreCase),
         h("button", {}, "Show records"),
+      ),
+      h(
+        "details",
+        { open: Boolean(this.filter) },
+        h("summary", {}, "Filter by key, headers or value"),
+        h(
+          "div",
+          { class: "filters" },
+          FILTERS.map(([name, label, example]) => field(label, input(name, { value: this.wanted[name], spellcheck: "false" }), example)),
+        ),
       ),
     );
   }

@@ -3,9 +3,11 @@
 /**
  * @template Row
  * @typedef {object} Column
+ * @property {string} title
  * @property {(row: Row) => unknown} cell
  * @property {false | ((row: Row) => number | undefined)} [sortKey] Default: the text of the cell.
  * @property {boolean} [number]
+ * @property {boolean} [wide]
  */
 
 /** @type {WeakMap<object, "ascending" | "descending">} */

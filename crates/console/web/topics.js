@@ -1,9 +1,7 @@
 // All topics, and one of them.
 
-import { call, known, logs, requestId } from "./call.js";
+import { cacheLeaders, call, known, logs, requestId } from "./call.js";
 import { groups } from "./groups.js";
-import { RecordList } from "./record-list.js";
-import { Records } from "./records.js";
 import { count, duration, meaning, number, plain, size } from "./text.js";
 import { List, button, checkbox, confirmed, field, form, h, input, table } from "./ui.js";
 import { takeDraft, writeForm } from "./write.js";
@@ -17,6 +15,23 @@ const INTERNAL = "__";
 const MAX_COUNT = 2 ** 31 - 1;
 
 const link = (name, part = "") => `#/topics/${encodeURIComponent(name)}${part}`;
+
+export const partitionLink = ({ topic, partition }) => h("a", { href: link(topic, "/partitions") }, `${topic}/${partition}`);
+
+/** All partitions in a `ClusterMetadata`, with those of internal topics last. */
+export const partitionsOf = (metadata) =>
+  metadata.topics
+    .toSorted((a, b) => a.name.startsWith(INTERNAL) - b.name.startsWith(INTERNAL))
+    .flatMap(({ name, partitions }) => partitions.map((one) => ({ ...one, topic: name })));
+
+export const staleWarning = (isStale) => isStale && h("p", { class: "warn" }, "No controller is available. This page may be stale.");
+
+const TABS = { topics: "All topics", reassignments: "Reassignments", "deleted-topics": "Deleted topics" };
+
+export function topicTabs(current) {
+  const tab = ([name, title]) => h("a", { href: `#/${name}`, "aria-current": name === current && "page" }, title);
+  return h("nav", { "aria-label": "Topic lists" }, Object.entries(TABS).map(tab));
+}
 
 const sum = (all, value) => all.reduce((total, one) => total + value(one), 0);
 
@@ -53,7 +68,7 @@ export async function topics(page) {
     });
 
   page.show("Topics", () => {
-    if (!all) return [];
+    if (!all) return topicTabs("topics");
     const of = all.filter((topic) => withInternal || !topic.name.startsWith(INTERNAL));
     const isTiered = [...sizes.values()].flat().some((one) => one.tiering);
     const shownColumns = isTiered ? [...columns, inBucket] : columns;
@@ -64,7 +79,8 @@ export async function topics(page) {
     };
     const amount = { type: "number", min: 1, max: MAX_COUNT, placeholder: "default" };
     return [
-      isOld && h("p", { class: "warn" }, "No controller is available. This list may be stale."),
+      topicTabs("topics"),
+      staleWarning(isOld),
       controls,
       checkbox("internal", "Show internal topics", false, { onchange: toggle }),
       table("Topics", shownColumns, shown, { key: (topic) => topic.name, empty: "No topics found." }),
@@ -128,7 +144,9 @@ export async function topic(page, name, part = "") {
   if (part === "partitions") return placement(page, name, show);
   if (part === "groups") return groups(page, { topic: name, show });
   if (part === "options") return options(page, name, answer, show);
-  const records = new Records(page, name, partitions, new RecordList(page, name, { linksKeys: isIndexed }));
+  const [{ Records }, { RecordList }] = await Promise.all([import("./records.js"), import("./record-list.js")]);
+  cacheLeaders(answer.topic);
+  const records = new Records(page, name, answer.topic.partitions, new RecordList(page, name, { linksKeys: isIndexed }));
   show(() => records.view());
   await records.start();
 }

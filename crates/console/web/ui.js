@@ -124,6 +124,7 @@ export const form = (send, ...content) =>
 /**
  * A table. A column has a title, and what stands in the cell of a row. `number` is set to the
  * right, `wide` is left out where the screen is narrow.
+ * @type {<Row>(caption: string, columns: object[], rows: Row[], options?: {key?: (row: Row) => unknown, empty?: string}) => HTMLElement}
  */
 export function table(caption, columns, rows, { key, empty = `No ${caption.toLowerCase()}.` } = {}) {
   const kind = ({ number, wide }) => [number && "number", wide && "wide"].filter(Boolean).join(" ");
@@ -144,6 +145,10 @@ export function table(caption, columns, rows, { key, empty = `No ${caption.toLow
     h("table", {}, h("caption", {}, caption), h("thead", {}, head), h("tbody", {}, body)),
   );
 }
+
+/** Labelled figures, from an object. */
+export const tiles = (figures) =>
+  h("dl", { class: "tiles" }, Object.entries(figures).map(([name, value]) => h("div", {}, h("dt", {}, name), h("dd", {}, value))));
 
 /** Rows that are shown at once. More are found by their name, or on the next page. */
 const ROWS = 50;
