@@ -86,3 +86,12 @@ def test_searches_while_a_leader_is_frozen(browser, secured):
         browser.see("6 records found\n")
         browser.open(at(secured, f"topics/a.single?{query}"))
         browser.see("2 records found\n", "Skipped 1 partition without a leader")
+
+
+def test_skips_the_empty_partitions_of_a_wide_topic(browser, secured):
+    secured.cli("topic", "create", "a.wide", "--partitions=100", "--replication-factor=1")
+    secured.cli("produce", "a.wide", "--partition=99", stdin='{"total":2000}')
+    secured.cli("consume", "a.wide", "--until=end")
+    browser.open(at(secured, f"topics/a.wide?{urlencode({'value': LARGE})}"))
+    browser.see("1 record found\n", "99/0")
+    assert len(browser.requested_methods()) < 20

@@ -1,6 +1,6 @@
 // Reads offsets and records from a partition. The nodes do all matching.
 
-import { CallError, call, each, stream } from "./call.js";
+import { CallError, call, each, logs, stream } from "./call.js";
 
 /** @typedef {import("./export.js").StoredRecord} StoredRecord */
 /** @typedef {{topic: string, partition: number, offset: number, until: number}} Range */
@@ -48,6 +48,16 @@ export function ends(topic, partitions, signal) {
     const { offset: stable, high_watermark: last = stable } = await list("LATEST");
     return { partition, first: last && (await list("EARLIEST")).offset, stable, last };
   });
+}
+
+/**
+ * Like `ends`, with one request per node, but does not detect open transactions.
+ * @type {typeof ends}
+ */
+export async function bulkEnds(topic, partitions, signal) {
+  const found = new Map((await logs([topic])).map((log) => [log.partition, { ...log, stable: log.last }]));
+  const missing = partitions.filter((partition) => !found.has(partition));
+  return [...partitions.flatMap((partition) => found.get(partition) ?? []), ...(await ends(topic, missing, signal))];
 }
 
 /**

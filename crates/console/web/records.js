@@ -2,7 +2,7 @@
 
 import { call, each, everywhere } from "./call.js";
 import { parseInteger, parseTime, timeHint, timeZone } from "./parse.js";
-import { ends, findRecords, offsetAt } from "./partition.js";
+import { bulkEnds, ends, findRecords, offsetAt } from "./partition.js";
 import { Cursor, merged, searched } from "./reader.js";
 import { count, number, time } from "./text.js";
 import { button, checkbox, field, form, h, input, select } from "./ui.js";
@@ -16,6 +16,9 @@ const LIVE_MS = 1000;
 
 /** The minimum interval between redraws during a search. */
 const PROGRESS_MS = 250;
+
+/** With more partitions, the check for open transactions waits until the records are shown. */
+const MANY_PARTITIONS = 50;
 
 /** Above all offsets. */
 const END = Number.MAX_SAFE_INTEGER;
@@ -84,7 +87,8 @@ export class Records {
     const available = chosen.filter((one) => !this.leaderless.has(one));
     if (!available.length) return this.page.draw();
     this.say("Loading…");
-    const places = await ends(this.topic, available, this.page.signal).catch((error) => {
+    const isBulk = available.length > MANY_PARTITIONS && from !== "live";
+    const places = await (isBulk ? bulkEnds : ends)(this.topic, available, this.page.signal).catch((error) => {
       this.say("");
       throw error;
     });
@@ -103,6 +107,10 @@ export class Records {
     if (from === "live") await this.follow();
     else if (this.isSearch) await this.search();
     else await this.more();
+    if (isBulk) {
+      const nonEmpty = places.filter(({ first, last }) => first < last).map((one) => one.partition);
+      await this.findBlocked(await ends(this.topic, nonEmpty, this.page.signal));
+    }
   }
 
   async findBlocked(places) {
