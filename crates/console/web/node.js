@@ -128,7 +128,7 @@ export async function node(page, name) {
     const replicas = /** @type {Partition[]} */ (partitionsOf(metadata)).filter((one) => one.replicas.includes(id));
     // Replicas that are out of sync come first.
     replicas.sort((a, b) => Number(a.isr.includes(id)) - Number(b.isr.includes(id)));
-    loaded = { cluster, member, isStale: metadata.is_stale, replicas };
+    loaded = { cluster, member, isStale: metadata.is_stale || metadata.controller_id === undefined, replicas };
     page.draw();
     report = await call("GetClusterInfo", { local: true }, { node: id, patience: TIMEOUT_MS }).catch(() => null);
     page.draw();

@@ -83,7 +83,7 @@ export async function reassignments(page) {
     const listed = answers.length ? answers.flatMap((one) => one.reassignments) : fromMetadata(partitionsOf(metadata));
     // Every node lists a reassignment, but only the leader reports its progress.
     const all = [...Map.groupBy(listed, key).values()].map((copies) => copies.find((one) => one.progress?.length) ?? copies[0]);
-    loaded = { all, silent, isStale: metadata.is_stale };
+    loaded = { all, silent, isStale: metadata.is_stale || metadata.controller_id === undefined };
     page.draw();
   });
 }
