@@ -59,6 +59,7 @@ stories!(
     drain_racks,
     drain_steps,
     redundancy,
+    redundancy_after_growth,
     drain_needs_its_level,
     settings,
     later_options_need_their_level,
