@@ -77,7 +77,7 @@ fn the_replication_page_lists_exactly_the_existing_scripts() {
 }
 
 /// Reads all documentation pages.
-fn pages() -> Vec<(PathBuf, String)> {
+pub(crate) fn pages() -> Vec<(PathBuf, String)> {
     let docs = std::fs::read_dir(root().join("docs")).expect("docs");
     let docs = docs.map(|entry| entry.expect("a directory entry").path());
     let docs = docs.filter(|path| path.is_file());

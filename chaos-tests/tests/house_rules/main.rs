@@ -6,6 +6,7 @@ mod dependencies;
 mod docs;
 mod imports;
 mod layers;
+mod links;
 mod purity;
 mod rules;
 mod source;
