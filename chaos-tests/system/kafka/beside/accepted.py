@@ -1,5 +1,5 @@
 """Differences from Kafka that are decisions, each with its reason. Users read the same reasons in
-docs/kafka-clients.md, under "What differs"."""
+docs/differences-from-kafka.md."""
 
 from dataclasses import dataclass
 from fnmatch import fnmatchcase

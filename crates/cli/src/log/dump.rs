@@ -16,8 +16,8 @@ use std::path::{Path, PathBuf};
 /// PATH is a log file (segment, .index, .timeindex, .txnindex, .snapshot or checkpoint), a log
 /// directory (all its segments), a node's data directory (all its logs), or a parent of several
 /// such directories. Nothing is locked or modified, so the node may be running. Corrupt data is
-/// reported, and the dump resumes after it or at the next segment. Metadata entries that contain a
-/// mirror's credentials are hidden.
+/// reported, and the dump resumes after it or at the next segment. Mirror credentials, push secrets
+/// and password hashes are hidden.
 ///
 /// Exits with 0 on success, 1 if corruption was found, or 2 if the files cannot be read.
 #[derive(clap::Args)]

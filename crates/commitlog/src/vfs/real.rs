@@ -142,7 +142,7 @@ impl VfsFile for RealFile {
     }
 
     fn drop_clean_cache(&self) -> io::Result<()> {
-        // macOS has no such call: see docs/operations.md#install.
+        // macOS has no such call: see docs/installation.md.
         #[cfg(not(target_vendor = "apple"))]
         rustix::fs::fadvise(&self.0, 0, None, rustix::fs::Advice::DontNeed)?;
         Ok(())

@@ -186,8 +186,9 @@ pub(super) const FIXED: &[NodeOption] = &[
         "max_connections",
         NodeValue::Number(16, 1_000_000),
         NodeDefault::Number(4096),
-        "The maximum number of gRPC and Kafka connections from clients and nodes. At the limit, a \
-         new connection closes the one that has been idle longest. Each uses a file descriptor.",
+        "The maximum number of gRPC, Kafka and REST connections from clients and nodes. At the \
+         limit, a new connection closes the one that has been idle longest. Each uses a \
+         file descriptor.",
     ),
     fixed(
         "max_lag_partitions",

@@ -181,7 +181,7 @@ dynamic_options! {
     /// A follower that has not caught up for this long leaves the ISR.
     replica_lag_max_ms: u64 = MS, NodeDefault::Number(10_000);
     /// The rate at which the scrubber verifies logs. It reads faster if a pass would otherwise take
-    /// longer than `scrub_interval_ms`. 0 disables it.
+    /// longer than half of `scrub_interval_ms`. 0 disables it.
     scrub_bytes_per_second: u64 = NodeValue::Number(0, MAX_LONG), NodeDefault::Number(4 * MIB);
     /// The interval between the starts of two passes of the scrubber. A pass also starts with the
     /// node.
