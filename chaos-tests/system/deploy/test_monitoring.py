@@ -5,6 +5,7 @@ deploy/alerts/ottla.test.yml tests when the alerts fire.
 
 import json
 import math
+import os
 import re
 from contextlib import ExitStack
 
@@ -17,6 +18,7 @@ from system.harness.ports import reserve_ports
 from system.harness.process import Process
 from system.harness.wait import wait_until
 
+from . import metric_reference
 from .engine import DEPLOY
 from .prometheus import Prometheus, installed
 
@@ -127,3 +129,11 @@ def test_panel_shows_data(prometheus, kind, expression, legend):
     wait_until(
         expression, lambda: what_is_missing(prometheus, kind, expression, legend), None, timeout=60
     )
+
+
+def test_metric_reference_is_current(prometheus):
+    wait_until("a sample of each metric", lambda: metric_reference.render(prometheus)[1], [])
+    page, file = metric_reference.render(prometheus)[0], DEPLOY.parent / "docs/metrics.md"
+    if "OTTLA_GENERATE" in os.environ:
+        file.write_text(page)
+    assert file.read_text() == page, "run the command at the top of the page"
