@@ -169,7 +169,7 @@ def test_clients_leave_a_partly_broken_node(stack, tmp_path, fault):
     sandbox = stack.enter_context(closing(Sandbox({})))
     sandbox.create_networks()
     for node in cluster.nodes.values():
-        host = hosts[node.id] = sandbox.add_host()
+        host = hosts[node.id] = sandbox.add_host(f"node-{node.id}")
         disk, image = node.data, node.data.with_suffix(".img")
         host.run("mkfs.ext4", "-q", image, "1G")
         host.run("mount", "-o", "loop,X-mount.mkdir", image, disk)
