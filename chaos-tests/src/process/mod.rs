@@ -272,6 +272,8 @@ impl Cluster {
             Ok(())
         })
         .await
+        // The logs are deleted with the cluster, and only they say why a node has exited.
+        .with_context(|| Vec::from_iter(self.members().map(Node::log_tail)).join("\n"))
     }
 
     /// Creates a topic on three nodes, or on all if there are fewer, and waits until its

@@ -111,6 +111,12 @@ impl Node {
         Ok(std::fs::read_to_string(self.dir.join("log"))?)
     }
 
+    pub(super) fn log_tail(&self) -> String {
+        let log = self.log().unwrap_or_else(|error| error.to_string());
+        let start = log.rmatch_indices('\n').nth(10).map_or(0, |(index, _)| index);
+        format!("the log of node {} ends with: {}", self.id(), &log[start..])
+    }
+
     /// Sets the binary for its next starts, for example of another release.
     pub fn runs(&mut self, binary: &Path) {
         binary.clone_into(&mut self.binary);
