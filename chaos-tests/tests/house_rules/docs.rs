@@ -1,79 +1,11 @@
-//! The documentation names only files, tests and types that exist.
+//! The documentation names only files and types that exist.
 
 use crate::workspace::{crates, read, root};
-use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
-
-/// Folders of test scripts, and the prefix that the replication page gives their names.
-const SCRIPTS: [(&str, &str); 2] =
-    [("replication/src/script_tests/scripts", ""), ("metadata/src/controller/scripts", "c/")];
-
-fn scripts() -> Vec<String> {
-    let mut names = Vec::new();
-    for (folder, prefix) in SCRIPTS {
-        for entry in std::fs::read_dir(root().join(folder)).expect("a folder of scripts") {
-            let path = entry.expect("a directory entry").path();
-            let stem = path.file_stem().expect("a file").to_string_lossy().into_owned();
-            names.push(format!("{prefix}{stem}"));
-        }
-    }
-    names
-}
 
 /// Returns the text between backticks.
 fn quoted(page: &str) -> Vec<&str> {
     page.split('`').skip(1).step_by(2).collect()
-}
-
-/// Lists the Rust files of all crates, including tests and examples.
-fn rust_files() -> Vec<PathBuf> {
-    let mut pending: Vec<_> = crates().iter().map(|krate| root().join(&krate.folder)).collect();
-    let mut files = Vec::new();
-    while let Some(path) = pending.pop() {
-        if path.is_dir() && !path.ends_with("target") {
-            let entries = std::fs::read_dir(&path).expect("a readable directory");
-            pending.extend(entries.map(|entry| entry.expect("a directory entry").path()));
-        } else if path.extension().is_some_and(|extension| extension == "rs") {
-            files.push(path);
-        }
-    }
-    files
-}
-
-/// Returns the names of all functions. Searches the text, to find those inside macros too.
-fn functions() -> BTreeSet<String> {
-    let mut names = BTreeSet::new();
-    for file in rust_files() {
-        for after in read(file).split("fn ").skip(1) {
-            names.extend(after.split(['(', '<']).next().map(str::to_owned));
-        }
-    }
-    names
-}
-
-/// Whether a word looks like the name of a function or a script.
-fn is_name(word: &str) -> bool {
-    let plain =
-        |name: &str| !name.is_empty() && name.chars().all(|c| c.is_ascii_lowercase() || c == '_');
-    match word.strip_prefix("c/") {
-        Some(script) => plain(script),
-        None => plain(word) && word.contains('_'),
-    }
-}
-
-#[test]
-fn the_replication_page_lists_exactly_the_existing_scripts() {
-    let page = read("docs/replication-protocol.md");
-    let named: BTreeSet<&str> = quoted(&page).into_iter().collect();
-    let scripts = scripts();
-    assert!(scripts.len() > SCRIPTS.len(), "no scripts");
-    let unlisted: Vec<_> = scripts.iter().filter(|name| !named.contains(name.as_str())).collect();
-    assert!(unlisted.is_empty(), "docs/replication-protocol.md does not name {unlisted:?}");
-    let mut known = functions();
-    known.extend(scripts);
-    let unknown: Vec<_> =
-        named.iter().filter(|word| is_name(word) && !known.contains(**word)).collect();
-    assert!(unknown.is_empty(), "docs/replication-protocol.md names {unknown:?}: no such thing");
 }
 
 /// Reads all documentation pages.
@@ -81,7 +13,14 @@ pub(crate) fn pages() -> Vec<(PathBuf, String)> {
     let docs = std::fs::read_dir(root().join("docs")).expect("docs");
     let docs = docs.map(|entry| entry.expect("a directory entry").path());
     let docs = docs.filter(|path| path.is_file());
-    let top = ["README.md", "CHANGELOG.md", "CONTRIBUTING.md", "SECURITY.md", "bench/README.md"];
+    let top = [
+        "README.md",
+        "CHANGELOG.md",
+        "CONTRIBUTING.md",
+        "SECURITY.md",
+        "bench/README.md",
+        "chaos-tests/README.md",
+    ];
     let pages = docs.chain(top.map(|name| root().join(name)));
     pages.map(|path| (path.clone(), read(path))).collect()
 }

@@ -2,10 +2,8 @@
 //! away, one at a time, and tests must fail. Each file of `mutations/` names one: the text
 //! that goes, the text that replaces it, and which tests have to fail.
 //!
-//! docs/replication-protocol.md claims which test fails without which check. These tests keep
-//! that claim true. `cargo test` only shows that each mutation still applies: its text must be
-//! in the sources exactly once, so whoever rewrites a check has to rewrite its mutation. To
-//! carry them out builds and runs the cores' tests some forty times:
+//! `cargo test` only checks that each mutation still applies: its text must be in the sources
+//! exactly once. Applying them builds and runs the cores' tests some forty times:
 //!
 //! `cargo test --workspace --test mutations -- --ignored --nocapture`, and with
 //! `MUTATION=05` only those whose names begin so.
@@ -28,7 +26,7 @@ use std::fmt::Write as _;
 use std::fs;
 use std::path::{Path, PathBuf};
 
-/// The checks of the protocol that are numbered in docs/replication-protocol.md.
+/// The first mutations are the checks of Kafka's TLA+ specification.
 const NUMBERED: usize = 10;
 
 /// Scripts of the replica, and of the controller.

@@ -1,4 +1,4 @@
-//! The corpus of the fuzz targets, on the toolchain at hand. See docs/testing.md.
+//! The corpus of the fuzz targets, on the toolchain at hand. See chaos-tests/README.md.
 
 #[path = "../fuzz/bodies.rs"]
 mod bodies;
