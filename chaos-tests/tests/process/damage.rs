@@ -1,4 +1,4 @@
-//! Files are damaged while the whole cluster is down. Nothing is lost, and the nodes repair them.
+//! Files are damaged, mostly while all nodes are down. Nothing is lost, and the nodes repair them.
 
 use crate::plain;
 use crate::queue_edges::{JOBS, next, send, until_dead_letters};
@@ -153,6 +153,46 @@ async fn removed_replicas_and_segments_return_after_a_restart_of_all_nodes() -> 
     }
     fixture.start().await?;
     fixture.check_every_replica().await
+}
+
+#[tokio::test]
+async fn files_that_are_removed_from_running_nodes_return_without_a_scrub() -> anyhow::Result<()> {
+    let mut fixture = Fixture::new().await?;
+    let dirs = fixture.one_replica_each();
+    let segments = Vec::from_iter(dirs.iter().map(|dir| dir.join("00000000000000000000.log")));
+    let raft_log = fixture.cluster.node(3).data_dir().join("metadata/log");
+    std::fs::remove_dir_all(&dirs[0])?;
+    std::fs::remove_file(&segments[1])?;
+    std::fs::remove_dir_all(&raft_log)?;
+    wait_until("the files are repaired", async || {
+        ensure!(raft_log.exists() && segments.iter().all(|file| file.exists()));
+        Ok(())
+    })
+    .await?;
+    fixture.cluster.wait_healthy().await?;
+    fixture.write().await?;
+    fixture.check_every_replica().await
+}
+
+#[tokio::test]
+async fn a_leader_whose_disk_is_wiped_leaves_the_isr_and_reports_it() -> anyhow::Result<()> {
+    let mut fixture = Fixture::new().await?;
+    let wiped = fixture.cluster.leader(TOPIC, 0).await?;
+    let dir = fixture.cluster.node(wiped).data_dir();
+    // Unlike a recursive removal, this cannot race with the node's writes.
+    for name in ["partitions", "meta.properties", "meta.backup"] {
+        std::fs::rename(dir.join(name), dir.with_extension(name))?;
+    }
+    let admin = crate::queues::client(&fixture.cluster).await?.admin();
+    wait_until("the node notices", async || {
+        let topic = fixture.cluster.describe(TOPIC).await?;
+        ensure!(topic.partitions.iter().all(|it| !it.isr.contains(&wiped)), "{topic:?}");
+        let health = format!("{:?}", admin.cluster_health().await?);
+        ensure!(health.contains("was wiped or unmounted"), "{health}");
+        Ok(())
+    })
+    .await?;
+    fixture.write().await
 }
 
 #[tokio::test]

@@ -1,6 +1,7 @@
-//! Keeps this node's stored data intact: `scrubber` finds damage, and `repair` fixes it.
+//! Keeps this node's stored data intact: `scrubber` and `removals` find damage, and `repair` fixes it.
 
 mod copies;
+mod removals;
 mod repair;
 mod scrubber;
 
@@ -13,7 +14,8 @@ const MAX_PROBLEMS: usize = 20;
 
 /// Scrubs and repairs until the node stops. Nothing here changes a log after this returns.
 pub(crate) async fn run(context: Arc<Context>) {
-    tokio::join!(context.stop.run_until_cancelled(scrubber::run(&context)), repair::run(&context));
+    let checks = futures::future::join(scrubber::run(&context), removals::run(&context));
+    tokio::join!(context.stop.run_until_cancelled(checks), repair::run(&context));
 }
 
 pub(crate) fn report(context: &Context) -> Integrity {

@@ -7,6 +7,7 @@ use crate::format::batch_headers;
 use crate::vfs::VfsFile as _;
 use bytes::Bytes;
 use ottla_proto::Offset;
+use std::collections::BTreeSet;
 use std::io::ErrorKind::NotFound;
 
 /// A damaged segment.
@@ -70,6 +71,25 @@ impl Log {
     #[must_use]
     pub fn segment_ends(&self) -> Vec<Offset> {
         self.state.read().slots[1..].iter().map(|slot| slot.segment.base - 1).collect()
+    }
+
+    /// The base offsets of segments whose files seem to be gone, unless that is known already.
+    /// Scrubbing these rules out a concurrent deletion or compaction.
+    #[must_use]
+    pub fn missing_segments(&self) -> Vec<Offset> {
+        let mut bases: BTreeSet<Offset> = {
+            let state = self.state.read();
+            state.slots.iter().filter(|slot| slot.size > 0).map(|slot| slot.segment.base).collect()
+        };
+        let names = match self.vfs().list(&self.dir) {
+            Err(error) if error.kind() != NotFound => return Vec::new(),
+            names => names.unwrap_or_default(),
+        };
+        let present = names.iter().filter_map(|name| base_of(name, "log"));
+        for base in present.chain(self.damage.lock().keys().copied()) {
+            bases.remove(&base);
+        }
+        Vec::from_iter(bases)
     }
 
     /// An open file stays readable after it was removed or replaced, and from the page cache.

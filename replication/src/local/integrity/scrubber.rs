@@ -10,6 +10,7 @@ use crate::local::state::opening::OpeningProgress;
 use crate::local::state::partition::Partition;
 use crate::options::Limits;
 use ottla_commitlog::checkpoint;
+use ottla_commitlog::data_dir::DataDir;
 use ottla_host::blocking;
 use ottla_proto::Offset;
 use std::ops::Range;
@@ -42,11 +43,30 @@ async fn retry_metadata(context: &Context) {
     }
 }
 
-async fn scrub_metadata(context: &Context) {
+pub(super) async fn scrub_metadata(context: &Context) {
+    let mut problems = unformatted_directories(context).await;
     let report = context.cluster.scrub().await;
+    problems.extend(report.unrepaired);
     let mut integrity = context.integrity.lock();
     integrity.repairs += report.repaired.len() as u64;
-    integrity.problems = report.unrepaired;
+    integrity.problems = problems;
+}
+
+/// Describes the data directories that have lost their identity. It is not rewritten, because the disk
+/// may be unmounted.
+pub(super) async fn unformatted_directories(context: &Context) -> Vec<String> {
+    let directories = Vec::from_iter(context.online_directories());
+    let describe = |(_, path): (usize, PathBuf)| {
+        matches!(DataDir::identity_at(&path), Ok(None)).then(|| {
+            format!(
+                "{} was wiped or unmounted: stop the node, and mount or replace the disk",
+                path.display()
+            )
+        })
+    };
+    blocking(move || directories.into_iter().filter_map(describe).collect())
+        .await
+        .unwrap_or_default()
 }
 
 async fn run_passes(context: &Context) {

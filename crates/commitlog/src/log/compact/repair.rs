@@ -91,7 +91,8 @@ impl Log {
         // If the parent is missing too, the disk may be unmounted.
         let parent = self.vfs().list(self.dir.parent().unwrap_or(&self.dir));
         let created = parent.and_then(|_| create_dir_durably(self.vfs(), &self.dir));
-        created.map_err(|error| LogError::io("mkdir", &self.dir, error))?;
+        created
+            .map_err(|error| self.offline_unless_full(LogError::io("mkdir", &self.dir, error)))?;
         let epochs = self.state.read().epochs.clone();
         self.write_epochs(&mut writer, &epochs)?;
         drop(writer);
