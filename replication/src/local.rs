@@ -108,7 +108,7 @@ pub(crate) struct Context {
     pub(crate) images: watch::Sender<Arc<Image>>,
     pub(crate) partitions: RwLock<PartitionMap<Arc<Partition>>>,
     /// High watermarks from the last run.
-    pub(crate) old_watermarks: HashMap<PartitionId, Watermark>,
+    pub(crate) old_watermarks: Mutex<HashMap<PartitionId, Watermark>>,
     /// Notified when a replica has lost its leader.
     pub(crate) leaderless: Notify,
     pub(crate) integrity: Mutex<Integrity>,

@@ -107,7 +107,8 @@ impl Replicas {
             old_watermarks: watermarks::load(
                 options.shared.vfs(),
                 options.data_dirs.first().path(),
-            ),
+            )
+            .into(),
             opening: Opening::new(options.data_dirs.count()),
             small_appends: (0..options.data_dirs.count()).map(|_| Arc::default()).collect(),
             disk_threads: (0..options.data_dirs.count())

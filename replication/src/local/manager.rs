@@ -183,6 +183,10 @@ fn settle(context: &Arc<Context>, image: &Image, id: PartitionId, start: Option<
         .zip(image.partitions.get(&id))
         .filter(|(_, partition)| partition.replicas.contains(&context.node_id));
     let Some((topic, partition)) = wanted else {
+        // If a reassignment brings it back, its empty log is not a loss.
+        if image.partitions.contains_key(&id) {
+            context.old_watermarks.lock().remove(&id);
+        }
         if let Some(gone) = context.partitions.write().remove(&id) {
             context.leaving.begin(id);
             gone.delete();

@@ -43,7 +43,7 @@ pub(crate) async fn restore(
     log: &Arc<Log>,
     clean_since: Option<LeaderEpoch>,
 ) -> Watermark {
-    let stored = context.old_watermarks.get(&id).copied().unwrap_or_default();
+    let stored = context.old_watermarks.lock().get(&id).copied().unwrap_or_default();
     let (end, offset) = (log.bounds().end, stored.offset);
     let epochs = stored.record_epoch.zip(epoch_before(log, offset));
     if end >= offset && epochs.is_none_or(|(stored, found)| stored == found) {
@@ -115,10 +115,10 @@ fn encode(context: &Context) -> String {
     let mut lines = BTreeMap::new();
     // A log that is not open keeps its line, which may be the only evidence of a loss.
     if context.image().offset.0 == 0 {
-        lines.extend(context.old_watermarks.clone());
+        lines.extend(context.old_watermarks.lock().clone());
     }
     for partition in context.all_partitions() {
-        let old = || context.old_watermarks.get(&partition.id).copied();
+        let old = || context.old_watermarks.lock().get(&partition.id).copied();
         let current = partition.status().zip(partition.log()).map(Watermark::of);
         lines.extend(current.or_else(old).map(|line| (partition.id, line)));
     }

@@ -93,3 +93,22 @@ async fn who_leaves_the_assignment_deletes_its_log() {
     assert_eq!(three.node(leader).read_all("t").await, ["one"]);
     three.end().await;
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_partition_that_returns_to_a_restarted_node_is_not_suspect() {
+    let mut three = Three::on_real_disks().await;
+    let id = three.quorum.create_topic("t", &[]);
+    let (node, others) = (three.quorum.leader(id), three.quorum.followers(id));
+    let all = [1, 2, 3].map(NodeId);
+    three.node(node).produce("t", "one").await.expect("acknowledged");
+    three.take(node).die().await;
+    three.restart(node).await;
+    three.until_isr(id, &all).await;
+    reassign(&three, &others);
+    until_gone(&log_dir(&three, node, id)).await;
+    reassign(&three, &all);
+    three.until_isr(id, &all).await;
+    assert!(!three.node(node).partition(id).log().expect("open").is_suspect());
+    assert_eq!(three.node(node).replicas.integrity().repairs, 0);
+    three.end().await;
+}
