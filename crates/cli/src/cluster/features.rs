@@ -4,6 +4,7 @@
 use crate::connection::Connection;
 use ottla_cli::output::table;
 use ottla_client::{Probe, v1};
+use ottla_proto::health::name_nodes;
 use serde_json::{Value, json};
 
 /// Show or raise the cluster's feature level, and show the levels each node supports.
@@ -31,6 +32,9 @@ pub(super) async fn run(args: &Features) -> anyhow::Result<()> {
     if let Some(level) = args.upgrade {
         let level = Some(u32::from(level)).filter(|level| *level > 0);
         let raised = admin.upgrade_features(level).await?;
+        if level.is_none() {
+            check_latest(raised.level, &admin.cluster_info().await?.nodes)?;
+        }
         let now = if raised.changed { "is now" } else { "was already" };
         let text = || format!("the feature level {now} {}", raised.level);
         let json = || json!({ "feature_level": raised.level, "changed": raised.changed });
@@ -40,6 +44,17 @@ pub(super) async fn run(args: &Features) -> anyhow::Result<()> {
     let nodes = admin.probe(info.nodes.clone()).await;
     let json = || json(info.feature_level, &nodes);
     Ok(args.connection.format.print(|| text(info.feature_level, &nodes), json)?)
+}
+
+/// A controller that runs the old release considers its own level the latest.
+fn check_latest(level: u32, nodes: &[v1::ClusterNode]) -> anyhow::Result<()> {
+    let latest = nodes.iter().map(|node| node.max_feature_level).max().unwrap_or(level);
+    let older = nodes.iter().filter(|node| node.max_feature_level < latest);
+    let older = name_nodes("upgrade first", &Vec::from_iter(older.map(|node| node.node_id)));
+    match older.filter(|_| level < latest) {
+        Some(older) => anyhow::bail!("the feature level is {level}, not {latest}; {older}"),
+        None => Ok(()),
+    }
 }
 
 fn version(probe: &Probe) -> Option<&str> {
@@ -109,6 +124,14 @@ mod tests {
         let answer =
             v1::GetClusterInfoResponse { version, ..v1::GetClusterInfoResponse::default() };
         Probe { node, answer: Ok(answer) }
+    }
+
+    #[test]
+    fn an_upgrade_to_the_latest_level_fails_while_releases_differ() {
+        let nodes = [probe(1, 6), probe(2, 5), probe(3, 5)].map(|probe| probe.node);
+        let error = check_latest(5, &nodes).unwrap_err().to_string();
+        assert_eq!(error, "the feature level is 5, not 6; upgrade first: node 2, node 3");
+        assert!(check_latest(5, &nodes[1..]).is_ok());
     }
 
     /// An upgrade is offered once every node supports it, including nodes that are down.

@@ -12,7 +12,10 @@ use tokio::time::{Instant, sleep};
 /// How long a node that is gone may still count as running.
 const STOPPED_PATIENCE: Duration = Duration::from_secs(10);
 
-/// How often that is asked.
+/// How long a node that was just started may take to register.
+const REGISTRATION_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// The interval between attempts.
 const LOOK_AGAIN: Duration = Duration::from_millis(200);
 
 /// Promote a node to a voter in the metadata quorum.
@@ -80,7 +83,18 @@ pub(crate) struct ReplaceDisk {
 
 pub(super) async fn add(args: &Add) -> anyhow::Result<()> {
     let admin = args.connection.client().await?.admin();
-    let added = admin.add_voter(args.node).await?;
+    let deadline = Instant::now() + REGISTRATION_TIMEOUT.min(args.connection.timeout);
+    let added = loop {
+        match admin.add_voter(args.node).await {
+            Err(error)
+                if error.reason() == Some(ErrorReason::UnknownNode)
+                    && Instant::now() < deadline =>
+            {
+                sleep(LOOK_AGAIN).await;
+            }
+            result => break result?,
+        }
+    };
     let how = if added.changed { "votes now" } else { "votes already" };
     let text = || format!("node {} {how}; voters {}", args.node, list(&added.voters));
     let json = || json!({ "node": args.node, "changed": added.changed, "voters": added.voters });
