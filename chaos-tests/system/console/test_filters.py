@@ -76,6 +76,18 @@ def test_filters_a_live_tail(browser, secured):
         browser.see(f"Showing the latest {count} record", f'{{"total":{count}999}}')
 
 
+def test_a_live_tail_of_many_partitions_reads_only_those_with_new_records(browser, secured):
+    secured.cli("topic", "create", "a.idle", "--partitions=100", "--replication-factor=1")
+    browser.open(at(secured, "topics/a.idle?from=live"))
+    browser.see("Waiting for new records")
+    browser.driver.execute_script("performance.clearResourceTimings()")
+    for count, partition in enumerate([7, 99, 7], 1):
+        secured.cli("produce", "a.idle", f"--partition={partition}", stdin=f"value-{count}")
+        browser.see(f"Showing the latest {count} record", f"value-{count}")
+    urls = browser.driver.execute_script("return performance.getEntries().map(one => one.name)")
+    assert 0 < sum(url.endswith("/Search") for url in urls) < 100
+
+
 def test_searches_while_a_leader_is_frozen(browser, secured):
     secured.cli("topic", "create", "a.single", "--partitions=3", "--replication-factor=1")
     for partition in range(3):

@@ -212,7 +212,7 @@ async function route() {
   const header = h("header", {}, frame(PARENTS[name] ?? (name || home)));
   morph(document.querySelector("header"), header);
   if (settings.login && !session.user) return logIn();
-  page.show(rest[0] ?? TITLES[name] ?? "Ottla", () => []);
+  page.show(name === "nodes" && rest.length ? `Node ${rest[0]}` : rest[0] ?? TITLES[name] ?? "Ottla", () => []);
   document.getElementById("main").focus({ preventScroll: true });
   scrollTo(0, 0);
   await page.attempt(async () => {

@@ -205,7 +205,9 @@ export async function everywhere(method, request = {}) {
   if (!silent.length && answers.every(({ coverage }) => coverage?.total > covered.size)) {
     throw new Error("A coordinator has just moved, so the list would be incomplete.");
   }
-  return { answers, silent };
+  // The other nodes may have taken over all coordinators of a node that is down.
+  const isComplete = covered.size > 0 && answers.every(({ coverage }) => coverage?.total === covered.size);
+  return { answers, silent: isComplete ? [] : silent };
 }
 
 /** Returns the offsets and sizes of all partitions with a reachable leader, of `topics` or of all topics. */

@@ -182,17 +182,26 @@ export class Records {
     this.say("Waiting for new records…");
     let polls = 0;
     await this.page.repeat(LIVE_MS, async () => {
-      const pieces = await each(this.cursors, (cursor) => this.read(cursor.partition, cursor.low, END));
+      const cursors = await this.cursorsToPoll();
+      const pieces = await each(cursors, (cursor) => this.read(cursor.partition, cursor.low, END));
       // Advance only after all reads have succeeded, so that a failed poll skips no records.
-      const records = this.cursors.flatMap((cursor, index) => {
+      const records = cursors.flatMap((cursor, index) => {
         cursor.low = pieces[index].next;
         return pieces[index].records.map((record) => ({ ...record, partition: cursor.partition }));
       });
       records.sort((one, other) => other.timestamp_ms - one.timestamp_ms);
       this.found = [...records, ...this.found].slice(0, MOST);
       if (records.length) this.say(`Showing the latest ${count(this.found.length, "record")}`);
-      if (++polls % 5 === 0) await this.findBlocked(await ends(this.topic, this.cursors.map((one) => one.partition), this.page.signal));
+      if (++polls % 5 === 0) await this.findBlocked(await ends(this.topic, cursors.map((one) => one.partition), this.page.signal));
     });
+  }
+
+  /** With many partitions, one request per node finds those that have unread records. */
+  async cursorsToPoll() {
+    if (this.cursors.length <= MANY_PARTITIONS) return this.cursors;
+    const places = await bulkEnds(this.topic, this.cursors.map((one) => one.partition), this.page.signal);
+    const lasts = new Map(places.map(({ partition, last }) => [partition, last]));
+    return this.cursors.filter(({ partition, low }) => low < lasts.get(partition));
   }
 
   get hasMore() {

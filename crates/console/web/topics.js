@@ -141,7 +141,7 @@ export async function topic(page, name, part = "") {
     show(() => lookup.view());
     return lookup.start();
   }
-  if (part === "partitions") return placement(page, name, show);
+  if (part === "partitions") return placement(page, name, show, isIndexed);
   if (part === "groups") return groups(page, { topic: name, show });
   if (part === "options") return options(page, name, answer, show);
   const [{ Records }, { RecordList }] = await Promise.all([import("./records.js"), import("./record-list.js")]);
@@ -169,7 +169,7 @@ function tiering(partitions) {
   return partitions.length > 0 && table("Tiered storage", columns, partitions, { key: (one) => one.partition });
 }
 
-async function placement(page, name, show) {
+async function placement(page, name, show, isIndexed) {
   let all = [];
   const columns = [
     { title: "Partition", number: true, cell: (one) => one.partition },
@@ -197,7 +197,7 @@ async function placement(page, name, show) {
   show(() => [
     table("Partitions", columns, all, { key: (one) => one.partition }),
     tiering(all.filter((one) => one.tiering)),
-    page.mayWrite && [
+    page.mayWrite && !isIndexed && [
       h("h2", {}, "Add partitions"),
       form(
         add,
