@@ -85,9 +85,11 @@ conditions! {
         "start the partition's other replicas, and read the node's log";
     DISK_OFFLINE: Error, OttlaDiskOffline, "restart the node with a working disk";
     DISK_STALLED: Error, OttlaDiskStalled, "check `dmesg` and competing I/O; replace a failing disk";
-    DISK_FULL: Error, OttlaDiskRefusesWrites, "delete records or topics, or lower `retention.ms`; if that times out, restart the node first";
+    DISK_FULL: Error, OttlaDiskRefusesWrites,
+        "enlarge the disk, or delete records or topics (if that times out, restart the node); or stop the node, so that other replicas lead";
     DISK_LOW: Warning, OttlaDiskFillsUp, "lower the retention, move partitions or enlarge the disk";
-    INTEGRITY: Error, OttlaIntegrityProblem, "start all replicas so that they can repair it, or correct the clock";
+    INTEGRITY: Error, OttlaIntegrityProblem,
+        "start all replicas so that they can repair it, or correct the clock; without another copy, see docs/damage.md";
     MIRROR_FAILING: Warning, OttlaMirrorFailing, "run `ottla mirror describe`";
     BUCKET_FAILING: Warning, OttlaUploadsFailing, "run `ottla bucket status`";
     MISCONFIGURED: Warning, OttlaMisconfigured, "correct the certificate or option that the message names";
@@ -106,11 +108,11 @@ pub fn abbreviate(mut names: impl Iterator<Item = String>) -> String {
     first + names.next().map_or("", |_| ", …")
 }
 
-/// Lists nodes. `None` if there are none.
+/// Lists nodes, so that an id cannot be read as a count. `None` if there are none.
 #[must_use]
 pub fn name_nodes(what: &str, ids: &[u64]) -> Option<String> {
-    let ids: Vec<_> = ids.iter().map(u64::to_string).collect();
-    (!ids.is_empty()).then(|| format!("{what}: {}", ids.join(",")))
+    let ids: Vec<_> = ids.iter().map(|id| format!("node {id}")).collect();
+    (!ids.is_empty()).then(|| format!("{what}: {}", ids.join(", ")))
 }
 
 impl GetClusterHealthResponse {

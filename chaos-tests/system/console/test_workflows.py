@@ -572,7 +572,7 @@ def test_asks_how_the_cluster_is(browser: Browser, cluster: DevCluster) -> None:
     browser.check("cluster")
     with cluster.frozen(3):
         browser.see(
-            "Unhealthy", "Fenced nodes: 3", "Remedy: start the node", "No response from node 3"
+            "Unhealthy", "Fenced nodes: node 3", "Remedy: start the node", "No response from node 3"
         )
         browser.press("Runbook")
         browser.see("ottla cluster info")

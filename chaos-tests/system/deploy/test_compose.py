@@ -112,7 +112,7 @@ def cut_a_leader_off(engine, compose, cluster):
         engine.docker("network", "disconnect", cluster.network, container)
         some_more()
     told = cluster.ottla("cluster", "health", check=False)
-    if told.returncode == 0 or f"unreachable nodes: {cut}" not in told.stdout:
+    if told.returncode == 0 or f"unreachable nodes: node {cut}" not in told.stdout:
         raise Failed(f"node {cut} is cut off, and the cluster says: {told.stdout}{told.stderr}")
     # Nobody should restart it for that.
     if probe(engine, container, "--live").returncode != 0:

@@ -1061,7 +1061,7 @@ pub struct LeaderHint {
 pub enum ErrorReason {
     /// The client does not know the reason that the node sent.
     Unspecified = 0,
-    /// A field is missing, malformed or out of range.
+    /// A field or REST path is missing, malformed or out of range, or a request id was reused.
     InvalidRequest = 1,
     /// The topic name is malformed or reserved.
     InvalidTopicName = 2,
@@ -1069,7 +1069,8 @@ pub enum ErrorReason {
     InvalidPartitions = 3,
     /// The cluster cannot place this number of replicas.
     InvalidReplicationFactor = 4,
-    /// An option is unknown, or cannot have this value. Static options belong in the node's file.
+    /// An option is unknown, cannot have this value, or does not allow the request.
+    /// Static options belong in the node's file.
     InvalidConfig = 5,
     /// `acks` is not none, leader or all.
     InvalidAcks = 6,
@@ -1124,11 +1125,11 @@ pub enum ErrorReason {
     RequestTimedOut = 42,
     /// Leadership ended before the record was committed; it may or may not survive.
     LeadershipLost = 43,
-    /// This node cannot serve the partition: its disk failed.
+    /// This node cannot serve the partition: its disk failed, or the records are damaged.
     PartitionOffline = 50,
     /// The disk named in the message has too little free space. See `ottla cluster disk`.
     DiskFull = 51,
-    /// A limit of this node was exceeded; `RetryInfo` gives the backoff.
+    /// A node's limit or a queue's length limit was exceeded; `RetryInfo` gives the backoff.
     Overloaded = 52,
     /// The node is stopping. Retry on another one.
     ShuttingDown = 53,

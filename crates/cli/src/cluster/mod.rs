@@ -392,7 +392,9 @@ mod tests {
         let mut status = Status { health, nodes: vec![probe(1, true), probe(2, false)] };
         assert!(!status.is_healthy());
         assert!(
-            status.text().starts_with("unhealthy\n  unreachable nodes: 2\n    NODE_DOWN: start")
+            status
+                .text()
+                .starts_with("unhealthy\n  unreachable nodes: node 2\n    NODE_DOWN: start")
         );
         assert_eq!(status.json()["nodes"][1]["reachable"], false);
         status.nodes.pop();
