@@ -213,10 +213,19 @@ def crates() -> dict[str, pathlib.Path]:
     return {package["name"]: pathlib.Path(package["manifest_path"]).parent for package in found}
 
 
+def isolate_regex_rounds() -> None:
+    """Restricts two patterns to the topics of their round. The test deletes the previous round's
+    topics with a consumer that allows auto-creation, so a metadata refresh can re-create them."""
+    path = LIBRDKAFKA / "tests" / "0033-regex_subscribe.c"
+    pattern = r'"(\^\.\*regex_subscribe_\w+\.\*)"'
+    path.write_text(re.sub(pattern, r'rd_strdup(tsprintf("\1%s", groupid))', path.read_text()))
+
+
 def prepare_librdkafka() -> None:
     copy_once(crates()["rdkafka-sys"] / "librdkafka", LIBRDKAFKA)
     if (LIBRDKAFKA / "tests" / "test-runner").exists():
         return
+    isolate_regex_rounds()
     # The tests mostly wait, so optimisation would only make the build slower.
     disabled = ["curl", "gssapi", "optimization", "debug-symbols"]
     build("./configure", *(f"--disable-{what}" for what in disabled), cwd=LIBRDKAFKA)
