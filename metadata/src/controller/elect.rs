@@ -64,7 +64,7 @@ fn unclean(
     if partition.leader.is_some() {
         return Ok(None);
     }
-    let winner = logs.compare(image, id, partition, true);
+    let winner = logs.forced_winner(image, id, partition);
     let target = PartitionTarget { unclean: true, winner, ..PartitionTarget::none(partition) };
     partition_change(image, id, partition, &target).map(Some).ok_or_else(|| {
         let message = format!(

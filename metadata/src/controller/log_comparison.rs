@@ -70,6 +70,17 @@ pub(super) struct Winner {
 
 type Report<'a> = (NodeId, &'a LogSummary);
 
+/// What the replicas of one partition have reported in its current epoch.
+#[derive(Debug, Default)]
+pub(super) struct Evidence<'a> {
+    /// The replicas that can lead, in assignment order.
+    pub(super) candidates: Vec<Report<'a>>,
+    /// The replicas that are running but fenced, for example because of a broken link.
+    pub(super) fenced: Vec<Report<'a>>,
+    /// The highest committed offset in any report, even if its node has stopped since.
+    pub(super) committed: Offset,
+}
+
 /// Whether the partition's next leader is chosen here.
 pub(super) fn compares_logs(image: &Image, partition: &Partition) -> bool {
     image.feature_level >= FeatureLevel::SAFE_RECOVERY
@@ -77,17 +88,17 @@ pub(super) fn compares_logs(image: &Image, partition: &Partition) -> bool {
         && partition.replicas.len() > 1
 }
 
-/// Returns the next leader, or `None` to wait for more reports. `reports` are those of live
-/// replicas, in assignment order. With `is_forced`, an operator accepts a loss.
+/// Returns the next leader, or `None` to wait for more reports. With `is_forced`, an operator
+/// accepts a loss.
 pub(super) fn compare(
     image: &Image,
     id: PartitionId,
     partition: &Partition,
-    reports: &[Report<'_>],
+    evidence: &Evidence<'_>,
     is_forced: bool,
 ) -> Option<Winner> {
     let config = &image.topics.get(&id.topic)?.config;
-    let committed = reports.iter().map(|(_, log)| log.committed).max()?;
+    let (reports, committed) = (&evidence.candidates, evidence.committed);
     let seems_intact =
         |(_, log): &Report<'_>| log.condition != LogCondition::Suspect && log.end >= committed;
     let all = || reports.iter().copied();
@@ -111,10 +122,14 @@ pub(super) fn compare(
         // Every eligible reporter may be damaged. A newer epoch outside the ELR proves nothing (as
         // in figure 8 of the Raft paper), but a longer copy of the same log is always safe.
         let longer = all().filter(|report| seems_intact(report) && report.1.extends(candidate.1));
-        let (node, _) = best(longer).unwrap_or(candidate);
+        let (node, log) = best(longer).unwrap_or(candidate);
+        // The additional records of a fenced replica may have been committed.
+        let is_behind = evidence.fenced.iter().any(|other| {
+            partition.elr.contains(&other.0) && seems_intact(other) && other.1.is_ahead_of(log)
+        });
         // With fewer replicas nothing can be committed, so waiting costs little.
         let is_enough = reports.len() >= config.effective_min_isr(factor).min(tolerated + 1);
-        if is_final || (is_enough && has_waited(candidate)) {
+        if is_final || (is_enough && !is_behind && has_waited(candidate)) {
             return Some(Winner { node, is_complete: !is_forced });
         }
         let is_due = config.unclean_leader_election_enable && has_waited(candidate);

@@ -4,8 +4,11 @@
 
 use super::brokers::current_broker;
 use super::draft::Draft;
-use super::log_comparison::{LogSummary, MAX_REPORTED_EPOCHS, Winner, compare, compares_logs};
+use super::log_comparison::{
+    Evidence, LogSummary, MAX_REPORTED_EPOCHS, Winner, compare, compares_logs,
+};
 use super::partitions::{PartitionTarget, partition_change};
+use super::sessions::Sessions;
 use super::{Reply, ReportLogs};
 use crate::image::{Image, Partition};
 use ottla_proto::{ApiError, BrokerEpoch, NodeId, PartitionId};
@@ -22,7 +25,9 @@ impl LogReports {
     pub(super) fn receive(
         &mut self,
         draft: &mut Draft,
+        sessions: &Sessions,
         request: ReportLogs,
+        now_ms: u64,
     ) -> Result<Reply, ApiError> {
         let ReportLogs { node_id, broker_epoch, logs } = request;
         current_broker(draft.image(), node_id, broker_epoch)?;
@@ -40,29 +45,49 @@ impl LogReports {
                 continue;
             }
             self.0.insert((id, node_id), (broker_epoch, log));
-            let winner = self.compare(image, id, partition, false);
+            let is_running = |node, epoch| sessions.is_live(node, epoch, now_ms);
+            let evidence = self.evidence(image, id, partition, is_running);
+            let winner = compare(image, id, partition, &evidence, false);
             let target = PartitionTarget { winner, ..PartitionTarget::none(partition) };
             draft.extend(partition_change(image, id, partition, &target));
         }
         Ok(Reply::Done)
     }
 
-    /// Compares the reports that live processes made in the partition's current epoch.
-    pub(super) fn compare(
+    /// The best log among the replicas that can lead, whatever it lacks.
+    pub(super) fn forced_winner(
         &self,
         image: &Image,
         id: PartitionId,
         partition: &Partition,
-        is_forced: bool,
     ) -> Option<Winner> {
-        let current = |&node: &NodeId| {
-            let (broker_epoch, log) = self.0.get(&(id, node))?;
-            let is_current = image.brokers.get(&node)?.epoch == *broker_epoch
-                && log.leader_epoch == partition.leader_epoch;
-            (is_current && image.can_serve(node, id)).then_some((node, log))
-        };
-        let reports: Vec<_> = partition.replicas.iter().filter_map(current).collect();
-        compare(image, id, partition, &reports, is_forced)
+        compare(image, id, partition, &self.evidence(image, id, partition, |_, _| false), true)
+    }
+
+    fn evidence(
+        &self,
+        image: &Image,
+        id: PartitionId,
+        partition: &Partition,
+        is_running: impl Fn(NodeId, BrokerEpoch) -> bool,
+    ) -> Evidence<'_> {
+        let mut evidence = Evidence::default();
+        for &node in &partition.replicas {
+            let Some((broker_epoch, log)) = self.0.get(&(id, node)) else { continue };
+            if log.leader_epoch != partition.leader_epoch {
+                continue;
+            }
+            evidence.committed = evidence.committed.max(log.committed);
+            if image.brokers.get(&node).is_none_or(|broker| broker.epoch != *broker_epoch) {
+                continue;
+            }
+            if image.can_serve(node, id) {
+                evidence.candidates.push((node, log));
+            } else if is_running(node, *broker_epoch) && !image.is_offline(node, id) {
+                evidence.fenced.push((node, log));
+            }
+        }
+        evidence
     }
 
     /// Drops the reports of partitions that no longer wait for a leader.

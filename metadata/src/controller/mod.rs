@@ -246,7 +246,9 @@ impl Controller {
             Command::Reassign(request) => reassign::begin(draft, &request),
             Command::CancelReassignment(request) => reassign::cancel(draft, &request),
             Command::ElectLeader(request) => elect::elect(draft, &self.logs, &request),
-            Command::ReportLogs(request) => self.logs.receive(draft, request),
+            Command::ReportLogs(request) => {
+                self.logs.receive(draft, &self.sessions, request, now_ms)
+            }
             Command::AlterPartition(request) => alter_partition::alter(draft, &request),
             Command::ReportOffline(request) => offline::report(draft, &request),
             Command::AllocateProducerIds { node_id, broker_epoch } => producer_ids::allocate(

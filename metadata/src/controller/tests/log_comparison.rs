@@ -1,9 +1,10 @@
 //! Elections of a partition whose ISR is empty.
 
+use super::acts::Act;
 use super::world::World;
 use crate::controller::LogCondition::{Suspect, Verified};
-use crate::controller::log_comparison::compare;
-use crate::controller::{LogCondition, LogSummary};
+use crate::controller::log_comparison::{Evidence, compare};
+use crate::controller::{Command, LogCondition, LogSummary, ReportLogs};
 use crate::image::Partition;
 use ottla_proto::{LeaderEpoch, NodeId};
 
@@ -36,8 +37,12 @@ fn elect(replicas: u64, elr: &[u64], logs: &[(u64, LogSummary)]) -> Option<(u64,
         leader: None,
         ..Partition::clone(partition)
     };
-    let reports: Vec<_> = logs.iter().map(|(node, log)| (NodeId(*node), log)).collect();
-    compare(&image, *id, &partition, &reports, false).map(|it| (it.node.0, it.is_complete))
+    let evidence = Evidence {
+        candidates: logs.iter().map(|(node, log)| (NodeId(*node), log)).collect(),
+        fenced: Vec::new(),
+        committed: logs.iter().map(|(_, log)| log.committed).max()?,
+    };
+    compare(&image, *id, &partition, &evidence, false).map(|it| (it.node.0, it.is_complete))
 }
 
 #[test]
@@ -68,4 +73,42 @@ fn a_replica_outside_the_elr_wins_only_with_a_longer_copy_of_the_same_log() {
     let diverged = LogSummary { epochs: vec![(LeaderEpoch(1), 0), (LeaderEpoch(2), 3)], ..log(20) };
     assert_eq!(elect(3, &[1], &[(1, log(5)), (2, diverged.clone()), (3, log(2))]), Some((1, true)));
     assert_eq!(elect(3, &[1], &[(1, log(5)), (2, diverged), (3, log(9))]), Some((3, true)));
+}
+
+/// After a restart of all nodes, an eligible replica reports `theirs` while it is fenced, and then
+/// perhaps stops. Returns whether the other eligible replica leads with its five records.
+fn leads_without_the_fenced_replica(theirs: LogSummary, stops: bool) -> bool {
+    let mut world = World::new();
+    world.all_fall_silent();
+    world.revive_all();
+    let mut partitions = world.image.partitions.clone().into_iter();
+    let (id, partition) = partitions.find(|(_, it)| it.replicas.len() == 3).expect("a partition");
+    let [candidate, NodeId(node)] = partition.elr[..] else { panic!("{partition:?}") };
+    let lagging =
+        *partition.replicas.iter().find(|it| !partition.elr.contains(it)).expect("a third");
+    let report = |world: &World, node_id, log| {
+        let logs = vec![(id, LogSummary { leader_epoch: partition.leader_epoch, ..waited(log) })];
+        Command::ReportLogs(ReportLogs {
+            node_id,
+            broker_epoch: world.epoch_of(node_id, false),
+            logs,
+        })
+    };
+    let mut commands =
+        world.commands(&Act::Beat { node, stale: false, behind: 0, fence: true, shutdown: false });
+    commands.push(report(&world, NodeId(node), theirs));
+    if stops {
+        commands.extend(world.commands(&Act::Gone { node, stale: false }));
+    }
+    commands.extend([report(&world, lagging, log(0)), report(&world, candidate, log(5))]);
+    world.decide_and_commit(commands);
+    world.image.partitions[&id].leader == Some(candidate)
+}
+
+#[test]
+fn the_report_of_a_replica_that_cannot_lead_still_reveals_a_loss() {
+    assert!(leads_without_the_fenced_replica(log(5), false));
+    assert!(!leads_without_the_fenced_replica(log(9), false));
+    assert!(leads_without_the_fenced_replica(log(9), true));
+    assert!(!leads_without_the_fenced_replica(LogSummary { committed: 6, ..log(9) }, true));
 }
