@@ -7,7 +7,7 @@ import { partitionLink, partitionsOf, staleWarning, topicTabs } from "./topics.j
 import { List, h, table } from "./ui.js";
 
 /** @typedef {{node_id: number, log_end_offset?: number, leader_start_offset: number, leader_end_offset: number}} Progress */
-/** @typedef {{topic: string, partition: number, from: number[], to: number[], isr: number[], leader_id?: number, progress?: Progress[], limit_bytes_per_second?: number}} Reassignment */
+/** @typedef {{topic: string, partition: number, from: number[], to: number[], isr: number[], leader_id?: number, progress?: Progress[], limit_bytes_per_second?: number, fenced?: number[]}} Reassignment */
 
 const REFRESH_MS = 3_000;
 
@@ -18,8 +18,9 @@ const key = (one) => `${one.topic}/${one.partition}`;
  * @param {Reassignment} reassignment
  * @param {number} node A target replica.
  */
-function replicaProgress({ isr, progress }, node) {
+function replicaProgress({ isr, progress, fenced }, node) {
   if (isr.includes(node)) return "in sync";
+  if (fenced?.includes(node)) return "waiting, because the node is fenced";
   const found = progress?.find((one) => one.node_id === node);
   if (found?.log_end_offset === undefined) return found ? "not started" : "not in sync yet";
   const { log_end_offset: copied, leader_start_offset: start, leader_end_offset: end } = found;
@@ -83,7 +84,10 @@ export async function reassignments(page) {
     const listed = answers.length ? answers.flatMap((one) => one.reassignments) : fromMetadata(partitionsOf(metadata));
     // Every node lists a reassignment, but only the leader reports its progress.
     const all = [...Map.groupBy(listed, key).values()].map((copies) => copies.find((one) => one.progress?.length) ?? copies[0]);
-    loaded = { all, silent, isStale: metadata.is_stale || metadata.controller_id === undefined };
+    /** @type {{node_id: number, fenced: boolean}[]} */
+    const nodes = metadata.nodes;
+    const fenced = nodes.filter((node) => node.fenced).map((node) => node.node_id);
+    loaded = { all: all.map((one) => ({ ...one, fenced })), silent, isStale: metadata.is_stale || metadata.controller_id === undefined };
     page.draw();
   });
 }
