@@ -15,6 +15,10 @@ Errors of the gRPC and REST APIs have one of these reasons. Match on the reason,
 After a *retriable* error, the same call may succeed later or on another node. After an *indefinite* one, the write may
 have been applied. After any other error, it was not.
 
+The REST API responds with 413 for `RECORD_TOO_LARGE` and 412 for `CONDITION_FAILED`. Otherwise its status follows from
+the gRPC status: 400 for InvalidArgument and OutOfRange, 401 for Unauthenticated, 403 for PermissionDenied, 404 for
+NotFound and 429 for ResourceExhausted. Other errors are 503 if retriable or indefinite, and 409 if not.
+
 | reason | gRPC status | retriable | indefinite | meaning |
 |---|---|---|---|---|
 ";
