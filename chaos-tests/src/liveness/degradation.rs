@@ -73,7 +73,9 @@ impl Degradation {
 
     /// Long enough for both oracles.
     pub(crate) fn duration(self) -> Duration {
-        Duration::from_secs(if self.slows_commits() { 100 } else { 40 })
+        // On a full disk, the probes' small records first use up the segments' preallocated space.
+        let is_gradual = self.slows_commits() || self == Self::AllDisksFull;
+        Duration::from_secs(if is_gradual { 100 } else { 40 })
     }
 
     /// The longest stall of a probe. `None` if it cannot make progress.
