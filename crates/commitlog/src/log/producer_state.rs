@@ -4,6 +4,7 @@
 use super::aborted::rebuild;
 use super::segment::Segment;
 use super::snapshots;
+use super::txn_index::TxnIndex;
 use super::{Log, State};
 use crate::LogError;
 use crate::format::{FormatError, Premise, ValidBatch};
@@ -257,6 +258,10 @@ impl Log {
         // A snapshot above the new end would be false for what is written there next.
         if let Some(gone) = gone {
             self.remove_snapshots(&[gone])?;
+        }
+        if !seen {
+            // A segment of an earlier run may be active again, and has no file to load.
+            *segment.aborted.lock() = TxnIndex::empty(&segment.path);
         }
         if untouched {
             return Ok(());
