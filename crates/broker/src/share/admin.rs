@@ -233,7 +233,7 @@ impl Operation for v1::CancelJobsRequest {
                 let end = call
                     .broker
                     .partitions
-                    .position(&image, id, 0, call.deadline)
+                    .position(&image, id, offset, call.deadline)
                     .await?
                     .high_watermark;
                 // A later job would be cancelled otherwise.

@@ -127,7 +127,9 @@ impl JobRecords {
             ReadFrom::At(offset) | ReadFrom::Count(offset) => (offset, Offset::MAX),
             ReadFrom::Gap(start, end) => (start, end),
             ReadFrom::Start => return Ok(empty_at(self.position(id, 0).await?.next)),
-            ReadFrom::End => return Ok(empty_at(self.position(id, 0).await?.high_watermark)),
+            ReadFrom::End => {
+                return Ok(empty_at(self.position(id, Offset::MAX).await?.high_watermark));
+            }
         };
         let is_count = matches!(from, ReadFrom::Count(_));
         let wait = if is_count { Duration::ZERO } else { POLL_TIMEOUT };

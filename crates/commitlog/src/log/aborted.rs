@@ -78,6 +78,7 @@ impl Log {
             if segment.base >= upper && self.stable_before(segment) >= upper {
                 break;
             }
+            // A lost record may have been an abort.
             if let Some(next) = slots.get(at + 1) {
                 self.check_complete(&slots[at], next.segment.base)?;
             }
@@ -113,8 +114,8 @@ impl Log {
         })
     }
 
-    /// Fails if records are missing between the segment and `end`. One of them may be an abort.
-    fn check_complete(&self, slot: &Slot, end: Offset) -> Result<(), LogError> {
+    /// Fails if records are missing between the segment and `end`.
+    pub(super) fn check_complete(&self, slot: &Slot, end: Offset) -> Result<(), LogError> {
         let (segment, interval) = (&slot.segment, self.config().index_interval_bytes);
         if segment.verified_end.load(Relaxed) != end {
             let missing =

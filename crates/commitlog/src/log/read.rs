@@ -22,6 +22,15 @@ struct View {
     generation: u64,
 }
 
+impl View {
+    /// The error for a gap. Even a compacted log has a batch for every offset.
+    fn missing(&self, offset: Offset) -> LogError {
+        let slot =
+            self.slots.iter().rfind(|slot| slot.segment.base <= offset).unwrap_or(&self.slots[0]);
+        LogError::corrupt(&slot.segment.path, slot.size, format!("offset {offset} is missing"))
+    }
+}
+
 impl Log {
     /// Whole batches from the one that holds `from` on, without any that has an offset at or
     /// above `up_to`. Returns about `max_bytes`, but at least one batch if there is one,
@@ -87,9 +96,14 @@ impl Log {
         let start = self.bounds().start;
         let found = self.consistently(start, usize::MAX, |view| {
             let limit = up_to.min(view.end);
-            for slot in &view.slots {
+            for (index, slot) in view.slots.iter().enumerate() {
                 if let Some(found) = self.find_timestamp(slot, timestamp_ms, start, limit)? {
                     return Ok(Some(found));
+                }
+                // A lost record may have been the match.
+                if let Some(next) = view.slots.get(index + 1).filter(|_| slot.segment.base < limit)
+                {
+                    self.check_complete(slot, next.segment.base)?;
                 }
             }
             Ok(None)
@@ -106,7 +120,7 @@ impl Log {
     /// The first record at or above `from` and below `up_to`: its offset, and the timestamp of
     /// the first record of its batch, or the largest one if the batch has no other.
     /// Transaction markers do not count. Reads headers, and the records only of a batch that
-    /// compaction has partly removed.
+    /// is skipped or that compaction has partly removed.
     ///
     /// # Errors
     /// `OutOfRange` as for [`read`](Self::read); `Io`, `Corrupt`.
@@ -118,21 +132,34 @@ impl Log {
         self.consistently(from, usize::MAX, |view| {
             let limit = up_to.min(view.end);
             let interval = self.config().index_interval_bytes;
+            let mut next = from;
             for slot in &view.slots {
-                let mut walker = slot.segment.walk_near(self.vfs(), from, slot.size, interval)?;
-                while let Some((header, position)) = walker.next_header()? {
-                    if header.base_offset >= limit {
-                        return Ok(None);
-                    }
-                    if header.last_offset() < from || header.is_control() {
+                let segment = &slot.segment;
+                let mut walker = segment.walk_near(self.vfs(), from, slot.size, interval)?;
+                while next < limit
+                    && let Some((header, position)) = walker.next_header()?
+                {
+                    if header.last_offset() < next {
                         continue;
                     }
-                    if let Some(offset) = first_left(&slot.segment, &header, position, from)? {
+                    if header.base_offset > next {
+                        return Err(view.missing(next));
+                    }
+                    if !header.is_control()
+                        && let Some(offset) = first_left(segment, &header, position, next)?
+                    {
                         return Ok((offset < limit).then(|| (offset, first_timestamp(&header))));
                     }
+                    // Callers skip these offsets for good, so the header must be intact.
+                    check_batch(&bytes_of(segment, &header, position)?)
+                        .map_err(|error| LogError::corrupt(&segment.path, position, error))?;
+                    next = header.next_offset();
+                }
+                if next >= limit {
+                    return Ok(None);
                 }
             }
-            Ok(None)
+            Err(view.missing(next))
         })
     }
 
@@ -177,13 +204,7 @@ impl Log {
         segment.check_current()?;
         let interval = self.config().index_interval_bytes;
         let found = segment.locate_exactly(self.vfs(), from, view.start, slot.size, interval)?;
-        let Some((first, position)) = found else {
-            return Err(LogError::corrupt(
-                &segment.path,
-                slot.size,
-                format!("offset {from} is missing"),
-            ));
-        };
+        let (first, position) = found.ok_or_else(|| view.missing(from))?;
         if first.base_offset > from || first.last_offset() >= view.end {
             let (base, last) = (first.base_offset, first.last_offset());
             let reason = format!("found offsets {base} to {last} while looking for {from}");

@@ -83,6 +83,40 @@ fn any_flipped_byte_of_a_segment_is_repaired_with_at_most_that_segment() {
 }
 
 #[test]
+fn a_lookup_does_not_skip_a_lost_segment() {
+    let source = replica(&written().0, OpenMode::Clean);
+    for lost in 0..4 {
+        let (vfs, bases) = written();
+        crate::log::segment::remove_files(&vfs, dir(), bases[lost]).expect("exists");
+        let log = replica(&vfs, OpenMode::Clean);
+        let found = log.timestamp_from(bases[lost] + 1, u64::MAX);
+        assert!(matches!(found, Err(LogError::Corrupt { .. })), "{found:?}");
+        let (_, time) =
+            source.timestamp_from(bases[lost], u64::MAX).expect("intact").expect("a record");
+        match log.offset_for_timestamp(time, u64::MAX) {
+            Ok(found) => {
+                assert_eq!(found, source.offset_for_timestamp(time, u64::MAX).expect("intact"))
+            }
+            Err(error) => assert!(matches!(error, LogError::Corrupt { .. }), "{error}"),
+        }
+    }
+}
+
+#[test]
+fn a_lookup_does_not_skip_a_batch_with_a_flipped_bit() {
+    let (vfs, bases) = written();
+    let (log, path) = (replica(&vfs, OpenMode::Clean), log_path(dir(), bases[1]));
+    for bit in 0..8 * vfs.open(&path).and_then(|file| file.len()).expect("exists") {
+        let flip = || vfs.corrupt(&path, bit / 8, 1 << (bit % 8)).expect("exists");
+        flip();
+        if let Ok(found) = log.timestamp_from(bases[1], u64::MAX) {
+            assert_eq!(found.map(|(offset, _)| offset), Some(bases[1]), "bit {bit}");
+        }
+        flip();
+    }
+}
+
+#[test]
 fn lost_segments_are_damage_and_not_a_deletion() {
     let source = replica(&written().0, OpenMode::Clean);
     for lost in [0..1, 1..2, 0..4, 1..4] {
