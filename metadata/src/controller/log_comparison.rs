@@ -70,15 +70,23 @@ pub(super) struct Winner {
 
 type Report<'a> = (NodeId, &'a LogSummary);
 
-/// What the replicas of one partition have reported in its current epoch.
+/// What the replicas of one partition have reported.
 #[derive(Debug, Default)]
 pub(super) struct Evidence<'a> {
     /// The replicas that can lead, in assignment order.
     pub(super) candidates: Vec<Report<'a>>,
     /// The replicas that are running but fenced, for example because of a broken link.
     pub(super) fenced: Vec<Report<'a>>,
-    /// The highest committed offset in any report, even if its node has stopped since.
+    /// The highest committed offset in any report, even of a node that has stopped or is no replica now.
     pub(super) committed: Offset,
+}
+
+impl Evidence<'_> {
+    /// The replicas that lack committed records.
+    pub(super) fn incomplete(&self) -> Vec<NodeId> {
+        let all = self.candidates.iter().chain(&self.fenced);
+        all.filter(|(_, log)| log.end < self.committed).map(|(node, _)| *node).collect()
+    }
 }
 
 /// Whether the partition's next leader is chosen here.

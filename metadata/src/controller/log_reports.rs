@@ -5,7 +5,7 @@
 use super::brokers::current_broker;
 use super::draft::Draft;
 use super::log_comparison::{
-    Evidence, LogSummary, MAX_REPORTED_EPOCHS, Winner, compare, compares_logs,
+    Evidence, LogCondition, LogSummary, MAX_REPORTED_EPOCHS, Winner, compare, compares_logs,
 };
 use super::partitions::{PartitionTarget, partition_change};
 use super::sessions::Sessions;
@@ -41,14 +41,31 @@ impl LogReports {
         for (id, log) in logs {
             let image = draft.image();
             let Some(partition) = image.partitions.get(&id) else { continue };
-            if !compares_logs(image, partition) || partition.leader_epoch != log.leader_epoch {
+            if partition.leader_epoch != log.leader_epoch {
+                continue;
+            }
+            // The leader resigns, because its followers cannot copy its log.
+            if partition.leader == Some(node_id) && log.condition == LogCondition::Suspect {
+                let isr: Vec<_> =
+                    partition.isr.iter().copied().filter(|node| *node != node_id).collect();
+                let target = PartitionTarget { isr: &isr, ..PartitionTarget::none(partition) };
+                draft.extend(partition_change(image, id, partition, &target));
+                continue;
+            }
+            if !compares_logs(image, partition) {
                 continue;
             }
             self.0.insert((id, node_id), (broker_epoch, log));
             let is_running = |node, epoch| sessions.is_live(node, epoch, now_ms);
             let evidence = self.evidence(image, id, partition, is_running);
             let winner = compare(image, id, partition, &evidence, false);
-            let target = PartitionTarget { winner, ..PartitionTarget::none(partition) };
+            // If the winner fails before these replicas catch up, they must not succeed it.
+            let incomplete = if winner.is_some() { evidence.incomplete() } else { Vec::new() };
+            let target = PartitionTarget {
+                winner,
+                incomplete: &incomplete,
+                ..PartitionTarget::none(partition)
+            };
             draft.extend(partition_change(image, id, partition, &target));
         }
         Ok(Reply::Done)
@@ -71,14 +88,16 @@ impl LogReports {
         partition: &Partition,
         is_running: impl Fn(NodeId, BrokerEpoch) -> bool,
     ) -> Evidence<'_> {
-        let mut evidence = Evidence::default();
+        // A reassignment starts a new epoch, but only an unclean election revokes a commit.
+        let logs = self.0.range((id, NodeId(0))..=(id, NodeId(u64::MAX))).map(|(_, (_, log))| log);
+        let valid = logs.filter(|log| Some(log.leader_epoch) >= partition.unclean_epoch);
+        let committed = valid.map(|log| log.committed).max().unwrap_or(0);
+        let mut evidence = Evidence { committed, ..Evidence::default() };
         for &node in &partition.replicas {
             let Some((broker_epoch, log)) = self.0.get(&(id, node)) else { continue };
-            if log.leader_epoch != partition.leader_epoch {
-                continue;
-            }
-            evidence.committed = evidence.committed.max(log.committed);
-            if image.brokers.get(&node).is_none_or(|broker| broker.epoch != *broker_epoch) {
+            if log.leader_epoch != partition.leader_epoch
+                || image.brokers.get(&node).is_none_or(|broker| broker.epoch != *broker_epoch)
+            {
                 continue;
             }
             if image.can_serve(node, id) {

@@ -52,6 +52,8 @@ pub(super) struct PartitionTarget<'a> {
     pub(super) unclean: bool,
     /// The result of a comparison of logs.
     pub(super) winner: Option<Winner>,
+    /// The replicas in whose logs that comparison missed committed records.
+    pub(super) incomplete: &'a [NodeId],
     /// The new assignment; `None` keeps the current one.
     pub(super) assignment: Option<&'a Assignment>,
 }
@@ -65,6 +67,7 @@ impl<'a> PartitionTarget<'a> {
             recovered: false,
             unclean: false,
             winner: None,
+            incomplete: &[],
             assignment: None,
         }
     }
@@ -123,7 +126,7 @@ pub(super) fn partition_change(
     after.recovering &= !target.recovered;
     after.isr = serving_isr(image, id, &after, target.isr);
     complete(&mut after);
-    track_eligible(partition, &mut after, config, lost_replica);
+    track_eligible(partition, &mut after, config, lost_replica, target.incomplete);
     elect(&Electorate { image, id, config, by_hand: target.unclean }, target.winner, &mut after);
     // A leader that was elected without an ISR may be the last member that a reassignment
     // waits for.
@@ -230,6 +233,7 @@ fn track_eligible(
     after: &mut Partition,
     config: &TopicConfig,
     lost_replica: Option<(NodeId, Loss)>,
+    incomplete: &[NodeId],
 ) {
     let stays = |node: &NodeId| after.replicas.contains(node);
     let last_leader = before.last_leader.or(before.leader).filter(stays);
@@ -238,8 +242,10 @@ fn track_eligible(
     } else {
         let left = |node: &&NodeId| !after.isr.contains(node);
         let had_all = |node: &NodeId| before.isr.contains(node) || before.elr.contains(node);
-        let may_lack =
-            |node: &NodeId| lost_replica.is_some_and(|(lost_replica, _)| lost_replica == *node);
+        let may_lack = |node: &NodeId| {
+            incomplete.contains(node)
+                || lost_replica.is_some_and(|(lost_replica, _)| lost_replica == *node)
+        };
         let known = |node: &NodeId| had_all(node) || before.last_known_elr.contains(node);
         let outside: Vec<NodeId> = after.replicas.iter().filter(left).copied().collect();
         let (elr, others): (Vec<_>, Vec<_>) = outside

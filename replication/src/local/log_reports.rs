@@ -1,5 +1,6 @@
 //! Describes the logs of leaderless partitions to the controller, which compares them to elect a
 //! leader. The controller does not store reports, so they are repeated until there is one.
+//! A leader resigns by reporting its own log as suspect.
 
 use crate::core::ReplicaStatus;
 use crate::local::Context;
@@ -52,10 +53,21 @@ async fn report(context: &Context) {
 
 fn leaderless(context: &Context, has_waited: bool) -> Vec<(PartitionId, LogSummary)> {
     let logs = context.all_partitions().into_iter().filter_map(|partition| {
-        let status = partition.status().filter(|status| status.leader.is_none())?;
+        let status = partition.status()?;
+        // The election that follows a resignation must not choose the same log again.
+        let has_resigned = partition.resigned_in.lock().is_some_and(|epoch| {
+            status.leader_epoch == if status.leader.is_some() { epoch } else { epoch.next() }
+        });
+        if status.leader.is_some() && !has_resigned {
+            return None;
+        }
         let log = partition.log()?;
         let tail = log.recent_epochs(MAX_REPORTED_EPOCHS);
-        Some((partition.id, summary(&status, tail, log.is_suspect(), has_waited)))
+        let mut summary = summary(&status, tail, log.is_suspect(), has_waited);
+        if has_resigned {
+            summary.condition = LogCondition::Suspect;
+        }
+        Some((partition.id, summary))
     });
     logs.collect()
 }

@@ -1,7 +1,7 @@
-//! Replicas with corrupt leader epochs, which no checksum covers.
+//! Replicas with damage that no other copy can repair, or that no checksum covers.
 
-use super::cluster::Three;
-use crate::Limits;
+use super::cluster::{PATIENCE, Three};
+use crate::{Acks, Limits};
 use ottla_proto::{LeaderEpoch, NodeId};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -49,5 +49,40 @@ async fn a_corrupt_epoch_without_records_does_not_stop_a_leader() {
     let new = three.node(three.quorum.leader(id));
     new.produce("t", "two").await.expect("acknowledged");
     assert_eq!(new.read_all("t").await, ["one", "two"]);
+    three.end().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_leader_whose_unreplicated_batch_is_damaged_resigns_and_rejoins() {
+    let mut three = Three::without_memory().await;
+    let id = three.quorum.create_topic("t", &[("retention.ms", "-1")]);
+    let (old, followers) = (three.quorum.leader(id), three.quorum.followers(id));
+    three.node(old).produce("t", "committed").await.expect("acknowledged");
+    for &node in &followers {
+        three.take(node).die().await;
+    }
+    three.until_isr(id, &[old]).await;
+    let leader = three.node(old);
+    leader.produce_with("t", "damaged", Acks::Leader, PATIENCE).await.expect("acknowledged");
+    let last = leader.log_bytes(id).len() - 1;
+    let partition = leader.partition(id);
+    let log = partition.log().expect("open");
+    log.sync().expect("online");
+    let segment = log.dir().join(format!("{:020}.log", 0));
+    three.machine(old).vfs.corrupt(&segment, last as u64, 1).expect("exists");
+    for &node in &followers {
+        three.restart(node).await;
+    }
+    three
+        .quorum
+        .until("another replica leads all three", |image| {
+            let partition = &image.partitions[&id];
+            partition.leader != Some(old) && partition.isr.len() == 3
+        })
+        .await;
+    let new = three.node(three.quorum.leader(id));
+    new.produce("t", "later").await.expect("acknowledged");
+    assert_eq!(new.read_all("t").await, ["committed", "later"]);
+    assert_eq!(three.node(old).log_bytes(id), new.log_bytes(id));
     three.end().await;
 }

@@ -4,9 +4,9 @@ use super::acts::Act;
 use super::world::World;
 use crate::controller::LogCondition::{Suspect, Verified};
 use crate::controller::log_comparison::{Evidence, compare};
-use crate::controller::{Command, LogCondition, LogSummary, ReportLogs};
+use crate::controller::{Command, LogCondition, LogSummary, Reassign, ReportLogs};
 use crate::image::Partition;
-use ottla_proto::{LeaderEpoch, NodeId};
+use ottla_proto::{LeaderEpoch, NodeId, PartitionId};
 
 /// A reopened log of one epoch, without a checkpointed watermark.
 fn log(end: u64) -> LogSummary {
@@ -75,34 +75,56 @@ fn a_replica_outside_the_elr_wins_only_with_a_longer_copy_of_the_same_log() {
     assert_eq!(elect(3, &[1], &[(1, log(5)), (2, diverged), (3, log(9))]), Some((3, true)));
 }
 
-/// After a restart of all nodes, an eligible replica reports `theirs` while it is fenced, and then
-/// perhaps stops. Returns whether the other eligible replica leads with its five records.
-fn leads_without_the_fenced_replica(theirs: LogSummary, stops: bool) -> bool {
-    let mut world = World::new();
-    world.all_fall_silent();
-    world.revive_all();
-    let mut partitions = world.image.partitions.clone().into_iter();
-    let (id, partition) = partitions.find(|(_, it)| it.replicas.len() == 3).expect("a partition");
-    let [candidate, NodeId(node)] = partition.elr[..] else { panic!("{partition:?}") };
-    let lagging =
-        *partition.replicas.iter().find(|it| !partition.elr.contains(it)).expect("a third");
-    let report = |world: &World, node_id, log| {
-        let logs = vec![(id, LogSummary { leader_epoch: partition.leader_epoch, ..waited(log) })];
-        Command::ReportLogs(ReportLogs {
-            node_id,
-            broker_epoch: world.epoch_of(node_id, false),
-            logs,
-        })
-    };
-    let mut commands =
-        world.commands(&Act::Beat { node, stale: false, behind: 0, fence: true, shutdown: false });
-    commands.push(report(&world, NodeId(node), theirs));
-    if stops {
-        commands.extend(world.commands(&Act::Gone { node, stale: false }));
+/// One partition after a restart of all nodes.
+struct Restarted {
+    world: World,
+    id: PartitionId,
+}
+
+impl Restarted {
+    /// Also returns the two eligible replicas, and the third.
+    fn new() -> (Self, [NodeId; 3]) {
+        let mut world = World::new();
+        world.all_fall_silent();
+        world.revive_all();
+        let (id, partition) = world.image.partitions.get_min().expect("a partition").clone();
+        let third = partition.replicas.iter().find(|it| !partition.elr.contains(it));
+        (Self { world, id }, [partition.elr[0], partition.elr[1], *third.expect("a third")])
     }
-    commands.extend([report(&world, lagging, log(0)), report(&world, candidate, log(5))]);
-    world.decide_and_commit(commands);
-    world.image.partitions[&id].leader == Some(candidate)
+
+    fn partition(&self) -> &Partition {
+        &self.world.image.partitions[&self.id]
+    }
+
+    fn act(&mut self, act: &Act) {
+        let commands = self.world.commands(act);
+        self.world.decide_and_commit(commands);
+    }
+
+    /// Returns the leader after the report.
+    fn report(&mut self, node_id: NodeId, log: LogSummary) -> Option<NodeId> {
+        let log = LogSummary { leader_epoch: self.partition().leader_epoch, ..waited(log) };
+        let (broker_epoch, logs) = (self.world.epoch_of(node_id, false), vec![(self.id, log)]);
+        self.world.decide_and_commit(vec![Command::ReportLogs(ReportLogs {
+            node_id,
+            broker_epoch,
+            logs,
+        })]);
+        self.partition().leader
+    }
+}
+
+/// An eligible replica reports `theirs` while it is fenced, and then perhaps stops. Returns whether
+/// the other eligible replica leads with its five records.
+fn leads_without_the_fenced_replica(theirs: LogSummary, stops: bool) -> bool {
+    let (mut cluster, [candidate, NodeId(node), third]) = Restarted::new();
+    cluster.act(&Act::Beat { node, stale: false, behind: 0, fence: true, shutdown: false });
+    cluster.report(NodeId(node), theirs);
+    if stops {
+        cluster.act(&Act::Gone { node, stale: false });
+    }
+    cluster.report(third, log(0));
+    cluster.report(candidate, log(5)) == Some(candidate)
 }
 
 #[test]
@@ -111,4 +133,41 @@ fn the_report_of_a_replica_that_cannot_lead_still_reveals_a_loss() {
     assert!(!leads_without_the_fenced_replica(log(9), false));
     assert!(leads_without_the_fenced_replica(log(9), true));
     assert!(!leads_without_the_fenced_replica(LogSummary { committed: 6, ..log(9) }, true));
+}
+
+#[test]
+fn a_replica_that_lacked_committed_records_does_not_succeed_the_winner() {
+    for (committed, succeeds) in [(5, true), (6, false)] {
+        let (mut cluster, [winner, loser, third]) = Restarted::new();
+        cluster.report(loser, log(5));
+        assert_eq!(cluster.report(winner, LogSummary { committed, ..log(9) }), Some(winner));
+        // The controller forgets the reports.
+        cluster.act(&Act::Tick);
+        cluster.act(&Act::Gone { node: winner.0, stale: false });
+        cluster.report(third, log(0));
+        assert_eq!(cluster.report(loser, log(5)), succeeds.then_some(loser));
+    }
+}
+
+#[test]
+fn a_reported_commit_outlasts_the_removal_of_its_replica() {
+    let (mut cluster, [absent, damaged, third]) = Restarted::new();
+    let added =
+        (1..).map(NodeId).find(|it| ![absent, damaged, third].contains(it)).expect("a node");
+    let reassign = |cluster: &mut Restarted, last| {
+        let topic = cluster.world.image.topics[&cluster.id.topic].name.clone();
+        let partitions = vec![(cluster.id.index, vec![absent, damaged, last])];
+        cluster.world.decide_and_commit(vec![Command::Reassign(Reassign {
+            topic,
+            partitions,
+            validate_only: false,
+        })]);
+    };
+    cluster.act(&Act::Gone { node: absent.0, stale: false });
+    reassign(&mut cluster, added);
+    cluster.report(added, LogSummary { committed: 9, ..log(9) });
+    reassign(&mut cluster, third);
+    assert!(!cluster.partition().replicas.contains(&added));
+    cluster.report(third, log(0));
+    assert_eq!(cluster.report(damaged, log(5)), None);
 }

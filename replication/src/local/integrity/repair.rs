@@ -123,23 +123,40 @@ impl Job<'_> {
             self.partition.send(Message::Failed(reason));
         }
         let missing = if let RepairError::NoCopy(missing) = error { Some(missing) } else { None };
-        if missing.is_some_and(|missing| self.must_step_down(missing)) {
-            self.context.offline.add(self.partition.id);
+        if let Some(missing) = missing {
+            self.resign_if_stuck(missing);
         }
         let backoff = last.map_or(CHECK_INTERVAL, |retry| (2 * retry.backoff).min(MAX_BACKOFF));
         Some(Retry { at: Instant::now() + backoff, backoff, missing })
     }
 
-    /// Whether another replica must lead because no repair will come: the batch was never
-    /// replicated, or the other nodes may run a release that serves no repairs.
-    fn must_step_down(&self, missing: Offset) -> bool {
-        let image = self.context.image();
-        let has_successor =
-            image.partitions.get(&self.partition.id).is_some_and(|it| it.isr.len() > 1);
-        self.partition.leading().filter(|_| has_successor).is_some_and(|status| {
-            (status.can_commit && missing >= status.high_watermark)
-                || image.feature_level < FeatureLevel::SAFE_RECOVERY
-        })
+    /// Lets another replica lead if no repair will come: the batch was never replicated, or the
+    /// other nodes may run a release that serves no repairs.
+    fn resign_if_stuck(&self, missing: Offset) {
+        let (image, id) = (self.context.image(), self.partition.id);
+        let Some((status, partition)) = self.partition.leading().zip(image.partitions.get(&id))
+        else {
+            return;
+        };
+        let has_follower = partition.isr.len() > 1;
+        if image.feature_level < FeatureLevel::SAFE_RECOVERY {
+            if has_follower {
+                self.context.offline.add(id);
+            }
+            return;
+        }
+        // An eligible replica cannot rejoin the ISR, because it cannot fetch past the gap.
+        let has_successor = (has_follower && status.can_commit)
+            || partition.elr.iter().any(|node| image.can_serve(*node, id));
+        if has_successor && missing >= status.high_watermark {
+            tracing::warn!(
+                partition = self.context.name(id),
+                missing,
+                "resigning as the leader: an unreplicated batch is damaged"
+            );
+            *self.partition.resigned_in.lock() = Some(status.leader_epoch);
+            self.context.leaderless.notify_one();
+        }
     }
 
     async fn is_available(&mut self, offset: Offset) -> bool {

@@ -147,6 +147,8 @@ pub(crate) struct Partition {
     pub(crate) indexing: tokio::sync::Mutex<()>,
     /// Why the key index keeps failing to advance.
     pub(crate) index_error: Mutex<Option<String>>,
+    /// The last epoch in which this replica asked to stop leading, because its log has a gap.
+    pub(crate) resigned_in: Mutex<Option<LeaderEpoch>>,
 }
 
 impl Partition {
@@ -172,6 +174,7 @@ impl Partition {
             traced: Traced::default(),
             indexing: Default::default(),
             index_error: Mutex::default(),
+            resigned_in: Mutex::default(),
         }
     }
 
