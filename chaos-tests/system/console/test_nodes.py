@@ -51,10 +51,10 @@ def test_follows_a_reassignment(browser, secured):
     browser.check("reassignments")
     with secured.frozen(2):
         browser.see("No response from node 2", "waiting for a leader")
-    with secured.frozen(3):
-        browser.see("Node 3: waiting, because the node is fenced")
     open_as(browser, secured, "tenant", "topics")
     browser.press("Reassignments")
     browser.see("a.moved/0 2 3", "Node 3: not in sync yet")
-    secured.cli("cluster", "config", "--unset=reassignment_bytes_per_second")
+    with secured.frozen(3):
+        browser.see("Node 3: waiting, because the node is fenced")
+        secured.cli("cluster", "config", "--unset=reassignment_bytes_per_second")
     browser.see("No reassignments in progress")
