@@ -150,7 +150,7 @@ impl Log {
                     {
                         return Ok((offset < limit).then(|| (offset, first_timestamp(&header))));
                     }
-                    // Callers skip these offsets for good, so the header must be intact.
+                    // Callers never return to these offsets, so the header must be intact.
                     check_batch(&bytes_of(segment, &header, position)?)
                         .map_err(|error| LogError::corrupt(&segment.path, position, error))?;
                     next = header.next_offset();
