@@ -175,6 +175,35 @@ async fn files_that_are_removed_from_running_nodes_return_without_a_scrub() -> a
 }
 
 #[tokio::test]
+async fn health_names_the_offset_that_skips_a_segment_without_a_copy() -> anyhow::Result<()> {
+    let mut cluster = Cluster::start_patient(1).await?;
+    cluster.ottla(&["topic", "create", TOPIC, "--partitions=1", "--config=segment.bytes=4096"])?;
+    let topic = TopicId::from_wire(&cluster.describe(TOPIC).await?.topic_id).context("an id")?;
+    // Two records fill a segment.
+    let lines = Vec::from_iter((0..8).map(|offset| format!("{offset:01500}\n")));
+    for line in &lines {
+        plain::succeeded(plain::ottla(&cluster, &["produce", TOPIC], line.as_bytes())?)?;
+    }
+    let node = cluster.node(1);
+    node.end().await?;
+    std::fs::remove_file(node.data_dir().join(format!("partitions/{topic}-0/{:020}.log", 2)))?;
+    node.start()?;
+    wait_until("the node is ready", async || node.ready().await).await?;
+    let admin = crate::queues::client(&cluster).await?.admin();
+    wait_until("health reports the gap", async || {
+        let health = format!("{:?}", admin.cluster_health().await?);
+        ensure!(health.contains("the next segment starts at offset 4"), "{health}");
+        Ok(())
+    })
+    .await?;
+    cluster.ottla(&["topic", "delete-records", TOPIC, "--partition=0", "--before=4"])?;
+    cluster.wait_healthy().await?;
+    let read = plain::ottla(&cluster, &["consume", TOPIC, "--from=start", "--until=end"], b"")?;
+    ensure!(plain::succeeded(read)? == lines[4..].concat().as_bytes());
+    Ok(())
+}
+
+#[tokio::test]
 async fn a_leader_whose_disk_is_wiped_leaves_the_isr_and_reports_it() -> anyhow::Result<()> {
     let mut fixture = Fixture::new().await?;
     let wiped = fixture.cluster.leader(TOPIC, 0).await?;

@@ -35,9 +35,13 @@ pub(crate) fn report(context: &Context) -> Integrity {
             }
         };
         if let Some(damage) = log.damage().first() {
+            let end = log.segment_ends().into_iter().find(|end| *end >= damage.offset);
+            let next = end.map(|end| format!("; the next segment starts at offset {}", end + 1));
             add(format!(
-                "is damaged at offset {} and not yet repaired: {}",
-                damage.offset, damage.reason
+                "is damaged at offset {} and not yet repaired: {}{}",
+                damage.offset,
+                damage.reason,
+                next.unwrap_or_default()
             ));
         }
         if let Some(error) = log.config().key_index.and(partition.index_error.lock().as_ref()) {

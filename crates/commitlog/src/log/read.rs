@@ -27,7 +27,8 @@ impl View {
     fn missing(&self, offset: Offset) -> LogError {
         let slot =
             self.slots.iter().rfind(|slot| slot.segment.base <= offset).unwrap_or(&self.slots[0]);
-        LogError::corrupt(&slot.segment.path, slot.size, format!("offset {offset} is missing"))
+        let reason = format!("offset {offset} is missing from this file, or was in a lost one");
+        LogError::corrupt(&slot.segment.path, slot.size, reason)
     }
 }
 

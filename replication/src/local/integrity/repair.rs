@@ -37,18 +37,30 @@ enum RepairError {
 }
 
 /// A failed repair.
-#[derive(Clone, Copy)]
 struct Retry {
     at: Instant,
     backoff: Duration,
     /// No copy had this offset. Until one does, rewriting the segment again is futile.
     missing: Option<Offset>,
+    /// The sources that were tried. When they change, one may have the records, so the backoff ends.
+    sources: Vec<Source>,
+}
+
+impl Retry {
+    fn is_due(&self, sources: &[Source], now: Instant) -> bool {
+        self.at <= now || self.sources != sources
+    }
+
+    /// A replica that has just returned may still be opening its log, so it is soon asked again.
+    fn next_backoff(&self, sources: &[Source]) -> Duration {
+        if self.sources == sources { (2 * self.backoff).min(MAX_BACKOFF) } else { CHECK_INTERVAL }
+    }
 }
 
 pub(super) async fn run(context: &Context) {
     let mut retries = BTreeMap::<(PartitionId, Offset, Option<Offset>), Retry>::new();
     while pause(context, Instant::now(), |_| CHECK_INTERVAL).await {
-        let earlier = std::mem::take(&mut retries);
+        let mut earlier = std::mem::take(&mut retries);
         let mut partitions = context.all_partitions();
         // Clients wait for the repairs of leaders.
         partitions.sort_by_cached_key(|partition| partition.leading().is_none());
@@ -62,7 +74,7 @@ pub(super) async fn run(context: &Context) {
             };
             for damage in log.damage() {
                 let key = (partition.id, damage.offset, damage.diverges_at);
-                let retry = job().attempt(damage.offset, earlier.get(&key).copied()).await;
+                let retry = job().attempt(damage.offset, earlier.remove(&key)).await;
                 retries.extend(retry.map(|retry| (key, retry)));
             }
             if log.has_lost_producers()
@@ -99,10 +111,11 @@ struct Job<'a> {
 
 impl Job<'_> {
     async fn attempt(mut self, offset: Offset, last: Option<Retry>) -> Option<Retry> {
-        if last.is_some_and(|retry| retry.at > Instant::now()) {
+        let sources = self.copies.sources();
+        if last.as_ref().is_some_and(|retry| !retry.is_due(&sources, Instant::now())) {
             return last;
         }
-        let result = match last.and_then(|retry| retry.missing) {
+        let result = match last.as_ref().and_then(|retry| retry.missing) {
             Some(missing) if !self.is_available(missing).await => Err(RepairError::NoCopy(missing)),
             _ => self.repair(offset).await,
         };
@@ -126,8 +139,8 @@ impl Job<'_> {
         if let Some(missing) = missing {
             self.resign_if_stuck(missing);
         }
-        let backoff = last.map_or(CHECK_INTERVAL, |retry| (2 * retry.backoff).min(MAX_BACKOFF));
-        Some(Retry { at: Instant::now() + backoff, backoff, missing })
+        let backoff = last.map_or(CHECK_INTERVAL, |retry| retry.next_backoff(&sources));
+        Some(Retry { at: Instant::now() + backoff, backoff, missing, sources })
     }
 
     /// Lets another replica lead if no repair will come: the batch was never replicated, or the
@@ -301,5 +314,23 @@ impl Job<'_> {
         isr.contains(&node)
             && isr.contains(&self.context.node_id)
             && self.partition.committed() >= Some(end)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_returning_replica_ends_the_backoff() {
+        let (now, backoff) = (Instant::now(), Duration::from_secs(16));
+        let alone = [Source::Bucket];
+        let retry = Retry { at: now + backoff, backoff, missing: Some(7), sources: alone.to_vec() };
+        assert!(!retry.is_due(&alone, now) && retry.is_due(&alone, retry.at));
+        assert_eq!(retry.next_backoff(&alone), MAX_BACKOFF);
+
+        let with_replica = [Source::Replica(NodeId(2)), Source::Bucket];
+        assert!(retry.is_due(&with_replica, now));
+        assert_eq!(retry.next_backoff(&with_replica), CHECK_INTERVAL);
     }
 }

@@ -66,11 +66,8 @@ fn read(
                 .is_some_and(|now| now.leader_epoch == status.leader_epoch && turn.next < start);
             return if leads { Read::Gone } else { Read::Ended };
         }
-        Err(error) => {
-            tracing::error!(partition = %turn.id, %error, "failed to read records for a follower");
-
-            return Read::Failed;
-        }
+        // The log reports damage once. The follower retries many times a second until the repair.
+        Err(_) => return Read::Failed,
     };
     // A leader never truncates its log, so if it still leads, the records are valid.
     let still = turn.partition.leading().is_some_and(|now| now.leader_epoch == status.leader_epoch);
