@@ -164,6 +164,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> KeepAliveStream<S> {
     fn write_with(
         &mut self,
         context: &mut Context<'_>,
+        offered: usize,
         write: impl FnOnce(Pin<&mut S>, &mut Context<'_>) -> Poll<io::Result<usize>>,
     ) -> Poll<io::Result<usize>> {
         self.is_flushed = Some(false);
@@ -171,8 +172,9 @@ impl<S: AsyncRead + AsyncWrite + Unpin> KeepAliveStream<S> {
             && let Poll::Ready(written) = write(Pin::new(&mut self.stream), context)?
         {
             self.unanswered = None;
-            // A dead peer must not be kept for the sake of pings and other small messages.
-            if written >= BEACON_AFTER.0 {
+            // A dead peer must not be kept for the sake of pings and other small messages. A slow
+            // socket may accept a large one in small parts.
+            if offered >= BEACON_AFTER.0 {
                 self.add_backlog(written, Instant::now());
                 self.is_suspect &= !self.is_server;
             }
@@ -210,7 +212,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> AsyncWrite for KeepAliveStream<S> {
         context: &mut Context<'_>,
         bytes: &[u8],
     ) -> Poll<io::Result<usize>> {
-        self.write_with(context, |stream, context| stream.poll_write(context, bytes))
+        self.write_with(context, bytes.len(), |stream, context| stream.poll_write(context, bytes))
     }
 
     fn poll_write_vectored(
@@ -218,7 +220,10 @@ impl<S: AsyncRead + AsyncWrite + Unpin> AsyncWrite for KeepAliveStream<S> {
         context: &mut Context<'_>,
         slices: &[IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
-        self.write_with(context, |stream, context| stream.poll_write_vectored(context, slices))
+        let offered = slices.iter().map(|slice| slice.len()).sum();
+        self.write_with(context, offered, |stream, context| {
+            stream.poll_write_vectored(context, slices)
+        })
     }
 
     fn is_write_vectored(&self) -> bool {
@@ -287,6 +292,23 @@ mod tests {
         client.read_to_end(&mut received).await.unwrap();
         let beacons = received.strip_prefix(b"preface").unwrap();
         assert!(beacons.len() > 500 && beacons.chunks(BEACON.len()).all(|it| it == BEACON));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_download_through_a_small_buffer_lasts_while_the_client_reads() {
+        let (mut client, far) = duplex(500);
+        let (mut server, started) = (KeepAliveStream::server(far, OPTIONS), Instant::now());
+        let receive = async {
+            let mut ticks = interval(SECOND / 100);
+            for _ in 0..=6_000 {
+                ticks.tick().await;
+                client.read_exact(&mut [0; 500]).await?;
+            }
+            Ok(())
+        };
+        let download = vec![0; 4_000_000];
+        let error = tokio::try_join!(server.write_all(&download), receive).unwrap_err();
+        assert_eq!((error.kind(), started.elapsed()), (io::ErrorKind::TimedOut, 63 * SECOND));
     }
 
     #[tokio::test(start_paused = true)]
