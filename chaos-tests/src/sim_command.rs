@@ -10,7 +10,7 @@ use std::fs::File;
 use std::io::{BufWriter, IsTerminal as _, stderr, stdout};
 use std::ops::Range;
 use std::path::{Path, PathBuf};
-use std::process::{Command, ExitCode, Stdio};
+use std::process::{Command, ExitCode};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::mpsc;
 use std::thread;
@@ -271,14 +271,15 @@ impl Report {
     fn ask(args: &SimArgs, seed: u64) -> anyhow::Result<Self> {
         let mut command = Command::new(std::env::current_exe()?);
         command.args(["sim", "--tell"]).args(args.of_seed(seed));
-        let output = command.stderr(Stdio::null()).output()?;
+        let output = command.output()?;
+        let errors = String::from_utf8_lossy(&output.stderr);
         Ok(serde_json::from_slice(&output.stdout).unwrap_or_else(|_| Self {
             seed,
             good: false,
             simulated: Duration::ZERO,
             took: Duration::ZERO,
             fingerprint: String::new(),
-            text: format!("seed {seed}: its process ended with {}", output.status),
+            text: format!("seed {seed}: its process ended with {}\n{errors}", output.status),
         }))
     }
 }

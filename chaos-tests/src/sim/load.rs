@@ -249,6 +249,15 @@ impl Load {
         while let Some(written) = writers.join_next().await {
             written.context("a writer panicked")??;
         }
+        // On a slow link, a reader may abandon the same large response forever, and each request of
+        // the checks below would wait behind it.
+        readers.abort_all();
+        while let Some(ended) = readers.join_next().await {
+            match ended {
+                Err(error) if error.is_cancelled() => {}
+                ended => ended.context("a reader panicked")??,
+            }
+        }
         let healed = tokio::time::Instant::now() + HEALED_WITHIN;
         let group = async { members.finish(healed).await.context("the group") };
         let kafka = async {
@@ -274,14 +283,7 @@ impl Load {
             let deadline = tokio::time::Instant::now() + HEALED_WITHIN;
             trace::told(&crew.close(deadline).await.context("the queue")?.to_string());
         }
-        readers.abort_all();
-        while let Some(ended) = readers.join_next().await {
-            match ended {
-                Err(error) if error.is_cancelled() => {}
-                ended => ended.context("a reader panicked")??,
-            }
-        }
-        read_back(shared, client, *nodes).await
+        read_back(shared, *nodes).await
     }
 }
 
@@ -309,10 +311,11 @@ async fn crew(client: &Client, bootstrap: &[HostPort]) -> anyhow::Result<Crew> {
     Crew::open(client.clone(), workers).await
 }
 
-/// Reads everything near each node.
-async fn read_back(shared: &Arc<Shared>, client: &Client, nodes: u64) -> anyhow::Result<()> {
+/// Reads everything near each node. On slow links, one client would need minutes for that.
+async fn read_back(shared: &Arc<Shared>, nodes: u64) -> anyhow::Result<()> {
     shared.recorder.begin_final(now());
-    for node in 1..=nodes {
+    let read_near = |node| async move {
+        let client = &connect(&bootstrap(nodes)).await?;
         for (topic, partition, _) in WRITERS {
             let name = format!("near node {node}, {}", key(topic, partition));
             let reader = reader(shared, client, name, (topic, partition));
@@ -320,8 +323,9 @@ async fn read_back(shared: &Arc<Shared>, client: &Client, nodes: u64) -> anyhow:
             let what = || format!("reading {} near node {node}", key(topic, partition));
             read.with_context(what)?.with_context(what)?;
         }
-    }
-    Ok(())
+        anyhow::Ok(())
+    };
+    try_join_all((1..=nodes).map(read_near)).await.map(drop)
 }
 
 fn reader(shared: &Arc<Shared>, client: &Client, name: String, of: (&str, u32)) -> Reader {

@@ -121,10 +121,9 @@ use view::View;
 /// Simulated time after which a run is given up: many times what any recovery takes.
 const GIVE_UP: Duration = Duration::from_secs(300);
 
-/// Processor time after which a run is given up, a hundred times what it takes: something may
-/// loop for ever at one moment of simulated time. It is not real time, so that a busy machine
-/// makes no run a bad one.
-const STUCK_AFTER: Duration = Duration::from_secs(120);
+/// CPU time after which a run fails, because something may loop forever at one moment of simulated
+/// time. The longest runs of `--degraded` need a fifth of it.
+const STUCK_AFTER: Duration = Duration::from_mins(10);
 
 /// How often the limits are checked.
 const LOOK_EVERY: Duration = Duration::from_secs(1);
