@@ -110,7 +110,9 @@ impl Quorum {
         partitions: u32,
         configs: &[(&str, &str)],
     ) -> PartitionId {
-        let configs = configs.iter().map(|(k, v)| ((*k).to_owned(), (*v).to_owned())).collect();
+        // The tests' records are from 1970, so the default retention would delete them.
+        let configs = [("retention.ms", "-1")].iter().chain(configs);
+        let configs = configs.map(|(k, v)| ((*k).to_owned(), (*v).to_owned())).collect();
         let topic = TopicId::random();
         self.submit(Command::CreateTopic(CreateTopic {
             name: name.to_owned(),

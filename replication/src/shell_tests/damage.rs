@@ -7,11 +7,9 @@ use ottla_proto::{LeaderEpoch, NodeId};
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_follower_replaces_a_batch_whose_epoch_starts_later_on_the_leader() {
     let mut three = Three::start(Limits::default()).await;
-    // A journal would repair the batch, and retention would remove it.
-    let id = three.quorum.create_topic(
-        "t",
-        &[("min.insync.replicas", "1"), ("durability", "memory"), ("retention.ms", "-1")],
-    );
+    // A journal would repair the batch.
+    let id =
+        three.quorum.create_topic("t", &[("min.insync.replicas", "1"), ("durability", "memory")]);
     let (old, followers) = (three.quorum.leader(id), three.quorum.followers(id));
     let (damaged, new) = (followers[0], followers[1]);
     three.node(old).produce("t", "one").await.expect("acknowledged");
@@ -55,7 +53,7 @@ async fn a_corrupt_epoch_without_records_does_not_stop_a_leader() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_leader_whose_unreplicated_batch_is_damaged_resigns_and_rejoins() {
     let mut three = Three::without_memory().await;
-    let id = three.quorum.create_topic("t", &[("retention.ms", "-1")]);
+    let id = three.quorum.create_topic("t", &[]);
     let (old, followers) = (three.quorum.leader(id), three.quorum.followers(id));
     three.node(old).produce("t", "committed").await.expect("acknowledged");
     for &node in &followers {

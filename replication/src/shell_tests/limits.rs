@@ -43,7 +43,7 @@ async fn patience_with_followers_changes_under_way() {
 async fn a_shorter_pause_begins_at_once() {
     let limits = Limits { retention_check: NEVER, ..Limits::default() };
     let three = Three::start(limits).await;
-    let options = [("retention.ms", "-1"), ("retention.bytes", "6000"), ("segment.bytes", "4096")];
+    let options = [("retention.bytes", "6000"), ("segment.bytes", "4096")];
     let id = three.quorum.create_topic("t", &options);
     let leader = three.node(three.quorum.leader(id));
     for _ in 0..4 {

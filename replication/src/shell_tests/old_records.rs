@@ -66,7 +66,7 @@ async fn deleted_records_are_gone_everywhere() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_follower_below_the_log_start_begins_anew() {
     let mut three = Three::start(quick()).await;
-    let id = three.quorum.create_topic("t", &[("retention.ms", "-1")]);
+    let id = three.quorum.create_topic("t", &[]);
     let leader = three.quorum.leader(id);
     let (away, other) = (three.quorum.followers(id)[0], three.quorum.followers(id)[1]);
     three.node(leader).produce("t", "one").await.expect("acknowledged by three");
@@ -123,7 +123,7 @@ async fn a_partition_without_records_is_followed() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn retention_works_on_running_logs() {
     let three = Three::start(quick()).await;
-    let options = [("retention.ms", "-1"), ("segment.bytes", "4096")];
+    let options = [("segment.bytes", "4096")];
     let id = three.quorum.create_topic("t", &options);
     let leader = three.node(three.quorum.leader(id));
     for _ in 0..4 {
