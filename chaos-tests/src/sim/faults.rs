@@ -131,7 +131,11 @@ impl Cluster {
     }
 
     /// Runs an interruption from its start to its end.
-    fn interrupt(&mut self, interruption: Interruption, stage: &Stage<'_>) -> anyhow::Result<()> {
+    pub(super) fn interrupt(
+        &mut self,
+        interruption: Interruption,
+        stage: &Stage<'_>,
+    ) -> anyhow::Result<()> {
         let Interruption { processor, coordinator, outage, latency_ms, from, until } = interruption;
         let progress = || stage.handle.kafka_progress(processor);
         let await_phase = |cluster: &mut Self, phase| {

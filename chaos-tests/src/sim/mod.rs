@@ -330,7 +330,10 @@ fn simulate(seed: u64, options: Options, dir: TempDir) -> anyhow::Result<Run> {
     let extras = options.scenario.map_or_else(|| Extras::of(seed), |scenario| scenario.extras);
     let extras =
         Extras { is_tiered: extras.is_tiered || options.tiered, ..extras }.at(options.level);
-    let links = options.scenario.map_or_else(|| plan::links(seed), |_| Links::PLAIN);
+    let links = match options.scenario {
+        Some(_) => Links { delays_close: true, ..Links::PLAIN },
+        None => plan::links(seed),
+    };
     if extras.kafka_clients {
         plan::add_interruptions(seed, &mut plan);
     }

@@ -4,9 +4,11 @@
 //! Meanwhile the load writes and reads as always, and the checker judges. The numbers in the
 //! names only order them.
 
+use super::interruption::{Coordinator, Interruption, Outage};
 use super::network::Resolver;
 use super::plan::{Extras, Fault, Window};
 use super::story::{Op, Sign, Step, Story, Who};
+use crate::kafka_workload::Phase;
 use std::time::Duration;
 
 /// Longest wait for any state, in milliseconds. Elections, returns to an ISR and moves take
@@ -68,6 +70,10 @@ pub const SCENARIOS: &[Scenario] = &[
     scenario("slow_links_for_an_election", 3, 1_500, slow_links),
     scenario("full_disks_at_snapshots", 3, 1_500, full_disks),
     scenario("a_metadata_log_comes_back_shorter", 3, 1_500, shorter_log),
+    Scenario {
+        extras: Extras { kafka_clients: true, ..Extras::NONE },
+        ..scenario("end_txn_arrives_in_the_next_transaction", 3, 1_500, late_end_txn)
+    },
     scenario("28_no_fault", 3, 1_500, || vec![Step::For(5_000)]),
 ];
 
@@ -449,6 +455,23 @@ fn shorter_log() -> Vec<Step> {
         Step::Start(Who::Second),
         Step::Operate(Op::Whole("after")),
     ]
+}
+
+/// KAFKA-17754: a former coordinator reads an abandoned EndTxn while the next transaction is open.
+/// Executing it shows only if the two end differently, so the outage is repeated.
+fn late_end_txn() -> Vec<Step> {
+    let round = |outage| {
+        let interruption = Interruption {
+            processor: 0,
+            coordinator: Coordinator::Transaction,
+            outage,
+            latency_ms: 5,
+            from: Phase::OffsetsSent,
+            until: Phase::HalfWritten,
+        };
+        [Step::Interrupt(interruption), Step::Await(Sign::Whole, SOON)]
+    };
+    [round(Outage::Pause), round(Outage::Isolate)].concat().repeat(6)
 }
 
 #[cfg(test)]

@@ -179,6 +179,7 @@ impl Cluster {
                 cast.hit = node;
                 self.hit(step, node, left)?;
             }
+            Step::Interrupt(interruption) => self.interrupt(interruption, stage)?,
             Step::SetApart => self.set_apart(cast, stage)?,
             Step::Operate(op) => self.operate(op, cast, stage)?,
             Step::Until(..) | Step::Await(..) => {}

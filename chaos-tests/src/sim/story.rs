@@ -7,6 +7,7 @@
 //! controller). Times come from the seed; where a fixed time would miss, a step waits for what
 //! a client can see, such as an acknowledged record or a follower that is back in the ISR.
 
+use super::interruption::Interruption;
 use super::network::Resolver;
 use rand::RngExt;
 use rand::rngs::StdRng;
@@ -101,6 +102,8 @@ pub enum Step {
     MakeRoom,
     /// The process is killed, and its metadata log loses so many synced bytes at the end.
     CutLog(Who, u64),
+    /// A Kafka client's coordinator fails during one transaction, and returns during the next.
+    Interrupt(Interruption),
     /// So many milliseconds pass.
     For(u64),
     /// Waits for a sign, or for so many milliseconds.
