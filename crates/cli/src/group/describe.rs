@@ -23,8 +23,9 @@ pub(crate) async fn described(client: &Client, group: &str) -> Result<Value, Cli
 
 fn text(group: &v1::DescribeGroupResponse, rows: &[Row]) -> String {
     let members = count(group.members.len() as u64, "member");
-    let behind = lag::total(rows)
-        .map_or_else(String::new, |(records, _)| format!(", {} behind", count(records, "record")));
+    let behind = lag::total(rows).map_or_else(String::new, |total| {
+        format!(", {}{} behind", count(total.records, "record"), lag::or_more(total.is_partial))
+    });
     let head = format!(
         "group {}: {}, {members}{behind}\nepoch {}, assignor {}",
         printable(&group.group),

@@ -63,11 +63,28 @@ async fn behind(
     (Some(lag.end), Some((lag.records, age.as_secs_f64())))
 }
 
-/// The lag of a group as a whole: all records, and the age of the oldest. Partitions whose lag is
-/// unknown are left out; `None` if it is known of none.
-pub(super) fn total(rows: &[Row]) -> Option<(u64, f64)> {
+/// The lag of a whole group.
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub(super) struct GroupLag {
+    pub(super) records: u64,
+    /// The age of the oldest unread record.
+    pub(super) seconds: f64,
+    /// The lag of a partition with a commit is unknown, so the figures are lower bounds.
+    pub(super) is_partial: bool,
+}
+
+/// Sums the lag of a group's partitions. Returns `None` if it is known for none.
+pub(super) fn total(rows: &[Row]) -> Option<GroupLag> {
     let lags = rows.iter().filter_map(|row| row.lag);
-    lags.reduce(|(records, oldest), (more, age)| (records + more, oldest.max(age)))
+    let (records, seconds) =
+        lags.reduce(|(records, oldest), (more, age)| (records + more, oldest.max(age)))?;
+    let is_partial = rows.iter().any(|row| row.committed.is_some() && row.lag.is_none());
+    Some(GroupLag { records, seconds, is_partial })
+}
+
+/// Returns the suffix that marks a figure as a lower bound.
+pub(super) fn or_more(is_partial: bool) -> &'static str {
+    if is_partial { " or more" } else { "" }
 }
 
 #[cfg(test)]
@@ -75,16 +92,20 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_group_lags_by_all_records_and_as_long_as_the_oldest() {
-        let row = |lag| Row {
+    fn the_total_is_a_lower_bound_if_a_committed_partition_has_no_lag() {
+        let row = |committed, lag| Row {
             topic: "t".to_owned(),
             partition: 0,
-            committed: None,
+            committed,
             end: None,
             lag,
             member: None,
         };
-        assert_eq!(total(&[row(Some((3, 1.5))), row(None), row(Some((4, 0.5)))]), Some((7, 1.5)));
-        assert_eq!(total(&[row(None)]), None);
+        for (committed, is_partial) in [(None, false), (Some(0), true)] {
+            let rows =
+                [row(Some(0), Some((3, 1.5))), row(committed, None), row(Some(0), Some((4, 0.5)))];
+            assert_eq!(total(&rows), Some(GroupLag { records: 7, seconds: 1.5, is_partial }));
+            assert_eq!(total(&rows[1..2]), None);
+        }
     }
 }

@@ -1,6 +1,7 @@
 //! `ottla group list`: all groups, and how far each is behind.
 
-use super::{lag, state};
+use super::lag::{self, GroupLag, or_more};
+use super::state;
 use crate::connection::Connection;
 use futures::stream::{self, StreamExt};
 use ottla_cli::failure::warn;
@@ -37,7 +38,7 @@ pub(crate) struct List {
 }
 
 /// A group, and its lag if that is known.
-type Behind = (v1::ListedGroup, Option<(u64, f64)>);
+type Behind = (v1::ListedGroup, Option<GroupLag>);
 
 pub(super) async fn run(args: &List) -> anyhow::Result<()> {
     let client = args.connection.client().await?;
@@ -88,21 +89,20 @@ async fn behind(client: &Client, listed: Vec<v1::ListedGroup>) -> Vec<Behind> {
 
 fn text(groups: &[Behind]) -> String {
     let heading = ["GROUP", "STATE", "MEMBERS", "LAG", "LAG TIME"];
-    let seconds = |(_, seconds): (u64, f64)| format!("{seconds:.1} s");
     let rows = groups.iter().map(|(group, lag)| {
         vec![
             group.group.clone(),
             state(group.state).to_owned(),
             group.members.to_string(),
-            known(lag.map(|(records, _)| records)),
-            known(lag.map(seconds)),
+            known(lag.map(|lag| format!("{}{}", lag.records, or_more(lag.is_partial)))),
+            known(lag.map(|lag| format!("{:.1} s{}", lag.seconds, or_more(lag.is_partial)))),
         ]
     });
     let mut rows: Vec<_> = rows.collect();
     if groups.len() > 1 {
         let members: u32 = groups.iter().map(|(group, _)| group.members).sum();
-        let records: u64 = groups.iter().filter_map(|(_, lag)| Some(lag.as_ref()?.0)).sum();
-        let more = if groups.iter().all(|(_, lag)| lag.is_some()) { "" } else { " or more" };
+        let records: u64 = groups.iter().filter_map(|(_, lag)| Some(lag.as_ref()?.records)).sum();
+        let more = or_more(groups.iter().any(|(_, lag)| lag.is_none_or(|lag| lag.is_partial)));
         let total = ["total", "", &members.to_string(), &format!("{records}{more}")];
         rows.push(total.map(str::to_owned).to_vec());
     }
@@ -113,8 +113,9 @@ fn with_lag(groups: &[Behind]) -> Value {
     let all: Vec<_> = groups.iter().map(|(group, _)| group.clone()).collect();
     let mut json = json(&all);
     for (index, (_, lag)) in groups.iter().enumerate() {
-        json["groups"][index]["lag"] = json!(lag.map(|(records, _)| records));
-        json["groups"][index]["lag_seconds"] = json!(lag.map(|(_, seconds)| seconds));
+        json["groups"][index]["lag"] = json!(lag.map(|lag| lag.records));
+        json["groups"][index]["lag_seconds"] = json!(lag.map(|lag| lag.seconds));
+        json["groups"][index]["lag_is_partial"] = json!(lag.map(|lag| lag.is_partial));
     }
     json
 }
@@ -131,8 +132,12 @@ mod tests {
     #[test]
     fn the_lag_of_all_groups_is_added_up() {
         let group = |name: &str| v1::ListedGroup { group: name.to_owned(), state: 3, members: 2 };
-        let groups =
-            [(group("a"), Some((7, 1.25))), (group("b"), None), (group("c"), Some((1, 0.0)))];
+        let lag = |records, is_partial| Some(GroupLag { records, seconds: 1.0, is_partial });
+        let partial = [(group("a"), lag(7, true)), (group("c"), lag(1, false))];
+        assert!(text(&partial).contains("7 or more  1.0 s or more\n"), "{}", text(&partial));
+        assert!(text(&partial).ends_with("8 or more"));
+        assert_eq!(with_lag(&partial)["groups"][0]["lag_is_partial"], true);
+        let groups = [(group("a"), lag(7, false)), (group("b"), None), (group("c"), lag(1, false))];
         let text = text(&groups);
         assert!(text.contains("b      stable  2        -          -\n"), "{text}");
         assert!(text.ends_with("total          6        8 or more"), "{text}");
