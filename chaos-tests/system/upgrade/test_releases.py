@@ -24,6 +24,11 @@ def feature_level(cluster):
     return cluster.cli.json("cluster", "features")["feature_level"]
 
 
+def is_deletion_permanent(cluster):
+    cluster.cli("topic", "create", "temporary")
+    return cluster.cli("topic", "delete", "temporary").startswith("permanently deleted")
+
+
 def roll(cluster, load, binary, victim, options=None):
     """Restarts each node with `binary`. The victim is killed, so it leaves a journal to replay."""
     has_journal = feature_level(cluster) >= JOURNAL_LEVEL
@@ -99,9 +104,11 @@ def test_upgrade_and_rollback(release, level, tmp_path, stack):
     check_states()
     roll(cluster, load, new, victim=3, options=tiering)
     assert feature_level(cluster) == level
+    assert is_deletion_permanent(cluster)
 
     cluster.cli("cluster", "features", "--upgrade")
     assert feature_level(cluster) > level
+    assert not is_deletion_permanent(cluster)
     add_states("raised")
     check_states()
     roll(cluster, load, new, victim=1)

@@ -52,7 +52,7 @@ pub(super) async fn run(client: &Client, args: &Delete) -> anyhow::Result<()> {
             admin.delete_topic(name).await?;
         }
         if format == Format::Text {
-            let how = if args.now { "permanently " } else { "" };
+            let how = if args.now || is_purged(client, name).await { "permanently " } else { "" };
             output::line(&format!("{how}deleted topic {name}{from}"))?;
         }
     }
@@ -64,4 +64,10 @@ pub(super) async fn run(client: &Client, args: &Delete) -> anyhow::Result<()> {
         output::json(&json!({ "deleted": deleted }))?;
     }
     Ok(())
+}
+
+/// Whether the cluster confirms that it cannot restore a deleted topic, as below feature level 6.
+async fn is_purged(client: &Client, name: &str) -> bool {
+    let restorable = client.admin().list_deleted_topics().await;
+    restorable.is_ok_and(|topics| topics.iter().all(|topic| topic.name != name))
 }
