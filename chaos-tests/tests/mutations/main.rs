@@ -5,8 +5,9 @@
 //! `cargo test` only checks that each mutation still applies: its text must be in the sources
 //! exactly once. Applying them builds and runs the cores' tests some forty times:
 //!
-//! `cargo test --workspace --test mutations -- --ignored --nocapture`, and with
-//! `MUTATION=05` only those whose names begin so.
+//! `cargo test --workspace --test mutations -- --ignored --nocapture`. Only the tests that a file
+//! names are run. `MUTATION=05` selects mutations by prefix, and runs the tests that any file names,
+//! to show which ones catch them.
 //!
 //! Mutations are made in a copy of the sources, not by a switch in the cores. A switch would
 //! put every check beside its absence (`position >= start || checks.off(..)`), in the code
@@ -115,13 +116,15 @@ fn every_mutation_applies_and_names_who_catches_it() {
 fn every_removed_check_is_noticed() {
     let copy = Copied::new("mutations", &BTreeMap::new());
     let only = std::env::var("MUTATION").unwrap_or_default();
-    let untouched = copy.test(true);
+    let mutations = mutations();
+    let all: BTreeSet<_> = mutations.iter().flat_map(|it| it.caught_by.clone()).collect();
+    let untouched = copy.test(&all);
     assert!(untouched.catchers.is_empty(), "without any mutation: {:?}", untouched.catchers);
     let mut missed = String::new();
-    for mutation in mutations().iter().filter(|m| m.name.starts_with(&only)) {
+    for mutation in mutations.iter().filter(|m| m.name.starts_with(&only)) {
         let text = read(&root().join(&mutation.file));
         copy.write(&mutation.file, &mutation.applied_to(&text));
-        let found = copy.test(mutation.file.starts_with("metadata"));
+        let found = copy.test(if only.is_empty() { &mutation.caught_by } else { &all });
         copy.write(&mutation.file, &text);
         eprintln!("{}: {}", mutation.name, found.told());
         let silent: Vec<_> =
@@ -134,12 +137,22 @@ fn every_removed_check_is_noticed() {
 }
 
 impl Copied {
-    /// Runs the tests of the cores.
-    fn test(&self, of_controller: bool) -> Found {
+    /// Runs the tests that contain these catchers.
+    fn test(&self, catchers: &BTreeSet<String>) -> Found {
+        let mut filters: BTreeMap<&str, Vec<String>> = BTreeMap::new();
+        for catcher in catchers {
+            let (package, filter) = match (catcher.as_str(), catcher.strip_prefix("c/")) {
+                (_, Some(script)) => ("ottla-metadata", format!("controller::tests::{script}")),
+                ("model", _) => ("ottla-replication", "model_tests::exhaustive".to_owned()),
+                ("walk", _) => ("ottla-replication", "model_tests::three_replicas".to_owned()),
+                _ => ("ottla-replication", "script_tests".to_owned()),
+            };
+            filters.entry(package).or_default().push(filter);
+        }
         let mut found = Found::default();
-        found.add(&self.tests_of("ottla-replication", &["script_tests", "model_tests"], ""));
-        if of_controller {
-            found.add(&self.tests_of("ottla-metadata", &["controller::tests"], ""));
+        for (package, filters) in filters {
+            let filters: Vec<&str> = filters.iter().map(String::as_str).collect();
+            found.add(&self.tests_of(package, &filters, ""));
         }
         found
     }
