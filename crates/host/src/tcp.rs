@@ -6,7 +6,9 @@ use futures::FutureExt;
 use futures::future::BoxFuture;
 use std::io;
 use std::net::SocketAddr;
-use std::task::{Context, Poll};
+use std::pin::Pin;
+use std::task::{Context, Poll, ready};
+use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::{TcpListener, TcpSocket, TcpStream};
 
 /// All clients reconnect at once after a restart, which overflows the default of 128.
@@ -91,15 +93,84 @@ impl Accept for TcpListener {
             // Some sandboxes lack the option.
             #[cfg(target_os = "linux")]
             let _ = socket2::SockRef::from(&stream).set_tcp_notsent_lowat(MAX_UNSENT_BYTES);
-            Ok((Stream::new(stream), from))
+            Ok((Stream::new(AcceptedStream(stream)), from))
         })
+    }
+}
+
+/// A connection whose reads are pending only after the kernel has returned `WouldBlock`.
+///
+/// After a short read, Tokio's `poll_read` waits for the next event. That hides a close that arrived
+/// with the data, so a server would execute a request that its client has abandoned.
+struct AcceptedStream(TcpStream);
+
+impl AsyncRead for AcceptedStream {
+    fn poll_read(
+        self: Pin<&mut Self>,
+        context: &mut Context<'_>,
+        buffer: &mut ReadBuf<'_>,
+    ) -> Poll<io::Result<()>> {
+        loop {
+            ready!(self.0.poll_read_ready(context))?;
+            match self.0.try_read_buf(buffer) {
+                Err(error) if error.kind() == io::ErrorKind::WouldBlock => {}
+                read => return Poll::Ready(read.map(drop)),
+            }
+        }
+    }
+}
+
+impl AsyncWrite for AcceptedStream {
+    fn poll_write(
+        mut self: Pin<&mut Self>,
+        context: &mut Context<'_>,
+        bytes: &[u8],
+    ) -> Poll<io::Result<usize>> {
+        Pin::new(&mut self.0).poll_write(context, bytes)
+    }
+
+    fn poll_write_vectored(
+        mut self: Pin<&mut Self>,
+        context: &mut Context<'_>,
+        slices: &[io::IoSlice<'_>],
+    ) -> Poll<io::Result<usize>> {
+        Pin::new(&mut self.0).poll_write_vectored(context, slices)
+    }
+
+    fn is_write_vectored(&self) -> bool {
+        self.0.is_write_vectored()
+    }
+
+    fn poll_flush(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.0).poll_flush(context)
+    }
+
+    fn poll_shutdown(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.0).poll_shutdown(context)
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use std::io::Write as _;
+    use std::time::Duration;
     use tokio::io::{AsyncReadExt, AsyncWriteExt};
+
+    #[tokio::test]
+    async fn a_close_behind_a_request_is_visible_immediately() {
+        let mut listener = Tcp::default().bind(([127, 0, 0, 1], 0).into()).await.unwrap();
+        let mut client = std::net::TcpStream::connect(listener.local_addr()).unwrap();
+        let (mut server, _) = listener.accept().await.unwrap();
+        client.write_all(b"request").unwrap();
+        server.read_u8().await.unwrap();
+        // The close blocks until it has arrived, and the runtime polls no events meanwhile.
+        socket2::SockRef::from(&client).set_linger(Some(Duration::from_mins(1))).unwrap();
+        drop(client);
+        let mut buffer = [0; 64];
+        assert_eq!(server.read(&mut buffer).await.unwrap(), 6);
+        assert_eq!(server.read(&mut buffer).now_or_never().expect("closed").unwrap(), 0);
+    }
 
     #[tokio::test]
     async fn what_is_sent_arrives_and_a_closed_port_refuses() {
