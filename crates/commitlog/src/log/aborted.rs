@@ -72,6 +72,7 @@ impl Log {
         upper: Offset,
     ) -> Result<Vec<AbortedTxn>, LogError> {
         let (vfs, interval) = (self.vfs(), self.config().index_interval_bytes);
+        let start = self.bounds().start;
         let mut found = Vec::new();
         for at in first..slots.len() {
             let segment = &slots[at].segment;
@@ -91,7 +92,8 @@ impl Log {
                 Ok(complete) => complete,
                 Err(error) => {
                     found.truncate(before);
-                    if rebuild(vfs, &self.dir, &slots[..=at], interval, &mut index, &error)? {
+                    if rebuild(vfs, &self.dir, &slots[..=at], start, interval, &mut index, &error)?
+                    {
                         self.lose_producers();
                     }
                     index
@@ -157,6 +159,7 @@ pub(super) fn rebuild(
     vfs: &dyn Vfs,
     dir: &Path,
     slots: &[Slot],
+    log_start: Offset,
     interval: u32,
     index: &mut TxnIndex,
     why: &io::Error,
@@ -165,10 +168,11 @@ pub(super) fn rebuild(
     let segment = &slot.segment;
     tracing::info!(path = %segment.path.display(), %why, "rebuilding the aborted transactions");
     let Restored { mut producers, is_partial, .. } =
-        snapshots::state_at(vfs, dir, slots, segment.base, interval)?;
+        snapshots::state_at(vfs, dir, slots, log_start, segment.base, interval)?;
     let mut rebuilt = TxnIndex::empty(&segment.path);
     let mut note = |entry| rebuilt.note(entry);
-    snapshots::replay(vfs, slot, segment.base..Offset::MAX, interval, &mut producers, &mut note)?;
+    let offsets = segment.base..Offset::MAX;
+    snapshots::replay(vfs, slot, log_start, offsets, interval, &mut producers, &mut note)?;
     rebuilt.detached = index.detached;
     *index = rebuilt;
     // It is derived data: if the write fails, it stays in memory.

@@ -16,7 +16,8 @@ impl Opening<'_> {
     /// Restores the state at the start of the segment where a scan begins.
     pub(super) fn begin_producers(&mut self, at: Offset) -> Result<(), LogError> {
         let interval = self.config.index_interval_bytes;
-        let restored = snapshots::state_at(self.vfs, self.dir, &self.slots, at, interval)?;
+        let restored =
+            snapshots::state_at(self.vfs, self.dir, &self.slots, self.start, at, interval)?;
         self.note_partial(restored.is_partial)?;
         if restored.rebuilt {
             self.recovery.producers_rebuilt = true;
@@ -103,7 +104,8 @@ impl Opening<'_> {
             return Ok((producers, kept.last().copied()));
         }
         let interval = self.config.index_interval_bytes;
-        let restored = snapshots::state_at(self.vfs, self.dir, &self.slots, end, interval)?;
+        let restored =
+            snapshots::state_at(self.vfs, self.dir, &self.slots, self.start, end, interval)?;
         let mut snapshot = restored.snapshot;
         self.note_partial(restored.is_partial)?;
         if restored.rebuilt {
@@ -124,7 +126,7 @@ impl Opening<'_> {
             return Ok(());
         }
         let Err(why) = index.load(self.vfs, &slot.segment.file) else { return Ok(()) };
-        match rebuild(self.vfs, self.dir, &self.slots, interval, &mut index, &why) {
+        match rebuild(self.vfs, self.dir, &self.slots, self.start, interval, &mut index, &why) {
             Err(LogError::Corrupt { .. }) if self.set_aside.is_some() => {
                 *index = TxnIndex::empty(&slot.segment.path);
                 self.note_partial(true)

@@ -52,7 +52,9 @@ impl Log {
         };
         let mut producers = match Producers::decode(state, start) {
             Ok(producers) => producers,
-            Err(_) => snapshots::state_at(vfs, &self.dir, &[first], start, interval)?.producers,
+            Err(_) => {
+                snapshots::state_at(vfs, &self.dir, &[first], start, start, interval)?.producers
+            }
         };
         // Appends wait while the active segment is read.
         self.finish_segment()?;
@@ -71,6 +73,7 @@ impl Log {
             let reached = snapshots::replay(
                 vfs,
                 &slot,
+                start,
                 next..Offset::MAX,
                 interval,
                 &mut producers,

@@ -245,11 +245,11 @@ impl Log {
 
     /// Rebuilds the state after the log was cut in `segment`, which is the last one now.
     pub(super) fn cut_producers(&self, segment: &Segment) -> Result<(), LogError> {
-        let (slots, end, gone) = {
+        let (slots, start, end, gone) = {
             let mut state = self.state.write();
             let end = state.end;
             let gone = state.snapshot.take_if(|at| *at > end);
-            (state.slots.clone(), end, gone)
+            (state.slots.clone(), state.start, end, gone)
         };
         let (untouched, seen) = {
             let producers = &self.state.read().producers;
@@ -267,7 +267,7 @@ impl Log {
             return Ok(());
         }
         let interval = self.config().index_interval_bytes;
-        let restored = snapshots::state_at(self.vfs(), &self.dir, &slots, end, interval)
+        let restored = snapshots::state_at(self.vfs(), &self.dir, &slots, start, end, interval)
             .map_err(|error| self.offline(error))?;
         if restored.is_partial {
             self.lose_producers();
@@ -279,10 +279,16 @@ impl Log {
         let mut index = segment.aborted.lock();
         let cut =
             index.load(self.vfs(), &segment.file).and_then(|()| index.truncate(self.vfs(), end));
-        if let Err(error) = cut
-            && rebuild(self.vfs(), &self.dir, &slots, interval, &mut index, &error)
-                .map_err(|error| self.offline(error))?
-        {
+        let Err(why) = cut else { return Ok(()) };
+        let is_partial =
+            match rebuild(self.vfs(), &self.dir, &slots, start, interval, &mut index, &why) {
+                Err(LogError::Corrupt { .. }) if self.is_replica => {
+                    *index = TxnIndex::empty(&segment.path);
+                    true
+                }
+                rebuilt => rebuilt.map_err(|error| self.offline(error))?,
+            };
+        if is_partial {
             self.lose_producers();
         }
         Ok(())

@@ -2,6 +2,7 @@
 //! looked up once per read.
 
 use super::segment::Segment;
+use super::walk::WalkedBatch;
 use super::{Log, Slot};
 use crate::LogError;
 use crate::format::{BatchHeader, TimestampType, batch_headers, check_batch, decode_records};
@@ -267,16 +268,22 @@ impl Log {
         }
         let mut walker =
             segment.walk_near_timestamp(vfs, timestamp_ms, start, slot.size, interval)?;
-        while let Some((header, position)) = walker.next_header()? {
+        // The index has confirmed the offset of any batch that it points to.
+        let indexed = walker.peek()?.filter(|_| walker.position() > 0);
+        let first = indexed.map_or(segment.base, |header| header.base_offset);
+        let mut walker = walker.checking_offsets(first, start);
+        while let Some(WalkedBatch { header, position, bytes }) = walker.next_batch()? {
             if header.base_offset >= limit {
                 return Ok(None);
             }
+            let corrupt = |error| LogError::corrupt(&segment.path, position, error);
+            // The caller never returns to a skipped batch, so its header must be intact.
+            check_batch(bytes).map_err(corrupt)?;
             if header.max_timestamp < timestamp_ms || header.last_offset() < start {
                 continue;
             }
-            for record in decode_records(&bytes_of(segment, &header, position)?) {
-                let record =
-                    record.map_err(|error| LogError::corrupt(&segment.path, position, error))?;
+            for record in decode_records(&Bytes::copy_from_slice(bytes)) {
+                let record = record.map_err(corrupt)?;
                 if record.offset >= limit {
                     return Ok(None);
                 }

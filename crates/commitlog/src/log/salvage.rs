@@ -48,17 +48,18 @@ impl Log {
     /// # Errors
     /// `Io`.
     pub fn set_aside_tail(&self, from: Offset, now_ms: i64) -> Result<(), LogError> {
-        let slots = {
+        let (slots, start) = {
             let state = self.state.read();
             if from >= state.end {
                 return Ok(());
             }
-            state.slots[state.slot_of(from)..].to_vec()
+            (state.slots[state.slot_of(from)..].to_vec(), state.start)
         };
         let (dir, interval) = (tail_dir(&self.dir, now_ms), self.config().index_interval_bytes);
         for slot in slots.iter().filter(|slot| slot.size > 0) {
             let segment = &slot.segment;
-            let (base, position) = match segment.locate(self.vfs(), from, slot.size, interval) {
+            let first = segment.locate_exactly(self.vfs(), from, start, slot.size, interval);
+            let (base, position) = match first {
                 Ok(Some((header, position))) => (header.base_offset, position),
                 // A damaged segment is kept whole.
                 _ => (segment.base, 0),

@@ -3,7 +3,7 @@
 use super::index::{Index, OffsetEntry, TimeEntry};
 use super::segment_file::SegmentFile;
 use super::txn_index::TxnIndex;
-use super::walk::{HEADERS_CHUNK_BYTES, LOOKUP_CHUNK_BYTES, Walker};
+use super::walk::{HEADERS_CHUNK_BYTES, LOOKUP_CHUNK_BYTES, SCAN_CHUNK_BYTES, Walker};
 use crate::LogError;
 use crate::format::{BatchHeader, check_batch};
 use crate::vfs::{Vfs, VfsFile};
@@ -191,6 +191,13 @@ impl Segment {
         Ok(None)
     }
 
+    /// Checks the CRC of the batch at `position`, before its header decides what to delete.
+    pub(super) fn verify_batch(&self, position: u64, size: u64) -> Result<(), LogError> {
+        let mut walker = self.walk(position, size, LOOKUP_CHUNK_BYTES);
+        let bytes = walker.next_batch()?.map_or(&[][..], |batch| batch.bytes);
+        check_batch(bytes).map(drop).map_err(|error| LogError::corrupt(&self.path, position, error))
+    }
+
     /// A walk that begins shortly before `target`, at a valid index entry.
     pub(super) fn walk_near(
         &self,
@@ -282,6 +289,12 @@ impl Segment {
             {
                 index.note(self.base, &before, at, interval);
                 next = Some(base);
+            } else if let Some((before, end)) = noted.last.zip(next)
+                && before.next_offset() != end
+                && let Ok(relative) = u32::try_from((end - 1).saturating_sub(self.base))
+            {
+                // Retention still needs the timestamp of a batch with a false offset.
+                index.note_timestamp(TimeEntry { timestamp: before.max_timestamp, relative });
             }
             let expected = next.unwrap_or(base);
             if expected == base {
@@ -402,6 +415,11 @@ impl Segment {
                 self.rebuild(vfs, &mut index, position, interval)
             }
         }
+    }
+
+    /// Reads all batches, and checks their offsets.
+    pub(super) fn scan(&self, size: u64, log_start: Offset) -> Walker<'_> {
+        self.walk(0, size, SCAN_CHUNK_BYTES).checking_offsets(self.base, log_start)
     }
 
     /// Walks from the batch at `position`.

@@ -2,7 +2,7 @@
 //! batches below the offset in the name say of them.
 //!
 //! The log alone does not have that state: retention and compaction remove batches whose
-//! producers must still be known. So it is restored from the newest snapshot and the headers
+//! producers must still be known. So it is restored from the newest snapshot and the batches
 //! after it. One is written and synced at the start of every segment but the first, and
 //! deleted with the segment. One is written when the log is closed, not synced: only a start
 //! after a clean stop uses it. Any other start removes it, because the log may have been cut
@@ -14,10 +14,10 @@
 //!   the log, and the client would report its records as lost. So this is a format of our own,
 //!   which Kafka's tools cannot read.
 //! - **An empty state is written too**, in some 30 bytes. So a missing snapshot always means a
-//!   lost one, and the state is rebuilt from the headers (`Recovery::producers_rebuilt`).
-//!   Otherwise a log without producers would need a walk over all headers at every start.
+//!   lost one, and the state is rebuilt from the batches (`Recovery::producers_rebuilt`).
+//!   Otherwise a log without producers would need a full scan at every start.
 //! - **Written in place**, without a temporary file and a rename. The CRC detects a torn one,
-//!   and a lost one costs only a walk over headers.
+//!   and a lost one costs only a scan.
 //!
 //! A failed write of a snapshot therefore neither refuses appends nor takes the log offline. A
 //! snapshot below the first segment is not used, because it lacks what was deleted since. If
@@ -25,12 +25,12 @@
 
 use super::Slot;
 use super::segment::bases;
-use super::walk::HEADERS_CHUNK_BYTES;
+use super::walk::{SCAN_CHUNK_BYTES, WalkedBatch};
 use crate::LogError;
 use crate::checkpoint;
 use crate::format::{BatchHeader, FormatError, check_batch, decode_marker};
 use crate::producers::{AbortedTxn, Marker, Producers, Step};
-use crate::vfs::{Vfs, VfsFile as _};
+use crate::vfs::Vfs;
 use bytes::Bytes;
 use ottla_proto::Offset;
 use std::io;
@@ -56,7 +56,7 @@ pub(super) fn snapshot_path(dir: &Path, at: Offset) -> PathBuf {
 }
 
 /// Writes `bytes` of [`Producers::encode`] as the snapshot at `at`. After a crash it may be
-/// missing or damaged, which costs a walk over headers.
+/// missing or damaged, which costs a scan.
 pub(super) fn write(vfs: &dyn Vfs, dir: &Path, at: Offset, bytes: &[u8]) -> io::Result<()> {
     checkpoint::write_in_place(vfs, &snapshot_path(dir, at), bytes).map(|_| ())
 }
@@ -86,13 +86,14 @@ pub(crate) fn read(vfs: &dyn Vfs, dir: &Path, at: Offset) -> Result<Producers, S
     }
 }
 
-/// The state at `at`, from the newest readable snapshot and the headers after it. `slots` must
+/// The state at `at`, from the newest readable snapshot and the batches after it. `slots` must
 /// reach up to `at`. The rest of a segment is skipped after a bad batch: an incomplete state
 /// must not keep the log from opening.
 pub(super) fn state_at(
     vfs: &dyn Vfs,
     dir: &Path,
     slots: &[Slot],
+    log_start: Offset,
     at: Offset,
     interval: u32,
 ) -> Result<Restored, LogError> {
@@ -127,7 +128,8 @@ pub(super) fn state_at(
         slots.iter().enumerate().skip(first).take_while(|(_, slot)| slot.segment.base < at)
     {
         let end = slots.get(index + 1).map_or(0, |next| next.segment.base.min(at));
-        match replay(vfs, slot, from..at, interval, &mut restored.producers, &mut |_| {}) {
+        match replay(vfs, slot, log_start, from..at, interval, &mut restored.producers, &mut |_| {})
+        {
             Err(LogError::Corrupt { path, position, reason }) => {
                 tracing::warn!(
                     path = %path.display(),
@@ -148,6 +150,7 @@ pub(super) fn state_at(
 pub(super) fn replay(
     vfs: &dyn Vfs,
     slot: &Slot,
+    log_start: Offset,
     offsets: Range<Offset>,
     interval: u32,
     producers: &mut Producers,
@@ -155,36 +158,29 @@ pub(super) fn replay(
 ) -> Result<Offset, LogError> {
     let segment = &slot.segment;
     let mut next = offsets.start.max(segment.base);
-    let start = if next == segment.base {
-        0
-    } else {
-        match segment.locate(vfs, next, slot.size, interval)? {
-            Some((_, position)) => position,
+    let mut first_position = 0;
+    if next > segment.base && !offsets.is_empty() {
+        match segment.locate_exactly(vfs, next, log_start, slot.size, interval)? {
+            Some((header, position)) => (next, first_position) = (header.base_offset, position),
             None => return Ok(next),
         }
-    };
-    let mut walker = segment.walk(start, slot.size, HEADERS_CHUNK_BYTES);
+    }
+    let mut walker =
+        segment.walk(first_position, slot.size, SCAN_CHUNK_BYTES).checking_offsets(next, log_start);
     while next < offsets.end
-        && let Some((header, position)) = walker.next_header()?
+        && let Some(WalkedBatch { header, position, bytes }) = walker.next_batch()?
     {
         if header.base_offset >= offsets.end {
             break;
         }
+        // A damaged header could hide a transaction, or make a new batch look like a duplicate.
+        let corrupt = |error| LogError::corrupt(&segment.path, position, error);
+        check_batch(bytes).map_err(corrupt)?;
         next = header.next_offset();
-        if header.producer().is_none() || header.base_offset < offsets.start {
+        if header.base_offset < offsets.start {
             continue;
         }
-        let corrupt = |error| LogError::corrupt(&segment.path, position, error);
-        let mut batch = Vec::new();
-        // A damaged header could start a transaction that never ends.
-        if header.is_control() || header.is_transactional() {
-            segment
-                .file
-                .read_at(position, header.total_len(), &mut batch)
-                .map_err(|error| LogError::io("read", &segment.path, error))?;
-            check_batch(&batch).map_err(corrupt)?;
-        }
-        let step = step_of(&header, || Bytes::from(batch)).map_err(corrupt)?;
+        let step = step_of(&header, || Bytes::copy_from_slice(bytes)).map_err(corrupt)?;
         if let Some(entry) = step.and_then(|step| producers.apply(&step)) {
             aborted(entry);
         }

@@ -66,7 +66,7 @@ impl Log {
                 )
             };
             let (at, interval) = (offset.max(start), self.config().index_interval_bytes);
-            let restored = snapshots::state_at(self.vfs(), &self.dir, &slots, at, interval);
+            let restored = snapshots::state_at(self.vfs(), &self.dir, &slots, start, at, interval);
             // Otherwise the segment's snapshot may have been deleted before it was read.
             if self.bounds().start == start && self.state.read().generation == generation {
                 let restored = restored?;

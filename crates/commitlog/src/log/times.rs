@@ -43,7 +43,7 @@ impl Segment {
             return Ok(known.map(|entry| entry.timestamp));
         }
         if let Ok(Some(last)) = last
-            && self.agrees(vfs, last, size, interval)?
+            && self.confirms(vfs, last, size, interval)?
             && !self.ends_later(vfs, last.timestamp, size, interval)?
         {
             self.index.lock().believe_largest(last);
@@ -95,7 +95,7 @@ impl Segment {
         let found = self.index.lock().floor_time(vfs, timestamp);
         let entry = match found {
             Ok(None) => None,
-            Ok(Some(entry)) if self.agrees(vfs, entry, size, interval)? => Some(entry),
+            Ok(Some(entry)) if self.confirms(vfs, entry, size, interval)? => Some(entry),
             _ => {
                 let mut index = self.index.lock();
                 self.rebuild(vfs, &mut index, size, interval)?;
@@ -104,6 +104,23 @@ impl Segment {
         };
         let behind = entry.map_or(self.base, |entry| self.base + u64::from(entry.relative) + 1);
         self.walk_near(vfs, behind.max(start), size, interval)
+    }
+
+    /// As [`agrees`](Self::agrees), but fails if the batch is what is wrong. An index that is rebuilt
+    /// from a damaged timestamp could make the segment expire early.
+    fn confirms(
+        &self,
+        vfs: &dyn Vfs,
+        entry: TimeEntry,
+        size: u64,
+        interval: u32,
+    ) -> Result<bool, LogError> {
+        let agrees = self.agrees(vfs, entry, size, interval)?;
+        let last = self.base + u64::from(entry.relative);
+        if !agrees && let Some((_, position)) = self.locate(vfs, last, size, interval)? {
+            self.verify_batch(position, size)?;
+        }
+        Ok(agrees)
     }
 
     /// Whether the batch that a time index entry points to agrees with it.

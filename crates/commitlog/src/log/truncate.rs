@@ -56,15 +56,20 @@ impl Log {
         }
     }
 
-    /// Cuts within `slot`, which holds `target`, and removes the segments after it.
+    /// Truncates `slot`, which contains `target`, and removes the segments after it.
     fn cut(&self, slot: &Slot, target: Offset, start: Offset) -> Result<(), LogError> {
         let segment = &slot.segment;
         let interval = self.config().index_interval_bytes;
         let locate = |offset| {
             let found = segment.locate_exactly(self.vfs(), offset, start, slot.size, interval)?;
-            found.ok_or_else(|| {
+            let (header, position) = found.ok_or_else(|| {
                 LogError::corrupt(&segment.path, slot.size, "ends before its successor")
-            })
+            })?;
+            // With a damaged header, an earlier batch could seem to reach the target.
+            if header.base_offset < target {
+                segment.verify_batch(position, slot.size)?;
+            }
+            Ok((header, position))
         };
         let (position, end) = match locate(target) {
             Ok((header, position)) => (position, header.base_offset),
@@ -112,7 +117,12 @@ impl Log {
             .map_err(|error| self.offline(LogError::io("truncate", &segment.path, error)))?;
         self.sync_file(segment)?;
         let interval = self.config().index_interval_bytes;
-        segment.truncate_index(self.vfs(), position, new_end, interval)?;
+        // The records are gone, so the truncation must complete. A repair rebuilds the index.
+        if let Err(error) = segment.truncate_index(self.vfs(), position, new_end, interval)
+            && !self.note_corruption(&error)
+        {
+            return Err(error);
+        }
         let mut state = self.state.write();
         (state.synced, state.unsynced) = (new_end, Unsynced::default());
         Ok(())

@@ -3,7 +3,8 @@
 use crate::LogError;
 use crate::format::{BatchHeader, FormatError, HEADER_LEN};
 use crate::vfs::VfsFile;
-use ottla_proto::MAX_BATCH_BYTES;
+use ottla_proto::{MAX_BATCH_BYTES, Offset};
+use std::ops::RangeInclusive;
 use std::path::Path;
 
 /// Bytes read at once when searching for one batch: enough for the distance between two index
@@ -32,6 +33,8 @@ pub(crate) struct Walker<'a> {
     chunk: usize,
     buffer: Vec<u8>,
     buffer_at: u64,
+    /// The valid base offsets of the next batch, if they are checked.
+    expected: Option<RangeInclusive<Offset>>,
 }
 
 impl<'a> Walker<'a> {
@@ -43,7 +46,13 @@ impl<'a> Walker<'a> {
         end: u64,
         chunk: usize,
     ) -> Self {
-        Self { path, file, position, end, chunk, buffer: Vec::new(), buffer_at: 0 }
+        Self { path, file, position, end, chunk, buffer: Vec::new(), buffer_at: 0, expected: None }
+    }
+
+    /// Makes [`next_batch`](Self::next_batch) check base offsets, which no CRC covers. They must
+    /// continue from `first`, except that batches may be missing below `log_start`.
+    pub(crate) fn checking_offsets(self, first: Offset, log_start: Offset) -> Self {
+        Self { expected: Some(first..=log_start.max(first)), ..self }
     }
 
     /// Where the next batch starts.
@@ -69,6 +78,14 @@ impl<'a> Walker<'a> {
             return Ok(None);
         };
         let position = self.position;
+        if let Some(expected) = &mut self.expected {
+            if !expected.contains(&header.base_offset) {
+                let reason =
+                    format!("offset {} where {} follows", header.base_offset, expected.start());
+                return Err(LogError::corrupt(self.path, position, reason));
+            }
+            *expected = header.next_offset()..=header.next_offset().max(*expected.end());
+        }
         self.fill(header.total_len())?;
         self.position += header.total_len() as u64;
         let start = (position - self.buffer_at) as usize;

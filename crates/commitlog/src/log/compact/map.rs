@@ -6,7 +6,7 @@ use super::range::Range;
 use super::{Pace, Stop};
 use crate::LogError;
 use crate::format::{check_batch, decode_records};
-use crate::log::walk::{SCAN_CHUNK_BYTES, WalkedBatch};
+use crate::log::walk::WalkedBatch;
 use bytes::Bytes;
 use ottla_proto::Offset;
 
@@ -25,7 +25,7 @@ pub(super) fn fill(
         if range.ends_at(index) <= range.clean_to {
             continue;
         }
-        let mut walker = slot.segment.walk(0, slot.size, SCAN_CHUNK_BYTES);
+        let mut walker = slot.segment.scan(slot.size, range.start);
         while let Some(WalkedBatch { header, position, bytes }) = walker.next_batch()? {
             let corrupt = |error| LogError::corrupt(&slot.segment.path, position, error);
             pace.did(bytes.len())?;

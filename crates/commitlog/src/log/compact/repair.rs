@@ -216,13 +216,14 @@ impl Repair {
         let (vfs, base, interval) = (log.vfs(), segment.base, log.config().index_interval_bytes);
         segment.file.sync_data().map_err(|error| LogError::io("fdatasync", &self.path, error))?;
         let slots = log.state.read().slots.clone();
+        let start = log.bounds().start;
         let Restored { mut producers, is_partial, .. } =
-            snapshots::state_at(vfs, &log.dir, &slots, base, interval)?;
+            snapshots::state_at(vfs, &log.dir, &slots, start, base, interval)?;
         if is_partial {
             log.lose_producers();
         }
         let mut note = |aborted| segment.aborted.lock().note(aborted);
-        snapshots::replay(vfs, &self.new, base..end, interval, &mut producers, &mut note)?;
+        snapshots::replay(vfs, &self.new, start, base..end, interval, &mut producers, &mut note)?;
 
         let _cleaning = log.cleaning.lock();
         if self.remaining().is_some() || !self.prepare_swap()? {

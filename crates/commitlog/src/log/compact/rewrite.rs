@@ -9,7 +9,7 @@ use crate::format::{
 };
 use crate::log::compact::files::cleaned_path;
 use crate::log::segment::Segment;
-use crate::log::walk::{SCAN_CHUNK_BYTES, WalkedBatch};
+use crate::log::walk::WalkedBatch;
 use crate::log::{Log, MAX_SEGMENT_BYTES, Slot};
 use crate::vfs::VfsFile as _;
 use bytes::Bytes;
@@ -69,7 +69,7 @@ pub(super) fn rewrite(
     };
     for slot in slots {
         slot.segment.check_current()?;
-        let mut walker = slot.segment.walk(0, slot.size, SCAN_CHUNK_BYTES);
+        let mut walker = slot.segment.scan(slot.size, rules.start);
         while let Some(batch) = walker.next_batch()? {
             pace.did(2 * batch.bytes.len())?;
             out.take(slot, &batch, rules)?;

@@ -14,7 +14,7 @@ use crate::format::{check_batch, decode_records};
 use crate::log::Log;
 use crate::log::compact::files::{remove_unfinished, temporary_path};
 use crate::log::compact::superseded::Superseded;
-use crate::log::walk::{SCAN_CHUNK_BYTES, WalkedBatch};
+use crate::log::walk::WalkedBatch;
 use crate::vfs::VfsFile;
 use bytes::Bytes;
 use ottla_proto::Offset;
@@ -81,7 +81,7 @@ fn fill(
     pace: &mut Pace<'_>,
 ) -> Result<(), Stop> {
     for slot in &range.slots {
-        let mut walker = slot.segment.walk(0, slot.size, SCAN_CHUNK_BYTES);
+        let mut walker = slot.segment.scan(slot.size, range.start);
         while let Some(WalkedBatch { header, position, bytes }) = walker.next_batch()? {
             let corrupt = |error| LogError::corrupt(&slot.segment.path, position, error);
             pace.did(bytes.len())?;

@@ -154,18 +154,22 @@ impl Index {
         if position == 0 {
             self.first_timestamp = Some(header.max_timestamp);
         }
-        let timestamp = header.max_timestamp;
-        if let Largest::Known(largest) = &mut self.largest
-            && timestamp > largest.map_or(-1, |entry| entry.timestamp)
-        {
-            *largest = Some(TimeEntry { timestamp, relative });
-        }
+        self.note_timestamp(TimeEntry { timestamp: header.max_timestamp, relative });
         if self.bytes_since > u64::from(interval) {
             self.offsets.push(OffsetEntry { relative, position });
             self.push_largest();
             self.bytes_since = 0;
         }
         self.bytes_since += header.total_len() as u64;
+    }
+
+    /// Raises the segment's largest timestamp.
+    pub(super) fn note_timestamp(&mut self, entry: TimeEntry) {
+        if let Largest::Known(largest) = &mut self.largest
+            && entry.timestamp > largest.map_or(-1, |largest| largest.timestamp)
+        {
+            *largest = Some(entry);
+        }
     }
 
     fn push_largest(&mut self) {

@@ -117,6 +117,22 @@ fn a_lookup_does_not_skip_a_batch_with_a_flipped_bit() {
 }
 
 #[test]
+fn a_time_lookup_does_not_skip_a_batch_with_a_flipped_bit() {
+    let vfs = SimVfs::new();
+    let log = replica(&vfs, OpenMode::Recover);
+    fill(&log, 3, 1);
+    for bit in 0..8 * crate::format::HEADER_LEN as u64 {
+        let flip = || vfs.corrupt(&log_path(dir(), 0), bit / 8, 1 << (bit % 8)).expect("exists");
+        flip();
+        match log.offset_for_timestamp(10, u64::MAX) {
+            Ok(found) => assert_eq!(found, Some((0, 10)), "bit {bit}"),
+            Err(error) => assert!(matches!(error, LogError::Corrupt { .. }), "{error}"),
+        }
+        flip();
+    }
+}
+
+#[test]
 fn lost_segments_are_damage_and_not_a_deletion() {
     let source = replica(&written().0, OpenMode::Clean);
     for lost in [0..1, 1..2, 0..4, 1..4] {
@@ -200,6 +216,35 @@ fn recovery_keeps_the_evidence_and_the_truncated_bytes() {
         [values(&log), values(&tail)].concat(),
         values(&replica(&written().0, OpenMode::Clean))
     );
+}
+
+#[test]
+fn a_set_aside_tail_is_not_named_after_a_corrupt_offset() {
+    let (vfs, segments) = written();
+    let log = replica(&vfs, OpenMode::Clean);
+    // The first batch seems to start where the second segment does.
+    vfs.corrupt(&log_path(dir(), 0), 7, segments[1] as u8).expect("exists");
+    log.set_aside_tail(0, NOW).expect("copies");
+    let copies = bases(&vfs, &crate::log::salvage::tail_dir(dir(), NOW), "log");
+    assert_eq!(copies.expect("lists"), segments);
+}
+
+#[test]
+fn a_flipped_bit_in_the_newest_batch_does_not_expire_its_segment() {
+    let record = NewRecord { timestamp_ms: NOW, ..NewRecord::default() };
+    let newest = encode_batch(&[record], &BatchOptions::default()).expect("encodes");
+    for bit in 0..8 * newest.len() as u64 {
+        let vfs = SimVfs::new();
+        let log = replica(&vfs, OpenMode::Recover);
+        let newest = ValidBatch::new(newest.clone(), 1 << 20).expect("valid");
+        log.append_as_leader(vec![newest], LeaderEpoch(1), NOW).expect("appends");
+        fill(&log, 7, 1);
+        log.close().expect("closes");
+        vfs.corrupt(&log_path(dir(), 0), bit / 8, 1 << (bit % 8)).expect("exists");
+        let log = replica(&vfs, OpenMode::Clean);
+        drop(log.retain_by(crate::Retention { ms: Some(1), bytes: None }, NOW, u64::MAX, None));
+        assert_eq!(log.bounds().start, 0, "bit {bit}");
+    }
 }
 
 #[test]

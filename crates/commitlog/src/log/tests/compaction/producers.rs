@@ -71,6 +71,26 @@ fn what_was_aborted_goes_and_is_no_version_of_a_key() {
     assert_eq!(known(aborted(&log)), Vec::<u64>::new());
 }
 
+/// With a false offset, an aborted record seems to be outside its transaction.
+#[test]
+fn a_corrupt_offset_does_not_let_an_aborted_record_replace_a_value() {
+    for bit in 0..64 {
+        let vfs = SimVfs::new();
+        let (log, _) = open(&vfs, roomy(), OpenMode::Recover);
+        put(&log, &[("a", Some("committed"))]);
+        finish(&log);
+        send(&log, &[("a", Some("aborted"))], &of(7, 0, true));
+        end(&log, 7, TxnOutcome::Abort);
+        put(&log, &[("b", Some("1"))]);
+        finish(&log);
+        vfs.corrupt(&segment::log_path(dir(), 1), bit / 8, 1 << (bit % 8)).expect("exists");
+        let proceed = &mut |_| ControlFlow::Continue(());
+        let result = log.compact(NOW, u64::MAX, &mut Cleaner::new(1 << 20), proceed);
+        assert_eq!(decode_records(&log.read(0, 1, 1).expect("reads")).count(), 1, "bit {bit}");
+        assert!(matches!(result, Err(LogError::Corrupt { .. })), "bit {bit}: {result:?}");
+    }
+}
+
 #[test]
 fn a_marker_outlives_its_data() {
     let vfs = SimVfs::new();

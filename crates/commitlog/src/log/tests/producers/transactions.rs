@@ -361,6 +361,38 @@ mod damage {
         }
     }
 
+    /// A truncation derives the producer state from the batches that remain.
+    #[test]
+    fn a_flipped_bit_before_a_truncation_does_not_change_the_producer_state() {
+        let write = || {
+            let vfs = SimVfs::new();
+            let log = replica(&vfs, OpenMode::Recover);
+            fill(&log, 1, 1);
+            put(&log, IDEMPOTENT.batch(0, 1));
+            put(&log, SECOND.batch(0, 1));
+            let size = log.state.read().slots[0].size;
+            put(&log, SECOND.marker(Abort, 0));
+            fill(&log, 7, 1);
+            log.close().expect("closes");
+            (replica(&vfs, OpenMode::Clean), vfs, size)
+        };
+        let (source, _, size) = write();
+        for bit in 0..8 * size {
+            let (log, vfs, _) = write();
+            vfs.corrupt(&segment::log_path(dir(), 0), bit / 8, 1 << (bit % 8)).expect("exists");
+            let truncated = log.truncate_to(3);
+            assert_eq!(log.offline_reason(), None, "bit {bit}");
+            scrub(&log);
+            repair(&log, &source, false).expect("repairs");
+            truncated.or_else(|_| log.truncate_to(3)).expect("truncates");
+            if log.has_lost_producers() {
+                assert!(log.repair_producers(0, &[], &|| false).expect("repairs"));
+            }
+            let actual = (log.bounds().end, log.state.read().producers.encode(3));
+            assert_eq!(actual, source.producers_at(3).expect("intact"), "bit {bit}");
+        }
+    }
+
     #[test]
     fn lost_producer_state_checks_no_batch_until_it_is_repaired() {
         let log = replica(&SimVfs::new(), OpenMode::Clean);
