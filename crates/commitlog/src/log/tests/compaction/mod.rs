@@ -1,6 +1,7 @@
 //! Compaction: which records stay, and what a crash leaves.
 
 mod crashes;
+mod headers;
 mod indexes;
 mod producers;
 mod property;
