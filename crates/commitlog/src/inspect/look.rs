@@ -299,8 +299,10 @@ impl<'a> Look<'a> {
             return;
         }
         let epoch = header.leader_epoch;
-        if self.last_epoch > Some(epoch) {
-            let reason = format!("leader epoch {epoch} goes back");
+        if let Some(last) = self.last_epoch.filter(|last| *last > epoch) {
+            let reason = format!(
+                "leader epoch {epoch} follows {last}, so this batch or the previous one is damaged"
+            );
             self.damage(segment.path, position, reason, segment.next_base);
         } else if self.epochs.last() < Some(epoch) {
             self.epochs.assign(epoch, header.base_offset.max(self.found.start));

@@ -226,11 +226,12 @@ impl Log {
         let (mut take, mut next) = (0, first.base_offset);
         for batch in batch_headers(&bytes) {
             match batch {
-                // A batch with a wrong offset or CRC is an error only for a reader that asks
-                // for it. Another replica may have it.
+                // A batch with a wrong offset, epoch or CRC is an error only for a reader that
+                // asks for it. Another replica may have it.
                 Ok((header, range))
                     if header.base_offset == next
                         && header.last_offset() < limit
+                        && self.confirms_epoch(&header)
                         && check_batch(&bytes[range.clone()]).is_ok() =>
                 {
                     (take, next) = (range.end, header.next_offset());
@@ -241,6 +242,10 @@ impl Log {
         }
         if take == 0 {
             let reason = match check_batch(&bytes) {
+                Ok(header) if !self.confirms_epoch(&header) => {
+                    let epoch = header.leader_epoch;
+                    format!("leader epoch {epoch} of offset {from} contradicts the checkpoint")
+                }
                 Ok(_) => "the batch changed while it was being read".to_owned(),
                 Err(error) => error.to_string(),
             };

@@ -3,7 +3,7 @@
 use super::segment::base_of;
 use super::{Log, Slot};
 use crate::LogError;
-use crate::format::batch_headers;
+use crate::format::{BatchHeader, batch_headers};
 use crate::vfs::VfsFile as _;
 use bytes::Bytes;
 use ottla_proto::Offset;
@@ -45,8 +45,7 @@ impl Log {
             if is_first {
                 self.check_file(slot)?;
             }
-            let batches = self.read_from_disk(from, max_bytes)?;
-            self.check_epochs(&batches).map(|()| batches)
+            self.read_from_disk(from, max_bytes)
         };
         // A truncation or compaction may have interfered, so only a second failure counts.
         let verified = verify(&slot).or_else(|_| {
@@ -107,29 +106,17 @@ impl Log {
         }
     }
 
-    /// Compares the leader epochs of batches, which no CRC covers, with this log's checkpoint.
-    ///
-    /// # Errors
-    /// `Corrupt`.
-    pub fn check_epochs(&self, batches: &Bytes) -> Result<(), LogError> {
-        let state = self.state.read();
-        for (header, _) in batch_headers(batches).filter_map(Result::ok) {
-            let offsets = [header.base_offset, header.last_offset()].into_iter();
-            for offset in offsets.filter(|offset| (state.start..state.end).contains(offset)) {
-                let epoch = header.leader_epoch;
-                if state.epochs.epoch_of(offset) != Some(epoch) {
-                    let reason = format!(
-                        "leader epoch {epoch} of offset {offset} contradicts the checkpoint"
-                    );
-                    return Err(LogError::corrupt(
-                        &state.slots[state.slot_of(offset)].segment.path,
-                        0,
-                        reason,
-                    ));
-                }
-            }
+    /// Whether a batch's leader epoch, which no CRC covers, agrees with this log's checkpoint.
+    pub(super) fn confirms_epoch(&self, header: &BatchHeader) -> bool {
+        // The checkpoint may be what is wrong, and only a replica can be repaired.
+        if !self.is_replica {
+            return true;
         }
-        Ok(())
+        let state = self.state.read();
+        [header.base_offset, header.last_offset()]
+            .into_iter()
+            .filter(|offset| (state.start..state.end).contains(offset))
+            .all(|offset| state.epochs.epoch_of(offset) == Some(header.leader_epoch))
     }
 
     /// The segments that wait for a [repair](Self::start_repair), in order.

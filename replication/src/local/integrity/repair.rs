@@ -175,8 +175,8 @@ impl Job<'_> {
     async fn is_available(&mut self, offset: Offset) -> bool {
         let log = Arc::clone(self.log);
         // The disk may have recovered, or the records were deleted.
-        let local = on_disk(move || log.check_epochs(&log.read(offset, Offset::MAX, 1)?)).await;
-        if matches!(local, Ok(()) | Err(RepairError::Log(LogError::OutOfRange { .. }))) {
+        let local = on_disk(move || log.read(offset, Offset::MAX, 1)).await;
+        if matches!(local, Ok(_) | Err(RepairError::Log(LogError::OutOfRange { .. }))) {
             return true;
         }
         for source in self.copies.sources() {

@@ -27,16 +27,7 @@ pub(super) fn from_memory(turn: &Turn) -> Read {
 
 /// Call on a blocking thread: this may wait for the disk.
 pub(super) fn from_disk(turn: &Turn) -> Read {
-    read(turn, |log, up_to| verified(log, turn.next, up_to, turn.max_bytes).map(Some))
-}
-
-/// Another replica would take a corrupt leader epoch for the start of a new one.
-fn verified(log: &Log, from: Offset, up_to: Offset, max_bytes: usize) -> Result<Bytes, LogError> {
-    let batches = log.read(from, up_to, max_bytes)?;
-    log.check_epochs(&batches).inspect_err(|error| {
-        log.note_corruption(error);
-    })?;
-    Ok(batches)
+    read(turn, |log, up_to| log.read(turn.next, up_to, turn.max_bytes).map(Some))
 }
 
 fn read(
@@ -96,7 +87,7 @@ pub(super) async fn for_repair(
             let (at, state) = log.producers_at(offset)?;
             (response.producers_offset, response.producers) = (at, state.into());
         } else {
-            response.batches = verified(&log, offset, Offset::MAX, max_bytes as usize)?;
+            response.batches = log.read(offset, Offset::MAX, max_bytes as usize)?;
         }
         Ok(response)
     });

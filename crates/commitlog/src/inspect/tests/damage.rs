@@ -80,7 +80,7 @@ const TABLE: [Row; 29] = [
         |bases| segment(bases[1]),
         2 * BATCH,
         Damage,
-        "leader epoch 1 goes back",
+        "leader epoch 1 follows",
     ),
     (
         "half a batch at the end",

@@ -188,14 +188,14 @@ impl Repair {
                 let Some(placeholder) = part_of_placeholder(&header, part) else { break };
                 batch = placeholder.freeze();
             }
-            let contradicts = self.log.check_epochs(&batch).is_err();
+            let (header, segment) = (BatchHeader::parse(&batch)?, &self.new.segment);
+            let contradicts = !self.log.confirms_epoch(&header);
             if (contradicts && !is_authoritative)
                 || self.new.size + batch.len() as u64 > MAX_SEGMENT_BYTES
             {
                 break;
             }
             self.contradicts_epochs |= contradicts;
-            let (header, segment) = (BatchHeader::parse(&batch)?, &self.new.segment);
             segment.index.lock().note(segment.base, &header, self.new.size, interval);
             self.new.size += batch.len() as u64;
             self.remaining.start = header.next_offset();

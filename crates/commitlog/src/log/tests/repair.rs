@@ -82,6 +82,18 @@ fn any_flipped_byte_of_a_segment_is_repaired_with_at_most_that_segment() {
     }
 }
 
+/// librdkafka commits no offset whose leader epoch is below one that it has seen.
+#[test]
+fn a_read_stops_before_a_corrupt_leader_epoch() {
+    let (vfs, _) = written();
+    let log = replica(&vfs, OpenMode::Clean);
+    let first = log.read(0, u64::MAX, 1).expect("intact");
+    vfs.corrupt(&log_path(dir(), 0), first.len() as u64 + 15, 0x10).expect("exists");
+    assert_eq!(log.read(0, u64::MAX, 1 << 20).expect("reads"), first);
+    assert!(matches!(log.read(1, u64::MAX, 1), Err(LogError::Corrupt { .. })));
+    assert_eq!(log.damage().len(), 1);
+}
+
 #[test]
 fn a_lookup_does_not_skip_a_lost_segment() {
     let source = replica(&written().0, OpenMode::Clean);
