@@ -350,9 +350,9 @@ async fn goes_on(
 const LARGE: [(&str, u32); 2] = [("large", 10), ("keyed", 1)];
 const RECORDS_OF_LARGE: u64 = 4_000;
 
-/// The client id of a restore that takes some seconds, so that it can be killed meanwhile.
+/// The client id of a restore that is throttled, so that it can be killed before it finishes.
 const SLOW: &str = "slow";
-const SLOWLY: &str = "client_quotas=slow:producer_byte_rate=4000000";
+const SLOWLY: &str = "client_quotas=slow:producer_byte_rate=400000";
 
 async fn fill_large(cluster: &Cluster, client: &Client) -> anyhow::Result<()> {
     cluster.create_topic("large", LARGE[0].1, &[]).await?;
@@ -379,18 +379,11 @@ async fn fill_large(cluster: &Cluster, client: &Client) -> anyhow::Result<()> {
     succeeded(ottla(cluster, &lag, b"")?).map(drop)
 }
 
-/// Committed records of all existing topics.
+/// Counts the committed records of `large`. Sequential requests to busy nodes could take longer
+/// than the restore.
 async fn committed(client: &Client) -> anyhow::Result<u64> {
-    let there = client.admin().list_topics().await?;
-    let mut committed = 0;
-    for (topic, partitions) in LARGE {
-        if there.iter().any(|found| found.name == topic) {
-            for partition in 0..partitions {
-                committed += client.offset_of(topic, partition, StartPosition::End).await?;
-            }
-        }
-    }
-    Ok(committed)
+    let ends = (0..LARGE[0].1).map(|index| client.offset_of("large", index, StartPosition::End));
+    Ok(futures::future::try_join_all(ends).await?.iter().sum())
 }
 
 /// Waits until a leader has uncommitted records.
@@ -471,9 +464,10 @@ async fn a_restore_that_is_killed_goes_on() -> anyhow::Result<()> {
         .await?;
         end(&mut killed)?;
         before = committed(&into).await?;
-        println!("killed at {before} of {all}");
+        assert!(before < all, "the restore finished before it was killed");
         killed = begun(&second, &large)?;
     }
+    second.operate(&["config", "--unset", "client_quotas"])?;
     wait_until("it is done", async || {
         let status = killed.try_wait()?.context("it runs")?;
         assert!(status.success(), "{status}");
@@ -496,7 +490,7 @@ fn begun(cluster: &Cluster, args: &[&str]) -> anyhow::Result<Child> {
     let mut command = Command::new(binary()?);
     command.args(args).env("OTTLA_BOOTSTRAP", cluster.bootstrap().join(","));
     command.env("OTTLA_CLIENT_ID", SLOW);
-    Ok(command.stdout(Stdio::null()).stderr(Stdio::null()).spawn()?)
+    Ok(command.stdout(Stdio::null()).spawn()?)
 }
 
 /// Kills a command with SIGKILL.
