@@ -179,6 +179,13 @@ pub(crate) struct Readers {
     ledger: Arc<Mutex<Ledger>>,
 }
 
+/// Dropping a runtime inside a task panics, which would hide the error of a failed test.
+impl Drop for Readers {
+    fn drop(&mut self) {
+        self.crash(self.members.len());
+    }
+}
+
 impl Readers {
     pub(crate) fn new(cluster: &Cluster, group: &str, topic: &str, partitions: u32) -> Self {
         Self {
@@ -216,8 +223,10 @@ impl Readers {
                 stopped,
             );
             runtime.spawn(async move {
+                // Otherwise, the test would only report that the group did not settle.
+                let result = work.await.inspect_err(|error| println!("a member failed: {error:#}"));
                 // Fails if the test has ended.
-                let _ = end.send(work.await);
+                let _ = end.send(result);
             });
             self.members.push(Member { name, runtime, stop, ended });
         }
@@ -226,10 +235,12 @@ impl Readers {
 
     /// The first `count` members leave the group.
     pub(crate) async fn leave(&mut self, count: usize) -> anyhow::Result<()> {
-        for member in self.members.drain(..count).collect::<Vec<_>>() {
+        for _ in 0..count {
+            let member = self.members.remove(0);
             let _ = member.stop.send(());
-            member.ended.await.context("a member is gone")??;
+            let result = member.ended.await;
             member.runtime.shutdown_background();
+            result.context("a member is gone")??;
         }
         Ok(())
     }
@@ -259,7 +270,10 @@ impl Readers {
             }
             let owned: usize = counts.values().sum();
             ensure!(owned == self.partitions as usize, "{owned} are owned");
-            ensure!(names.iter().all(|name| counts.get(name).is_some_and(|n| *n >= share)));
+            ensure!(
+                names.iter().all(|name| counts.get(name).is_some_and(|n| *n >= share)),
+                "{counts:?}"
+            );
             Ok(())
         })
         .await?;
@@ -287,17 +301,21 @@ impl Readers {
         self.ledger.lock().check()
     }
 
-    /// Waits until all records were read.
+    /// Waits until all records were read. Only a stall times out: members that commit each batch are
+    /// slower than the writer, so their backlog grows with the duration of the test.
     pub(crate) async fn caught_up(&self, written: &[u64]) -> anyhow::Result<()> {
-        wait_until("every record has come", async || {
-            let ledger = self.ledger.lock();
-            for (partition, count) in (0..).zip(written) {
-                let unseen = ledger.partitions.get(&partition).map_or(0, |known| known.unseen);
-                ensure!(unseen == *count, "{unseen} of {count} of partition {partition}");
+        for (partition, &count) in (0..).zip(written) {
+            let read = || self.ledger.lock().partitions.get(&partition).map_or(0, |it| it.unseen);
+            while let before = read()
+                && before != count
+            {
+                wait_until("another record is read", async || {
+                    ensure!(read() > before, "{before} of {count} of partition {partition}");
+                    Ok(())
+                })
+                .await?;
             }
-            Ok(())
-        })
-        .await?;
+        }
         self.ledger.lock().check()
     }
 
