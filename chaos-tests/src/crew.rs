@@ -111,6 +111,29 @@ impl Crew {
         self.ledger.lock().accepted()
     }
 
+    /// Stops the sender, and waits for the backlog for as long as it shrinks. On real processes, its
+    /// size and the workers' rate depend on the machine, so a fixed deadline would not prove a stall.
+    ///
+    /// # Errors
+    /// A partition makes no progress for `max_stall`.
+    pub async fn drain(&self, max_stall: Duration) -> anyhow::Result<()> {
+        self.closes.send_replace(true);
+        for partition in 0..PARTITIONS {
+            let end = self.client.offset_of(TOPIC, partition, StartPosition::End).await?;
+            for offset in 0..end {
+                let finished = async {
+                    while self.ledger.lock().start(partition) <= offset {
+                        sleep(LOOK_EVERY).await;
+                    }
+                };
+                timeout(max_stall, finished).await.with_context(|| {
+                    format!("{TOPIC}-{partition} is stalled at offset {offset} of {end}")
+                })?;
+            }
+        }
+        Ok(())
+    }
+
     /// To be called after the last fault: waits until one more job is sent and all are done, and
     /// judges.
     ///

@@ -423,6 +423,7 @@ impl Nemesis {
         self.say.line(&format!("the group has read and committed everything: {figures}"));
         let figures = bank.close(Instant::now() + HEALED_WITHIN).await?;
         self.say.line(&format!("no money is lost: {figures}"));
+        crew.drain(HEALED_WITHIN).await?;
         let figures = crew.close(Instant::now() + HEALED_WITHIN).await?;
         self.say.line(&format!("no job is lost: {figures}"));
         self.hand.slow_client_links(SLOW_LINK);
