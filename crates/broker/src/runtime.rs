@@ -188,7 +188,10 @@ impl BrokerRuntime {
     /// Completes the bucket before this node stops. All nodes take part, because those that stop last
     /// have no quorum to commit an upload.
     pub async fn flush_bucket(&self, within: Duration) {
-        if self.broker.tier.as_ref().is_none_or(|tier| tier.writes_with().is_err()) {
+        let Some(tier) = &self.broker.tier else { return };
+        // The last check of the bucket may be outdated, so it decides only if no records are at stake.
+        let has_uploads = self.broker.metadata.image().topics.values().any(|topic| topic.uploads());
+        if !has_uploads && tier.writes_with().is_err() {
             return;
         }
         let flush =

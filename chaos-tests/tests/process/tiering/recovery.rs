@@ -10,7 +10,7 @@ use std::fs;
 use std::ops::Range;
 use std::path::{Path, PathBuf};
 
-async fn until_reported(cluster: &Cluster, expected: &str) -> anyhow::Result<()> {
+pub(super) async fn until_reported(cluster: &Cluster, expected: &str) -> anyhow::Result<()> {
     wait_until(expected, async || {
         let problems = cluster.ottla(&["bucket", "status"])?["problems"].to_string();
         ensure!(problems.contains(expected), "{problems}");

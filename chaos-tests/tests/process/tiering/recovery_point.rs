@@ -1,5 +1,6 @@
 //! What a restore returns after a flush, from a damaged bucket, and for an earlier time.
 
+use super::recovery::until_reported;
 use super::{TIERED, TOPIC, files, options, read, write};
 use crate::queues::client;
 use anyhow::Context as _;
@@ -54,6 +55,33 @@ async fn a_clean_shutdown_makes_the_bucket_complete() -> anyhow::Result<()> {
     new.ottla(&["bucket", "restore", "--force"])?;
     assert!(read(&new, TOPIC)?.into_iter().eq(0..9));
     assert_eq!(offset(&client).await?, 8);
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_shutdown_after_a_failed_check_of_the_bucket_flushes_or_warns() -> anyhow::Result<()> {
+    let dir = tempfile::tempdir()?;
+    let (bucket, unmounted) = (dir.path().join("bucket"), dir.path().join("unmounted"));
+    let (mut old, client) = start(dir.path(), 1).await?;
+    history(&old, &client).await?;
+    write(&client, TOPIC, 6..9).await?;
+    old.node(1).kill()?;
+    std::fs::rename(&bucket, &unmounted)?;
+    std::fs::create_dir(&bucket)?;
+    for recovers in [false, true] {
+        old.node(1).start()?;
+        assert!(read(&old, TOPIC)?.into_iter().eq(0..9));
+        until_reported(&old, "is not the bucket that this cluster has uploaded to").await?;
+        if recovers {
+            std::fs::rename(&unmounted, &bucket)?;
+        }
+        old.node(1).stop()?;
+        let log = old.node(1).log()?;
+        assert!(recovers || log.contains("the bucket may be incomplete at shutdown"), "{log}");
+    }
+    let (new, _) = start(dir.path(), 1).await?;
+    new.ottla(&["bucket", "restore", "--force"])?;
+    assert!(read(&new, TOPIC)?.into_iter().eq(0..9));
     Ok(())
 }
 
