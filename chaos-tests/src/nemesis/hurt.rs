@@ -138,8 +138,14 @@ impl Hand {
         monitor: &Monitor,
     ) -> anyhow::Result<Duration> {
         self.await_recovery(monitor).await?;
-        let target =
-            Roles::now(&self.cluster).await?.node(who, &self.cluster, &mut self.progress).await?;
+        let mut target = 0;
+        // After an earlier fault, a Kafka processor may not have found its coordinator yet.
+        wait_until("a node has the role", async || {
+            let roles = Roles::now(&self.cluster).await?;
+            target = roles.node(who, &self.cluster, &mut self.progress).await?;
+            Ok(())
+        })
+        .await?;
         let world = self.world.as_ref().context("lasting faults need a world")?;
         let grace = self.longest_grace().await?;
         let degraded = Degraded::start(world, self.cluster.members(), fault, target)?;
