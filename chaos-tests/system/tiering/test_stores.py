@@ -145,3 +145,10 @@ def test_many_partitions_share_few_connections(proxied):
     assert len(client.read(TOPIC)) == 1_000
     print(f"at most {proxy.peak_connections} connections")
     assert proxy.peak_connections <= 2 * 32 + 8
+
+
+def test_a_flush_may_take_longer_than_the_default_timeout(proxied):
+    cluster, proxy = proxied
+    proxy.request_bytes_per_second = 200_000
+    fill(cluster, 1, 350)  # 35 s on this link.
+    offload(cluster)

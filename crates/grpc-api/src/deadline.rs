@@ -23,6 +23,12 @@ pub(crate) fn of(metadata: &MetadataMap, timeout_ms: u32) -> Instant {
     Instant::now() + requested.min(allowed).min(MAX_TIMEOUT)
 }
 
+/// Returns the deadline of a call whose request has no timeout field. Its gRPC deadline may exceed the
+/// default, because a flush or a restore can need more time.
+pub(crate) fn of_caller(metadata: &MetadataMap) -> Instant {
+    of(metadata, grpc_timeout(metadata).map_or(0, |_| u32::MAX))
+}
+
 /// The `grpc-timeout` header: at most eight digits and a unit.
 fn grpc_timeout(metadata: &MetadataMap) -> Option<Duration> {
     let text = metadata.get("grpc-timeout")?.to_str().ok()?;
@@ -63,6 +69,14 @@ mod tests {
                 assert_eq!(grpc_timeout(&metadata), None, "{nonsense}");
             }
         }
+    }
+
+    #[test]
+    fn a_callers_deadline_replaces_the_default() {
+        let now = Instant::now();
+        assert!(of_caller(&header("150S")) >= now + Duration::from_secs(149));
+        assert!(of_caller(&header("1H")) <= Instant::now() + MAX_TIMEOUT);
+        assert!(of_caller(&MetadataMap::new()) <= Instant::now() + DEFAULT_TIMEOUT);
     }
 
     #[test]

@@ -48,7 +48,7 @@ impl Api {
         O: Dispatch<E>,
         E: From<ApiError> + Into<ApiError> + Clone,
     {
-        let deadline = deadline::of(request.metadata(), 0);
+        let deadline = deadline::of_caller(request.metadata());
         self.run_until(deadline, request, translate).await
     }
 
