@@ -6,17 +6,25 @@
 //!
 //! Not its job: whether the host at an address is the right one.
 
-use futures::future::BoxFuture;
+use futures::FutureExt;
+use futures::future::{BoxFuture, select_all};
 use std::collections::HashMap;
 use std::io;
 use std::net::{IpAddr, SocketAddr};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
-use tokio::sync::watch;
+use tokio::sync::{Semaphore, watch};
 
 /// Longest wait for a new answer about a host that is known: far more than a name server
 /// takes, and well within a connection's timeout.
 const PATIENCE: Duration = Duration::from_millis(100);
+
+/// How often a pending lookup of an unknown host is repeated. Otherwise nodes that start during a
+/// DNS outage would join up to a resolver timeout apart, which is longer than elections wait.
+const HEDGE_INTERVAL: Duration = Duration::from_secs(1);
+
+/// The most repeated lookups in flight. Each occupies a blocking thread.
+const MAX_HEDGES: usize = 64;
 
 /// Hosts that are remembered. Beyond that any of them is forgotten for a new one.
 const KEPT: usize = 1024;
@@ -32,6 +40,7 @@ pub trait Lookup: Send + Sync + 'static {
 pub struct Names {
     lookup: Arc<dyn Lookup>,
     hosts: Arc<Mutex<HashMap<String, Host>>>,
+    hedges: Arc<Semaphore>,
 }
 
 #[derive(Default)]
@@ -45,9 +54,13 @@ struct Host {
 type Answer = Result<Vec<SocketAddr>, (io::ErrorKind, String)>;
 
 impl Names {
-    /// Uses `lookup`, with one request at a time for each host.
+    /// Uses `lookup`, with one request at a time for each known host.
     pub fn new(lookup: impl Lookup) -> Self {
-        Self { lookup: Arc::new(lookup), hosts: Arc::default() }
+        Self {
+            lookup: Arc::new(lookup),
+            hosts: Arc::default(),
+            hedges: Arc::new(Semaphore::new(MAX_HEDGES)),
+        }
     }
 
     /// The addresses of a port of a host.
@@ -95,27 +108,49 @@ impl Names {
         }
         let known = hosts.entry(host.to_owned()).or_default();
         // A lookup without a sender was lost with its runtime.
-        let under_way = known.answer.as_ref().filter(|answer| answer.has_changed().is_ok());
-        if let Some(answer) = under_way {
+        let in_flight = known.answer.as_ref().filter(|answer| answer.has_changed().is_ok());
+        if let Some(answer) = in_flight {
             return (known.addresses.clone(), answer.clone());
         }
-        let (tell, answer) = watch::channel(None);
+        let (sender, answer) = watch::channel(None);
         known.answer = Some(answer.clone());
         let before = known.addresses.clone();
         drop(hosts);
-        let (lookup, hosts, host) =
-            (self.lookup.look_up(host), Arc::clone(&self.hosts), host.to_owned());
+        let (lookup, names, host) = (self.lookup.look_up(host), self.clone(), host.to_owned());
+        let is_known = !before.is_empty();
         tokio::spawn(async move {
-            let found = lookup.await.map_err(|error| (error.kind(), error.to_string()));
-            if let Some(known) = lock(&hosts).get_mut(&host) {
+            let found = if is_known { lookup.await } else { names.hedge(&host, lookup).await };
+            let found = found.map_err(|error| (error.kind(), error.to_string()));
+            if let Some(known) = lock(&names.hosts).get_mut(&host) {
                 known.answer = None;
                 if let Ok(addresses) = &found {
                     known.addresses.clone_from(addresses);
                 }
             }
-            tell.send_replace(Some(found));
+            sender.send_replace(Some(found));
         });
         (before, answer)
+    }
+
+    /// Repeats a lookup while it is pending, and returns the first result.
+    async fn hedge(
+        &self,
+        host: &str,
+        first: BoxFuture<'static, io::Result<Vec<SocketAddr>>>,
+    ) -> io::Result<Vec<SocketAddr>> {
+        let mut pending = vec![first];
+        loop {
+            if let Ok((found, ..)) =
+                tokio::time::timeout(HEDGE_INTERVAL, select_all(&mut pending)).await
+            {
+                return found;
+            }
+            if let Ok(permit) = Arc::clone(&self.hedges).try_acquire_owned() {
+                // The system's lookup cannot be cancelled, so a task holds the permit until it ends.
+                let task = tokio::spawn(self.lookup.look_up(host).inspect(|_| drop(permit)));
+                pending.push(task.map(|joined| joined?).boxed());
+            }
+        }
     }
 }
 
@@ -127,7 +162,6 @@ fn lock(hosts: &Mutex<HashMap<String, Host>>) -> MutexGuard<'_, HashMap<String, 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use futures::FutureExt;
     use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering::Relaxed};
     use tokio::time::Instant;
 
@@ -190,6 +224,26 @@ mod tests {
         tokio::time::sleep(within).await;
         let second = tokio::time::timeout(within, names.find("a", 7)).await;
         assert_eq!(second.expect("in time").expect("found"), at(0));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn an_unknown_host_is_found_soon_after_an_outage() {
+        let resolver = Resolver::default();
+        resolver.takes_ms.store(10_000, Relaxed);
+        let names = Names::new(resolver.clone());
+        let outage = Duration::from_millis(2_500);
+        tokio::time::timeout(outage, names.find("a", 7)).await.expect_err("pending");
+        resolver.takes_ms.store(0, Relaxed);
+        let found = tokio::time::timeout(HEDGE_INTERVAL, names.find("a", 7)).await;
+        assert_eq!(found.expect("in time").expect("found"), at(3));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn repeated_lookups_are_bounded() {
+        let resolver = Resolver::default();
+        resolver.takes_ms.store(600_000, Relaxed);
+        Names::new(resolver.clone()).find("a", 7).await.expect("found");
+        assert_eq!(resolver.asked.load(Relaxed), 1 + MAX_HEDGES);
     }
 
     #[tokio::test]
