@@ -8,6 +8,7 @@ mod ledger;
 
 pub use ledger::Figures;
 
+use crate::progress;
 use crate::transfers::values;
 use anyhow::Context as _;
 use ledger::{Heard, Ledger, Said};
@@ -111,8 +112,7 @@ impl Crew {
         self.ledger.lock().accepted()
     }
 
-    /// Stops the sender, and waits for the backlog for as long as it shrinks. On real processes, its
-    /// size and the workers' rate depend on the machine, so a fixed deadline would not prove a stall.
+    /// Stops the sender, and waits for the backlog for as long as it shrinks.
     ///
     /// # Errors
     /// A partition makes no progress for `max_stall`.
@@ -120,16 +120,9 @@ impl Crew {
         self.closes.send_replace(true);
         for partition in 0..PARTITIONS {
             let end = self.client.offset_of(TOPIC, partition, StartPosition::End).await?;
-            for offset in 0..end {
-                let finished = async {
-                    while self.ledger.lock().start(partition) <= offset {
-                        sleep(LOOK_EVERY).await;
-                    }
-                };
-                timeout(max_stall, finished).await.with_context(|| {
-                    format!("{TOPIC}-{partition} is stalled at offset {offset} of {end}")
-                })?;
-            }
+            let drained =
+                progress::wait_for(|| self.ledger.lock().start(partition), end, max_stall);
+            drained.await.with_context(|| format!("{TOPIC}-{partition}"))?;
         }
         Ok(())
     }
@@ -145,13 +138,7 @@ impl Crew {
             while let Some(ended) = self.sender.join_next().await {
                 ended.context("the sender panicked")??;
             }
-            let mut looks = interval(LOOK_EVERY);
-            for partition in 0..PARTITIONS {
-                let end = self.client.offset_of(TOPIC, partition, StartPosition::End).await?;
-                while self.ledger.lock().start(partition) < end {
-                    looks.tick().await;
-                }
-            }
+            self.drain(Duration::MAX).await?;
             self.others.abort_all();
             while let Some(ended) = self.others.join_next().await {
                 match ended {

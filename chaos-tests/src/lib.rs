@@ -15,6 +15,7 @@ pub mod liveness;
 mod members;
 pub mod nemesis;
 pub mod process;
+mod progress;
 pub mod report;
 pub mod sim;
 mod tiering;

@@ -13,6 +13,7 @@
 mod ledger;
 
 use crate::history::{Call, Outcome, Recorder, Records};
+use crate::progress;
 use anyhow::Context as _;
 use ledger::{Figures, Ledger};
 use ottla_client::{
@@ -33,9 +34,6 @@ pub(crate) const GROUP: &str = "readers";
 
 /// Pause before a member that got no answer tries again.
 const AGAIN: Duration = Duration::from_secs(1);
-
-/// How often the rest that is to be read is checked.
-const LOOK_AGAIN: Duration = Duration::from_millis(100);
 
 /// The stay of a member that does not leave: longer than any run.
 const FOR_GOOD: Duration = Duration::from_secs(7 * 24 * 3_600);
@@ -119,24 +117,28 @@ impl Members {
         self.tasks.spawn(work);
     }
 
+    /// Waits for the backlog for as long as it shrinks.
+    pub(crate) async fn drain(&self, max_stall: Duration) -> anyhow::Result<()> {
+        self.is_draining.store(true, Relaxed);
+        for partition in self.habits.all() {
+            let TopicPartition { topic, partition: index } = &partition;
+            let end = self.client.offset_of(topic, *index, StartPosition::End).await?;
+            let committed = || self.ledger.lock().committed(&partition);
+            progress::wait_for(committed, end, max_stall)
+                .await
+                .with_context(|| partition.to_string())?;
+        }
+        Ok(())
+    }
+
     /// To be called when there are no faults and no writes any more: waits until all
     /// partitions are read and committed to their ends.
     ///
     /// # Errors
     /// That does not happen in time, or members saw something forbidden.
     pub(crate) async fn finish(mut self, deadline: Instant) -> anyhow::Result<Figures> {
-        self.is_draining.store(true, Relaxed);
-        let mut looks = tokio::time::interval(LOOK_AGAIN);
-        for partition in self.habits.all() {
-            let TopicPartition { topic, partition: index } = &partition;
-            let end = self.client.offset_of(topic, *index, StartPosition::End).await?;
-            while self.ledger.lock().committed(&partition) < end {
-                looks.tick().await;
-                let so_far = self.ledger.lock().committed(&partition);
-                let late = || format!("{partition} ends at {end}, the group is at {so_far}");
-                anyhow::ensure!(Instant::now() < deadline, late());
-            }
-        }
+        let drained = timeout_at(deadline, self.drain(Duration::MAX)).await;
+        drained.context("the group has not committed everything in time")??;
         self.stop.send_replace(true);
         while let Some(ended) = self.tasks.join_next().await {
             ended.context("a member panicked")??;

@@ -419,6 +419,7 @@ impl Nemesis {
         self.look_for_the_dead()?;
         self.say.line("healthy");
         load.finish_writing().await?;
+        members.drain(HEALED_WITHIN).await.context("the group")?;
         let figures = members.finish(Instant::now() + HEALED_WITHIN).await?;
         self.say.line(&format!("the group has read and committed everything: {figures}"));
         let figures = bank.close(Instant::now() + HEALED_WITHIN).await?;

@@ -1,0 +1,39 @@
+//! Waits for a backlog on real processes. Its size and the rate at which it shrinks depend on the
+//! machine, so a fixed deadline would not prove a stall.
+
+use std::time::Duration;
+use tokio::time::{Instant, sleep};
+
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
+
+/// Waits until `position` reaches `end`. Fails if it does not rise for `max_stall`.
+pub(crate) async fn wait_for(
+    position: impl Fn() -> u64,
+    end: u64,
+    max_stall: Duration,
+) -> anyhow::Result<()> {
+    let (mut reached, mut since) = (position(), Instant::now());
+    while reached < end {
+        anyhow::ensure!(since.elapsed() < max_stall, "stalled at offset {reached} of {end}");
+        sleep(POLL_INTERVAL).await;
+        let current = position();
+        if current > reached {
+            (reached, since) = (current, Instant::now());
+        }
+    }
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn slow_progress_passes_and_a_stall_fails() {
+        let (started, max_stall) = (Instant::now(), Duration::from_secs(2));
+        let position = || started.elapsed().as_secs().min(20);
+        wait_for(position, 10, max_stall).await.unwrap();
+        let error = wait_for(position, 30, max_stall).await.unwrap_err();
+        assert_eq!(error.to_string(), "stalled at offset 20 of 30");
+    }
+}
