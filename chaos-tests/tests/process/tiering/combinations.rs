@@ -1,6 +1,8 @@
 //! Evicted records together with other features, and at the size limits.
 
-use super::{TIERED, TOPIC, kafka_fetch, options, read, start, until_offloaded, value, write};
+use super::{
+    TIERED, TOPIC, files, kafka_fetch, options, read, start, until_offloaded, value, write,
+};
 use crate::plain::{fetch, ottla, succeeded};
 use crate::queues::client;
 use anyhow::ensure;
@@ -123,5 +125,40 @@ async fn five_nodes_restart_while_a_topic_is_re_created_and_grows() -> anyhow::R
     let found = read(&cluster, TOPIC)?;
     assert_eq!((found.len(), BTreeSet::from_iter(found)), (50, (0..50).collect()));
     assert_eq!(cluster.ottla(&["bucket", "verify", "--deep"])?["problems"], serde_json::json!([]));
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn diverged_records_are_set_aside_after_the_leader_evicted_their_offsets()
+-> anyhow::Result<()> {
+    let (_dir, mut cluster, client) = start(3).await?;
+    let create = ["topic", "create", TOPIC, "--partitions=1", "--replication-factor=2"];
+    cluster.ottla(&[&create[..], &["--config=min.insync.replicas=1"]].concat())?;
+    write(&client, TOPIC, 0..1).await?;
+    let first = cluster.leader(TOPIC, 0).await?;
+    let replicas = cluster.describe(TOPIC).await?.partitions.remove(0).replicas;
+    let second = replicas.into_iter().find(|node| *node != first).expect("two replicas");
+    cluster.node(second).kill()?;
+    write(&client, TOPIC, 777..778).await?;
+    cluster.node(first).kill()?;
+    cluster.node(second).start()?;
+    wait_until("the lagging replica leads", async || {
+        cluster.ottla(&["topic", "elect", TOPIC, "--partition=0", "--unclean"])?;
+        ensure!(cluster.describe(TOPIC).await?.partitions[0].leader_id == Some(second));
+        Ok(())
+    })
+    .await?;
+    for (name, value) in TIERED.into_iter().rev() {
+        cluster.ottla(&["topic", "alter", TOPIC, "--config", &format!("{name}={value}")])?;
+    }
+    write(&client, TOPIC, 1..12).await?;
+    until_offloaded(&client, TOPIC).await?;
+
+    cluster.node(first).start()?;
+    cluster.wait_healthy().await?;
+    assert!(read(&cluster, TOPIC)?.into_iter().eq(0..12));
+    let kept = files(&cluster.node(first).data_dir().join("set-aside"), ".log");
+    let kept = kept.iter().map(std::fs::read).collect::<Result<Vec<_>, _>>()?.concat();
+    assert!(String::from_utf8_lossy(&kept).contains(&value(777)));
     Ok(())
 }

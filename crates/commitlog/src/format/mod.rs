@@ -52,7 +52,7 @@ pub use valid::ValidBatch;
 use bytes::Bytes;
 
 /// Position of the first byte that the CRC covers: the attributes.
-const CRC_START: usize = 21;
+pub(crate) const CRC_START: usize = 21;
 
 /// Bytes that `batch length` does not count.
 const LENGTH_END: usize = 12;

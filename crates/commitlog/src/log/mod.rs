@@ -61,6 +61,7 @@ pub(crate) mod snapshots;
 mod sync;
 mod tiering;
 mod times;
+mod torn;
 mod truncate;
 mod txn_index;
 pub(crate) mod walk;

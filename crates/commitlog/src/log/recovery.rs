@@ -2,7 +2,8 @@
 //!
 //! A segment is synced before the next one accepts data, so a crash can only have damaged the
 //! last one. That is read from its recovery point or its first byte on, and cut at the first
-//! batch that is not whole, in order and valid by its CRC.
+//! batch that is not whole, in order and valid by its CRC. If no crash explains that batch, a
+//! replica becomes suspect.
 //!
 //! A finished segment that is missing or does not reach the next one is damage that no crash
 //! explains. Nothing after it is cut, because it can still be read and may be the only copy.
@@ -13,7 +14,7 @@ use super::index::Index;
 use super::recovery_point::{self, At};
 use super::segment::log_path;
 use super::walk::{SCAN_CHUNK_BYTES, WalkedBatch};
-use super::{Slot, salvage};
+use super::{Slot, evidence, salvage, torn};
 use crate::LogError;
 use crate::format::check_batch;
 use crate::log::opening::{Opening, Recovery, Tail};
@@ -55,8 +56,11 @@ pub(super) fn recover(opening: &mut Opening<'_>) -> Result<Tail, LogError> {
     opening.end_segment(&slot.segment);
     opening.recovery.segments_scanned += 1;
     opening.recovery.bytes_scanned += slot.size - begun_at;
-    if let Some(reason) = scan.bad {
+    if let Some(reason) = scan.bad.clone() {
         if let Some(dir) = opening.set_aside {
+            if !has_torn_tail(&slot, &scan)? {
+                evidence::write_marker(opening.vfs, opening.dir, "its tail was corrupt")?;
+            }
             salvage::copy(
                 opening.vfs,
                 &slot.segment.file,
@@ -71,6 +75,13 @@ pub(super) fn recover(opening: &mut Opening<'_>) -> Result<Tail, LogError> {
     opening.slots.push(slot);
     let last_epoch = seen.last().or(scan.epoch);
     Ok(Tail { end: scan.next, seen: Some(seen), last_epoch })
+}
+
+fn has_torn_tail(Slot { segment, size }: &Slot, scan: &Scan) -> Result<bool, LogError> {
+    let (mut tail, len) = (Vec::new(), (size - scan.good_bytes) as usize);
+    let read = segment.file.read_at(scan.good_bytes, len.min(torn::EXAMINED_BYTES), &mut tail);
+    read.map_err(|error| LogError::io("read", &segment.path, error))?;
+    Ok(torn::is_torn(&tail, scan.good_bytes, scan.next))
 }
 
 /// Where the scan of the last segment begins, with its indexes and the producers' state up to

@@ -119,7 +119,10 @@ impl Actor {
                     Some(Payload::Producers(producers)) => producers,
                     _ => Bytes::new(),
                 };
-                Some(Op::Reset(stage, start, producers))
+                // The leader cannot compare this log with records that are only in the bucket.
+                let set_aside_from =
+                    self.remote.as_ref().map_or(start, |it| it.log_start(start).min(start));
+                Some(Op::Reset { stage, start, producers, set_aside_from })
             }
             (Effect::RaiseStart { stage, to }, _) => Some(Op::RaiseStart(stage, to)),
             (Effect::Write { stage, epoch, .. }, Some(Payload::Write(write))) => {

@@ -71,8 +71,13 @@ pub(super) enum Op {
     StartEpoch(Stage, LeaderEpoch, Option<Arc<RemoteLog>>),
     /// With whether the removed records are set aside.
     Truncate(Stage, Offset, bool),
-    /// With the producers at the new start.
-    Reset(Stage, Offset, Bytes),
+    Reset {
+        stage: Stage,
+        start: Offset,
+        /// The producers' state at `start`.
+        producers: Bytes,
+        set_aside_from: Offset,
+    },
     RaiseStart(Stage, Offset),
     /// Precedes the operation with which a role starts.
     Rewind(Stage, ottla_commitlog::Rewind),
@@ -130,7 +135,7 @@ impl Op {
             Self::Inspect(stage)
             | Self::StartEpoch(stage, ..)
             | Self::Truncate(stage, ..)
-            | Self::Reset(stage, ..)
+            | Self::Reset { stage, .. }
             | Self::RaiseStart(stage, _)
             | Self::Rewind(stage, _)
             | Self::Write(stage, ..)
@@ -187,7 +192,7 @@ impl Op {
     fn removes(&self) -> bool {
         match self {
             Self::Truncate(..)
-            | Self::Reset(..)
+            | Self::Reset { .. }
             | Self::Rewind(..)
             | Self::StartEpoch(_, _, Some(_)) => true,
             Self::Write(_, _, writes) => {
@@ -318,10 +323,10 @@ fn carry_out(log: &Log, op: Op, now_ms: i64) -> Done {
             let kept = if sets_aside { log.set_aside_tail(to, now_ms) } else { Ok(()) };
             (stage, kept.and_then(|()| log.truncate_to(to)))
         }
-        Op::Reset(stage, start, ref producers) => (
-            stage,
-            log.set_aside_tail(start, now_ms).and_then(|()| log.reset_with(start, producers)),
-        ),
+        Op::Reset { stage, start, ref producers, set_aside_from } => {
+            let kept = log.set_aside_for_reset(set_aside_from, start, now_ms);
+            (stage, kept.and_then(|()| log.reset_with(start, producers)))
+        }
     };
     match result {
         Ok(()) => Done::Settled { stage, log: inspect(log) },

@@ -231,6 +231,51 @@ fn recovery_keeps_the_evidence_and_the_truncated_bytes() {
 }
 
 #[test]
+fn any_flipped_bit_in_the_recovered_tail_makes_a_log_suspect() {
+    let killed = || {
+        let vfs = SimVfs::new();
+        let log = replica(&vfs, OpenMode::Recover);
+        fill(&log, 3, 2);
+        log.sync().expect("syncs");
+        vfs
+    };
+    let path = log_path(dir(), 0);
+    for bit in 0..8 * killed().open(&path).and_then(|file| file.len()).expect("exists") {
+        let vfs = killed();
+        vfs.corrupt(&path, bit / 8, 1 << (bit % 8)).expect("exists");
+        assert!(replica(&vfs, OpenMode::Recover).is_suspect(), "bit {bit}");
+    }
+}
+
+#[test]
+fn a_power_loss_does_not_make_a_log_suspect() {
+    for seed in 0..200 {
+        let vfs = SimVfs::new();
+        let log = replica(&vfs, OpenMode::Recover);
+        fill(&log, 9, 2);
+        vfs.crash(seed);
+        assert!(!replica(&vfs, OpenMode::Recover).is_suspect(), "seed {seed}");
+    }
+}
+
+#[test]
+fn a_reset_leaves_the_set_aside_records_intact() {
+    for (new_start, attempts) in [(10, 1), (28, 1), (100, 1), (100, 2)] {
+        let (vfs, _) = written();
+        let log = replica(&vfs, OpenMode::Clean);
+        let before = values(&log);
+        (0..attempts).for_each(|_| log.set_aside_for_reset(0, new_start, NOW).expect("keeps"));
+        log.reset_to(new_start).expect("resets");
+        fill(&log, 3, 9);
+        vfs.crash(1);
+        let (shared, kept) =
+            (Shared::new(Arc::new(vfs)), crate::log::salvage::tail_dir(dir(), NOW));
+        let (kept, _) = Log::open(&shared, &kept, small(), OpenMode::Recover).expect("opens");
+        assert_eq!(values(&kept), before, "{new_start}, {attempts}");
+    }
+}
+
+#[test]
 fn a_set_aside_tail_is_not_named_after_a_corrupt_offset() {
     let (vfs, segments) = written();
     let log = replica(&vfs, OpenMode::Clean);

@@ -228,6 +228,16 @@ impl Vfs for SimVfs {
         disk.change_name(&dir, NameChange::Rename(from, to, inode))
     }
 
+    fn hard_link(&self, from: &Path, to: &Path) -> io::Result<()> {
+        let mut disk = self.0.lock();
+        disk.check(Operation::Create, to)?;
+        if disk.inode(to).is_ok() {
+            return Err(io::ErrorKind::AlreadyExists.into());
+        }
+        let (inode, (dir, name)) = (disk.inode(from)?, split(to)?);
+        disk.change_name(&dir, NameChange::Link(name, inode))
+    }
+
     fn remove_file(&self, path: &Path) -> io::Result<()> {
         let mut disk = self.0.lock();
         disk.check(Operation::Remove, path)?;
