@@ -12,12 +12,17 @@ from system.harness.ports import reserve_ports
 from system.harness.process import run
 
 from .load import Load
-from .states import KINDS, User
+from .states import KINDS, Lease, User
 
 # Each release's commit and feature level.
 RELEASES = {"ebea149": 5, "8fab3b9": 4}
 JOURNAL_LEVEL = TIERING_LEVEL = 5
 TIMEOUT = 1800
+
+
+def build(release):
+    built = run(tools.ROOT / "chaos-tests/release-before", release, timeout=None)
+    return Path(built.stdout.strip())
 
 
 def feature_level(cluster):
@@ -70,8 +75,7 @@ def enable_logins(node):
 @pytest.mark.parametrize(("release", "level"), RELEASES.items())
 def test_upgrade_and_rollback(release, level, tmp_path, stack):
     deadline = monotonic() + TIMEOUT
-    built = run(tools.ROOT / "chaos-tests/release-before", release, timeout=None)
-    old, new = Path(built.stdout.strip()), tools.binary()
+    old, new = build(release), tools.binary()
     (tmp_path / "bucket").mkdir()
     tiering = {
         "remote_storage_url": f"file://{tmp_path}/bucket",
@@ -122,3 +126,20 @@ def test_upgrade_and_rollback(release, level, tmp_path, stack):
     for user in states:
         if isinstance(user, User):
             user.log_in(address)
+
+
+@pytest.mark.upgrade
+@pytest.mark.timeout(TIMEOUT)
+@pytest.mark.parametrize("release", RELEASES)
+def test_an_old_coordinator_keeps_leases_when_a_new_node_stops(release, tmp_path, stack):
+    cluster = stack.enter_context(Cluster(tmp_path, binary=build(release)))
+    node = cluster.nodes[1]
+    node.stop()
+    node.binary = cluster.cli.binary = tools.binary()
+    node.start()
+    cluster.cli.wait_healthy()
+    # Workers choose their node at random, and queues have different coordinators.
+    leases = [Lease(cluster, f"lease-{index}", stack, tmp_path) for index in range(20)]
+    node.stop()
+    for lease in leases:
+        lease.finish()

@@ -7,6 +7,7 @@ use crate::operation::Call;
 use crate::share::{Verdict, acknowledgement, partitions_of, subscription};
 use ottla_access::Operation::Read;
 use ottla_coordinator::share::{Join, Leave, Member};
+use ottla_metadata::records::FeatureLevel;
 use ottla_proto::{ApiError, v1};
 use std::sync::Arc;
 use std::sync::atomic::Ordering::{Relaxed, SeqCst};
@@ -133,6 +134,11 @@ impl Worker {
         // First: an aborted take may still complete on another thread.
         self.return_unreceived().await;
         self.return_undelivered(0).await;
+        // A coordinator older than level 5 would release the jobs. It forgets a silent worker anyway.
+        let oldest = self.broker.metadata.image().brokers.values().map(|it| it.levels.max).min();
+        if keep_leases && oldest < Some(FeatureLevel::QUEUE_ROUTING) {
+            return;
+        }
         let held = if keep_leases { Vec::new() } else { self.leases.lock().drain() };
         // A new coordinator does not know whose leases these are.
         if !held.is_empty() && self.send_join().await.is_ok() {
