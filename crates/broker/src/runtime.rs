@@ -198,7 +198,7 @@ impl BrokerRuntime {
             Box::pin(bucket::flush::flush(&self.broker, tokio::time::Instant::now() + within));
         let mut standing = self.broker.metadata.standing();
         let problem = tokio::select! {
-            result = flush => result.map_or_else(|error| Some(error.message), |all| all.into_iter().next()),
+            result = flush => result.map_or_else(|error| Some(error.message), |it| it.incomplete.into_iter().next()),
             _ = standing.wait_for(|it| *it != ottla_metadata::Standing::Connected) => Some("there is no controller".to_owned()),
         };
         if let Some(problem) = problem {

@@ -100,15 +100,33 @@ async fn node_problems(admin: &Admin) -> Vec<String> {
     problems
 }
 
-async fn status(args: &Status) -> anyhow::Result<()> {
-    let admin = args.connection.client().await?.admin();
-    let partitions = BTreeMap::from_iter(select(&admin, &args.topics).await?);
-    let mut topics = BTreeMap::<String, Vec<_>>::new();
-    for mut log in admin.describe_logs(&args.topics, None).await?.found {
+/// The logs of each tiered topic. A topic among `expected` is listed even if no leader responds.
+async fn tiered_logs(
+    admin: &Admin,
+    names: &[String],
+    mut expected: BTreeSet<&String>,
+) -> anyhow::Result<BTreeMap<String, Vec<(v1::PartitionLog, v1::PartitionTiering)>>> {
+    let mut topics = BTreeMap::<_, Vec<_>>::new();
+    for mut log in admin.describe_logs(names, None).await?.found {
+        expected.remove(&log.topic);
         if let Some(tiering) = log.tiering.take() {
             topics.entry(log.topic.clone()).or_default().push((log, tiering));
         }
     }
+    for name in expected {
+        let is_off =
+            |it: &v1::TopicOption| it.name == "remote.storage.enable" && it.value == "false";
+        if !admin.local_topic(name).await.is_ok_and(|topic| topic.options.iter().any(is_off)) {
+            topics.insert(name.clone(), Vec::new());
+        }
+    }
+    Ok(topics)
+}
+
+async fn status(args: &Status) -> anyhow::Result<()> {
+    let admin = args.connection.client().await?.admin();
+    let partitions = BTreeMap::from_iter(select(&admin, &args.topics).await?);
+    let topics = tiered_logs(&admin, &args.topics, partitions.keys().collect()).await?;
     let (mut rows, mut entries, mut problems) = (vec![], vec![], node_problems(&admin).await);
     let point = recovery_point(&admin, &mut problems).await;
     let restorable = point.iter().flat_map(|it| &it.partitions);
@@ -124,7 +142,9 @@ async fn status(args: &Status) -> anyhow::Result<()> {
                     .saturating_sub(end(log)?.min(it.remote_end_offset).max(log.log_start_offset)),
             )
         });
-        let at_risk: Option<u64> = at_risk.sum();
+        let silent =
+            partitions.get(name).map_or(0, |all| u64::from(*all).saturating_sub(logs.len() as u64));
+        let at_risk = at_risk.sum::<Option<u64>>().filter(|_| silent == 0);
         let sum =
             |value: fn(&v1::PartitionTiering) -> u64| logs.iter().map(|it| value(&it.1)).sum();
         let local: u64 = logs.iter().map(|(log, _)| log.log_bytes).sum();
@@ -138,8 +158,6 @@ async fn status(args: &Status) -> anyhow::Result<()> {
         problems.extend(
             failed.take(3).map(|(log, it)| format!("{name}-{}: {}", log.partition, it.error)),
         );
-        let silent =
-            partitions.get(name).map_or(0, |all| u64::from(*all).saturating_sub(logs.len() as u64));
         problems.extend(
             (silent > 0)
                 .then(|| format!("{name}: {} without a leader", count(silent, "partition"))),

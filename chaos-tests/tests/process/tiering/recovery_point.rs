@@ -152,3 +152,27 @@ async fn a_topic_or_a_cluster_returns_to_an_earlier_time() -> anyhow::Result<()>
     assert_eq!((read(&new, TOPIC)?, offset(&client).await?), (vec![0, 1, 2, 3], 3));
     Ok(())
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_leaderless_topic_is_in_the_status_and_a_flush_waits_for_it() -> anyhow::Result<()> {
+    let dir = tempfile::tempdir()?;
+    let (mut cluster, client) = start(dir.path(), 3).await?;
+    let create = ["topic", "create", TOPIC, "--partitions=1", "--replication-factor=1"];
+    cluster.ottla(&[&create[..], &["--config=remote.storage.enable=true"]].concat())?;
+    wait_until("the bucket is claimed", async || cluster.ottla(&["bucket", "flush"]).map(drop))
+        .await?;
+    write(&client, TOPIC, 0..2).await?;
+    let leader = cluster.leader(TOPIC, 0).await?;
+    cluster.node(leader).kill()?;
+    let admin = client.admin();
+    let flush = tokio::spawn(async move { admin.flush_bucket().await });
+    until_reported(&cluster, "1 partition without a leader").await?;
+    let status = cluster.ottla(&["bucket", "status"])?;
+    let [topic] = &status["topics"].as_array().context("no topics")?[..] else {
+        panic!("{status}")
+    };
+    assert_eq!((&topic["topic"], &topic["offsets_at_risk"]), (&json!(TOPIC), &json!(null)));
+    cluster.node(leader).start()?;
+    assert_eq!(flush.await??, [""; 0]);
+    Ok(())
+}

@@ -11,9 +11,18 @@ use ottla_proto::internal::v1::{FlushNodeRequest, FlushNodeResponse, FlushedPart
 use ottla_proto::v1::{self, ErrorReason as R};
 use ottla_proto::{ApiError, PartitionId, TopicId};
 use std::collections::BTreeMap;
-use tokio::time::{Instant, timeout_at};
+use std::time::Duration;
+use tokio::time::{Instant, sleep, timeout_at};
 
 const MAX_PROBLEMS: usize = 1_000;
+const RETRY_BACKOFF: Duration = Duration::from_secs(1);
+
+pub(crate) struct FlushReport {
+    /// What may still be missing in the bucket.
+    pub(crate) incomplete: Vec<String>,
+    /// The partitions for which no leader responded.
+    unconfirmed: Vec<PartitionId>,
+}
 
 /// Leaves time for the next step, and for the response.
 fn before(deadline: Instant) -> Instant {
@@ -35,7 +44,7 @@ impl Operation for v1::FlushBucketRequest {
         self,
         Call { broker, deadline, .. }: Call<'_>,
     ) -> Result<Self::Response, ApiError> {
-        let incomplete = flush(broker, before(deadline)).boxed().await?;
+        let incomplete = flush_with_retries(broker, before(deadline)).boxed().await?;
         Ok(v1::FlushBucketResponse { header: broker.header(), incomplete })
     }
 }
@@ -51,8 +60,21 @@ impl Operation for FlushNodeRequest {
     }
 }
 
-/// Returns what is still missing in the bucket.
-pub(crate) async fn flush(broker: &Broker, deadline: Instant) -> Result<Vec<String>, ApiError> {
+/// Repeats a flush that a failover interrupted, once the partitions have leaders again.
+async fn flush_with_retries(broker: &Broker, deadline: Instant) -> Result<Vec<String>, ApiError> {
+    let mut report = flush(broker, deadline).boxed().await?;
+    while !report.unconfirmed.is_empty() && Instant::now() + 2 * RETRY_BACKOFF < deadline {
+        sleep(RETRY_BACKOFF).await;
+        let image = broker.metadata.image();
+        let is_ready = |id| image.partitions.get(id).is_none_or(|it| it.leader.is_some());
+        if report.unconfirmed.iter().any(is_ready) {
+            report = flush(broker, deadline).boxed().await.unwrap_or(report);
+        }
+    }
+    Ok(report.incomplete)
+}
+
+pub(crate) async fn flush(broker: &Broker, deadline: Instant) -> Result<FlushReport, ApiError> {
     let tier = broker.bucket(R::InvalidRequest)?;
     within(deadline, tier.check_writable()).await?;
     let (image, uploads_end) = (broker.metadata.current_image(deadline).await?, before(deadline));
@@ -84,9 +106,13 @@ pub(crate) async fn flush(broker: &Broker, deadline: Instant) -> Result<Vec<Stri
             false => incomplete.push(format!("{}: remote.log.copy.disable is set", topic.name)),
         }
     }
+    let mut unconfirmed = Vec::new();
     for id in expected {
         let problem = flushed.remove(&(image.partitions[&id].leader, Some(id.topic), id.index));
-        let problem = problem.unwrap_or_else(|| Some("no leader has uploaded it".to_owned()));
+        let problem = problem.unwrap_or_else(|| {
+            unconfirmed.push(id);
+            Some("no leader has confirmed its upload".to_owned())
+        });
         let name = &image.topics[&id.topic].name;
         incomplete.extend(problem.map(|problem| format!("{name}-{}: {problem}", id.index)));
     }
@@ -97,7 +123,7 @@ pub(crate) async fn flush(broker: &Broker, deadline: Instant) -> Result<Vec<Stri
         incomplete.extend(text.filter(|it| !incomplete.contains(it)));
     }
     incomplete.truncate(MAX_PROBLEMS);
-    Ok(incomplete)
+    Ok(FlushReport { incomplete, unconfirmed })
 }
 
 async fn flush_node(broker: &Broker, deadline: Instant) -> Result<FlushNodeResponse, ApiError> {

@@ -21,8 +21,8 @@ pub(crate) struct Elect {
     #[arg(long, value_name = "P")]
     partition: u32,
 
-    /// If no other replica can lead, elect one that may be missing acknowledged records. Those
-    /// records are lost permanently.
+    /// If no other replica can lead, elect one that may be missing acknowledged records. Clients
+    /// lose those records. A replica that returns with them sets them aside.
     #[arg(long)]
     unclean: bool,
 
