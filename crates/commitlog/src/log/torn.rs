@@ -10,6 +10,9 @@ use ottla_proto::{MAX_BATCH_BYTES, Offset};
 /// The smallest unit that a disk writes atomically.
 const SECTOR_BYTES: usize = 512;
 
+/// In reversed bit order.
+const CRC32C_POLYNOMIAL: u32 = 0x82F6_3B78;
+
 /// How much of the tail [`is_torn`] needs.
 pub(super) const EXAMINED_BYTES: usize = MAX_BATCH_BYTES + SECTOR_BYTES;
 
@@ -29,8 +32,32 @@ pub(super) fn is_torn(tail: &[u8], position: u64, offset: Offset) -> bool {
     let (first, rest) = tail.split_at(boundary.min(tail.len()));
     let later_sectors = len.saturating_sub(boundary).div_ceil(SECTOR_BYTES);
     // The leading bytes of an offset are zeros anyway.
-    (is_zero(first) && !offset.to_be_bytes().starts_with(first))
-        || rest.chunks(SECTOR_BYTES).take(later_sectors).any(is_zero)
+    if is_zero(first) && !offset.to_be_bytes().starts_with(first) {
+        return true;
+    }
+    // Records may contain zeros too, so the CRC must not suggest another cause.
+    rest.chunks(SECTOR_BYTES).take(later_sectors).any(is_zero)
+        && !header.is_some_and(|it| ends_within(&it, tail) || is_bit_flip(&it, tail, boundary))
+}
+
+/// Whether one flipped bit explains the batch, other than in a sector that may be lost.
+fn is_bit_flip(header: &BatchHeader, tail: &[u8], boundary: usize) -> bool {
+    let len = header.total_len();
+    let difference = crc32c::crc32c(&tail[CRC_START..len]) ^ header.crc;
+    // The bit is outside the CRC's range, or in the CRC itself.
+    if difference.count_ones() <= 1 {
+        return true;
+    }
+    // A CRC is linear: the effect of a bit depends only on its distance from the end.
+    let mut effect = 1;
+    let flipped = (8 * CRC_START..8 * len).rev().find(|_| {
+        effect = (effect >> 1) ^ ((effect & 1) * CRC32C_POLYNOMIAL);
+        effect == difference
+    });
+    flipped.is_some_and(|bit| {
+        let Some(at) = (bit / 8).checked_sub(boundary) else { return true };
+        !tail[boundary..].chunks(SECTOR_BYTES).nth(at / SECTOR_BYTES).is_some_and(is_zero)
+    })
 }
 
 fn is_zero(bytes: &[u8]) -> bool {
@@ -57,7 +84,11 @@ mod tests {
     const OFFSET: Offset = 260;
 
     fn batch(offset: Offset) -> Vec<u8> {
-        let record = NewRecord { value: Some(vec![7; 600].into()), ..NewRecord::default() };
+        batch_with(offset, vec![7; 600])
+    }
+
+    fn batch_with(offset: Offset, value: Vec<u8>) -> Vec<u8> {
+        let record = NewRecord { value: Some(value.into()), ..NewRecord::default() };
         let mut bytes = encode_batch(&[record], &BatchOptions::default()).unwrap().to_vec();
         bytes[..8].copy_from_slice(&offset.to_be_bytes());
         bytes
@@ -76,6 +107,26 @@ mod tests {
             }
         }
         assert!((0..len).all(|kept| is_torn(&intact[..kept], 0, OFFSET)));
+    }
+
+    #[test]
+    fn zeros_in_a_record_do_not_hide_a_flipped_bit() {
+        let first = batch_with(OFFSET, vec![0; 2 * SECTOR_BYTES]);
+        for bit in 0..8 * first.len() {
+            let mut tail = [&first[..], &batch(OFFSET + 1)].concat();
+            tail[bit / 8] ^= 1 << (bit % 8);
+            assert!(!is_torn(&tail, 0, OFFSET), "bit {bit}");
+            assert!(!is_torn(&tail[..first.len()], 0, OFFSET), "bit {bit} of the last batch");
+        }
+    }
+
+    #[test]
+    fn a_lost_sector_with_one_set_bit_is_torn() {
+        let mut tail = batch_with(OFFSET, [vec![7; 600], vec![1]].concat());
+        let lost = tail.len() - 2;
+        assert_eq!(tail[lost..], [1, 0]);
+        tail[lost] = 0;
+        assert!(is_torn(&tail, (2 * SECTOR_BYTES - lost) as u64, OFFSET));
     }
 
     #[test]
