@@ -105,7 +105,11 @@ impl Tier {
         image.topics.get(&id.topic).filter(|topic| topic.tiering() != Tiering::Off)?;
         let (status, remote) = (self.replicas.led_log(id)?.0, image.remote.log(id));
         let summary = remote.manifest.unwrap_or_default();
-        let progress = self.progress.lock().get(&id).cloned().unwrap_or_default();
+        let mut progress = self.progress.lock().get(&id).cloned().unwrap_or_default();
+        // The lag was measured at the last poll, which may precede the last upload.
+        if remote.end >= status.high_watermark {
+            (progress.pending_bytes, progress.pending_since) = (0, None);
+        }
         let waited = progress.pending_since.map_or(Duration::ZERO, |since| since.elapsed());
         Some(v1::PartitionTiering {
             local_start_offset: status.local_start.max(status.log_start),

@@ -29,6 +29,7 @@ async fn history(cluster: &Cluster, client: &Client) -> anyhow::Result<Vec<i64>>
         cluster.ottla(&["group", "seek", "g", TOPIC, "--to", &(end - 1).to_string()])?;
         cluster.ottla(&["bucket", "flush"])?;
         let status = cluster.ottla(&["bucket", "status"])?;
+        assert_eq!(status["topics"][0]["upload_lag_bytes"], 0, "{status}");
         let partition = &status["topics"][0]["partitions"][0];
         assert_eq!(partition["restorable_end_offset"], end, "{status}");
         assert_eq!(partition["restorable_group_offsets"], json!({ "g": end - 1 }), "{status}");
