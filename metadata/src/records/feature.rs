@@ -52,6 +52,9 @@ impl FeatureLevel {
     /// From this level on a queue stores bindings, limits, push settings and causes of failure.
     pub const QUEUE_ROUTING: Self = Self(5);
 
+    /// From this level on a worker can leave its queue and keep its leases.
+    pub const LEAVE_WITH_LEASES: Self = Self(5);
+
     /// From this level on small appends are synced through a journal, which older releases would
     /// not replay.
     pub const JOURNAL: Self = Self(5);

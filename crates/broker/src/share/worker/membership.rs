@@ -134,9 +134,9 @@ impl Worker {
         // First: an aborted take may still complete on another thread.
         self.return_unreceived().await;
         self.return_undelivered(0).await;
-        // A coordinator older than level 5 would release the jobs. It forgets a silent worker anyway.
+        // An older coordinator would release the jobs. It forgets a silent worker anyway.
         let oldest = self.broker.metadata.image().brokers.values().map(|it| it.levels.max).min();
-        if keep_leases && oldest < Some(FeatureLevel::QUEUE_ROUTING) {
+        if keep_leases && oldest < Some(FeatureLevel::LEAVE_WITH_LEASES) {
             return;
         }
         let held = if keep_leases { Vec::new() } else { self.leases.lock().drain() };
