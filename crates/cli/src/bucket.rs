@@ -107,7 +107,8 @@ async fn tiered_logs(
     mut expected: BTreeSet<&String>,
 ) -> anyhow::Result<BTreeMap<String, Vec<(v1::PartitionLog, v1::PartitionTiering)>>> {
     let mut topics = BTreeMap::<_, Vec<_>>::new();
-    for mut log in admin.describe_logs(names, None).await?.found {
+    // This lookup finds no record, but succeeds only if the high watermark is current.
+    for mut log in admin.describe_logs(names, Some(i64::MAX)).await?.found {
         expected.remove(&log.topic);
         if let Some(tiering) = log.tiering.take() {
             topics.entry(log.topic.clone()).or_default().push((log, tiering));
@@ -144,7 +145,8 @@ async fn status(args: &Status) -> anyhow::Result<()> {
         });
         let silent =
             partitions.get(name).map_or(0, |all| u64::from(*all).saturating_sub(logs.len() as u64));
-        let at_risk = at_risk.sum::<Option<u64>>().filter(|_| silent == 0);
+        let unconfirmed = logs.iter().filter(|(log, _)| log.records_since.is_none()).count() as u64;
+        let at_risk = at_risk.sum::<Option<u64>>().filter(|_| silent + unconfirmed == 0);
         let sum =
             |value: fn(&v1::PartitionTiering) -> u64| logs.iter().map(|it| value(&it.1)).sum();
         let local: u64 = logs.iter().map(|(log, _)| log.log_bytes).sum();
@@ -158,18 +160,20 @@ async fn status(args: &Status) -> anyhow::Result<()> {
         problems.extend(
             failed.take(3).map(|(log, it)| format!("{name}-{}: {}", log.partition, it.error)),
         );
-        problems.extend(
-            (silent > 0)
-                .then(|| format!("{name}: {} without a leader", count(silent, "partition"))),
-        );
+        for (affected, missing) in [(silent, "a leader"), (unconfirmed, "a confirmed end offset")] {
+            if affected > 0 {
+                problems
+                    .push(format!("{name}: {} without {missing}", count(affected, "partition")));
+            }
+        }
         let waiting = format!("{} s", lag_ms / 1000);
         rows.push(vec![
             name.clone(),
             size(local),
             size(remote),
             u64::to_string(&objects),
-            size(lag),
-            waiting,
+            known((silent == 0).then(|| size(lag))),
+            known((silent == 0).then_some(waiting)),
             known(at_risk),
             list(&keys),
         ]);

@@ -1,5 +1,6 @@
 //! Uploads records before they are due.
 
+use crate::progress::upload_target;
 use crate::{Result, Tier, catalog, owner};
 use ottla_proto::{Offset, PartitionId};
 use std::time::Duration;
@@ -27,9 +28,7 @@ impl Tier {
         let tiered = image.topics.values().filter(|topic| topic.uploads());
         for (id, _) in tiered.flat_map(|topic| image.partitions_of(topic.id)) {
             let Some((status, log)) = self.replicas.led_log(id) else { continue };
-            // A new leader does not know yet which of its records are committed.
-            let end =
-                if status.watermark_is_current { status.high_watermark } else { status.log_end };
+            let end = upload_target(&status);
             let mut all = self.progress.lock();
             let progress = all.entry(id).or_default();
             (progress.flush_until, progress.retry_at) = (end, None);
@@ -52,8 +51,11 @@ impl Tier {
             let uploaded = self.uploaded_end(id);
             let error =
                 self.progress.lock().get(&id).map(|it| it.error.clone()).unwrap_or_default();
+            let is_unconfirmed =
+                self.replicas.led_log(id).is_some_and(|(it, _)| it.high_watermark < end);
             let cause = match &*error {
                 _ if uploaded >= stable => "a transaction is open",
+                "" if is_unconfirmed => "the new leader waits for enough in-sync replicas",
                 "" => "the upload continues",
                 error => error,
             };

@@ -1,10 +1,17 @@
 //! The upload state of a partition that this node leads.
 
 use ottla_proto::Offset;
+use ottla_replication::ReplicaStatus;
 use std::time::Duration;
 use tokio::time::Instant;
 
 pub(crate) const MAX_BACKOFF: Duration = Duration::from_secs(8);
+
+/// The offset up to which the bucket must reach. A new leader does not know yet which of its records
+/// are committed.
+pub(crate) fn upload_target(status: &ReplicaStatus) -> Offset {
+    if status.watermark_is_current { status.high_watermark } else { status.log_end }
+}
 
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Progress {

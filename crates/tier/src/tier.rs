@@ -3,7 +3,7 @@
 use crate::Result;
 use crate::bucket::{Bucket, unavailable};
 
-use crate::progress::Progress;
+use crate::progress::{Progress, upload_target};
 use ottla_metadata::Metadata;
 use ottla_metadata::controller::RemoteCommand;
 use ottla_metadata::image::Image;
@@ -107,7 +107,7 @@ impl Tier {
         let summary = remote.manifest.unwrap_or_default();
         let mut progress = self.progress.lock().get(&id).cloned().unwrap_or_default();
         // The lag was measured at the last poll, which may precede the last upload.
-        if remote.end >= status.high_watermark {
+        if remote.end >= upload_target(&status) {
             (progress.pending_bytes, progress.pending_since) = (0, None);
         }
         let waited = progress.pending_since.map_or(Duration::ZERO, |since| since.elapsed());

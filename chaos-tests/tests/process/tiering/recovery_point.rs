@@ -177,3 +177,28 @@ async fn a_leaderless_topic_is_in_the_status_and_a_flush_waits_for_it() -> anyho
     assert_eq!(flush.await??, [""; 0]);
     Ok(())
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_new_leader_with_too_few_replicas_reports_what_is_not_uploaded() -> anyhow::Result<()> {
+    let dir = tempfile::tempdir()?;
+    let (mut cluster, client) = start(dir.path(), 3).await?;
+    cluster.create_topic(TOPIC, 1, &[TIERED[0], ("min.insync.replicas", "3")]).await?;
+    write(&client, TOPIC, 0..2).await?;
+    wait_until("the bucket is claimed", async || cluster.ottla(&["bucket", "flush"]).map(drop))
+        .await?;
+    let leader = cluster.leader(TOPIC, 0).await?;
+    write(&client, TOPIC, 2..3).await?;
+    cluster.node(leader).kill()?;
+    wait_until("the new leader reports its lag", async || {
+        let status = cluster.ottla(&["bucket", "status"])?;
+        anyhow::ensure!(status["topics"][0]["upload_lag_bytes"].as_u64() > Some(0), "{status}");
+        Ok(())
+    })
+    .await?;
+    let status = cluster.ottla(&["bucket", "status"])?;
+    // The count is known only if the last high watermark reached the followers before the kill.
+    let is_unknown = status["problems"].to_string().contains("without a confirmed end offset");
+    let expected = json!((!is_unknown).then_some(1));
+    assert_eq!(status["topics"][0]["offsets_at_risk"], expected, "{status}");
+    Ok(())
+}

@@ -40,8 +40,11 @@ impl Operation for v1::DescribeLogsRequest {
             let (topic, isolation) = (&log.topic, Isolation::ReadUncommitted);
             let lookup =
                 broker.replicas.list_offset(topic, log.partition, since, isolation, deadline);
-            let found = timeout_at(deadline, lookup).await.ok().and_then(Result::ok);
-            log.records_since = found.map(|found| log.high_watermark.saturating_sub(found.offset));
+            if let Ok(Ok(found)) = timeout_at(deadline, lookup).await {
+                // The lookup may have waited for a new leader's high watermark.
+                log.high_watermark = found.high_watermark.unwrap_or(log.high_watermark);
+                log.records_since = Some(log.high_watermark.saturating_sub(found.offset));
+            }
             log
         };
         let logs = stream::iter(visible.collect::<Vec<_>>()).map(count_recent);

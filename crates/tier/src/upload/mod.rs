@@ -6,7 +6,7 @@ mod partition;
 mod reconcile;
 mod write;
 
-use crate::progress::{MAX_BACKOFF, Measured, Progress};
+use crate::progress::{MAX_BACKOFF, Measured, Progress, upload_target};
 use crate::{Result, Tier};
 use ottla_host::blocking;
 use ottla_metadata::records::Tiering;
@@ -80,7 +80,7 @@ fn survey(tier: &Arc<Tier>) -> Vec<PartitionId> {
 impl Progress {
     fn update(&mut self, partition: &Partition, measured: Option<Measured>) {
         let (end, uploaded) =
-            (partition.status.high_watermark, partition.situation().upload_from());
+            (upload_target(&partition.status), partition.situation().upload_from());
         let is_pending = partition.topic.uploads() && uploaded < end;
         self.measured = measured;
         self.pending_bytes = if is_pending { partition.pending_bytes } else { 0 };
