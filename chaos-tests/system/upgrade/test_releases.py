@@ -15,7 +15,7 @@ from .load import Load
 from .states import KINDS, Lease, User
 
 # Each release's commit and feature level.
-RELEASES = {"ebea149": 5, "8fab3b9": 4}
+RELEASES = {"6479a63a": 6, "ebea149": 5, "8fab3b9": 4}
 JOURNAL_LEVEL = TIERING_LEVEL = 5
 TIMEOUT = 1800
 
