@@ -30,6 +30,18 @@ impl Clock {
     /// The first instant at which [`now`](Self::now) is at least `millis`.
     pub(crate) fn instant(self, millis: Millis) -> Instant {
         // Limited to what a timer can hold; nothing waits longer.
-        self.0 + Duration::from_millis(millis.min(u64::from(u32::MAX)))
+        self.0 + Duration::from_millis(millis.min(self.now() + u64::from(u32::MAX)))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn a_deadline_is_in_the_future_after_a_year_of_uptime() {
+        let clock = Clock::start();
+        tokio::time::advance(Duration::from_hours(365 * 24)).await;
+        assert_eq!(clock.instant(clock.now() + 50), Instant::now() + Duration::from_millis(50));
     }
 }
