@@ -1,6 +1,6 @@
 //! Damages the files of a stopped node, on a real or a simulated disk.
 
-use ottla_commitlog::vfs::Vfs;
+use ottla_commitlog::vfs::{Vfs, create_dir_durably};
 use std::collections::BTreeMap;
 use std::io;
 use std::path::{Path, PathBuf};
@@ -60,4 +60,17 @@ pub fn read_all(vfs: &dyn Vfs, path: &Path) -> io::Result<Files> {
         files.extend(read_all(vfs, &path.join(name))?);
     }
     Ok(files)
+}
+
+/// Durably writes the files.
+pub fn write_all(vfs: &dyn Vfs, files: &Files) -> io::Result<()> {
+    for (path, bytes) in files {
+        let dir = path.parent().unwrap_or(path);
+        create_dir_durably(vfs, dir)?;
+        let file = vfs.create(path)?;
+        file.write_all_at(0, &[bytes])?;
+        file.sync_data()?;
+        vfs.sync_dir(dir)?;
+    }
+    Ok(())
 }

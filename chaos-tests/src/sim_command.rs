@@ -80,6 +80,11 @@ pub(crate) struct SimArgs {
     #[arg(long, conflicts_with_all = ["scenario", "report", "queues", "degraded", "level"])]
     disasters: bool,
 
+    /// Let one cluster live through a year of operations and incidents, and compare it with a model.
+    #[arg(long, conflicts_with_all = ["scenario", "report", "mirror", "queues", "keys"])]
+    #[arg(conflicts_with_all = ["degraded", "disasters", "tiered", "level"])]
+    year: bool,
+
     /// Use tiered topics with every seed, not only with a quarter of them.
     #[arg(long, conflicts_with = "mirror")]
     tiered: bool,
@@ -161,6 +166,7 @@ impl SimArgs {
             ("keys", self.keys),
             ("degraded", self.degraded),
             ("disasters", self.disasters),
+            ("year", self.year),
             ("tiered", self.tiered),
         ];
         let values = values
@@ -195,6 +201,7 @@ pub(crate) fn sim(args: SimArgs) -> anyhow::Result<ExitCode> {
         keys: args.keys,
         degraded: args.degraded,
         disasters: args.disasters,
+        year: args.year,
         tiered: args.tiered,
         level: args.level.map_or(FeatureLevel::NEWEST, FeatureLevel),
     };

@@ -107,8 +107,9 @@ pub(super) struct Cluster {
     pub(super) damaged: Option<u64>,
     /// The newest feature level that a node supports when it starts.
     pub(super) max_level: Rc<Cell<FeatureLevel>>,
+    /// How long the client may run after the last planned fault.
+    pub(super) client_timeout: Duration,
     timeouts: Timeouts,
-    /// Empty in a run without TLS.
     pub(super) bucket: Option<Bucket>,
     options: Vec<(&'static str, String)>,
     ticks: u64,
@@ -130,6 +131,8 @@ pub(super) struct Node {
     pub(super) running: bool,
     /// Whether it may end by itself, because of its disk.
     pub(super) may_end: bool,
+    /// Why its process last ended by itself.
+    pub(super) exit_reason: String,
     /// Of its process.
     pub(super) runtime: Arc<Mutex<Option<Handle>>>,
     /// Asks its process to stop.
@@ -294,6 +297,7 @@ impl Cluster {
             voters: nodes,
             damaged: None,
             max_level: Rc::new(level.into()),
+            client_timeout: super::GIVE_UP,
             timeouts,
             options,
             bucket,
@@ -320,6 +324,7 @@ impl Cluster {
             added: self.elapsed(),
             running: true,
             may_end: false,
+            exit_reason: String::new(),
             runtime: Arc::clone(&runtime),
             stop: Arc::clone(&stop),
             ended: Arc::clone(&ended),
@@ -396,6 +401,7 @@ impl Cluster {
             let stopped = node.stop.lock().is_cancelled();
             let may = stopped || node.may_end || self.members.lock().leaving.contains(id);
             anyhow::ensure!(may, "node {id} ended by itself: {why}");
+            node.exit_reason = why;
         }
         Ok(())
     }

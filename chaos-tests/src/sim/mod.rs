@@ -87,6 +87,7 @@ mod trace;
 mod upgrade;
 mod view;
 mod writer;
+mod year;
 
 pub use crate::kafka_workload::Phase;
 pub use interruption::{Coordinator, Interruption, Outage};
@@ -147,6 +148,8 @@ pub struct Options {
     pub degraded: bool,
     /// Losses of whole clusters: with `mirror`, followed by failbacks, and otherwise by restores.
     pub disasters: bool,
+    /// One cluster that lives through a year. Each window is one incident or operation.
+    pub year: bool,
     /// Tiered topics, which otherwise a quarter of the seeds have.
     pub tiered: bool,
     /// The initial feature level. A cluster at an older one is upgraded between two faults.
@@ -164,6 +167,7 @@ impl Default for Options {
             keys: false,
             degraded: false,
             disasters: false,
+            year: false,
             tiered: false,
             level: FeatureLevel::NEWEST,
         }
@@ -268,6 +272,7 @@ pub fn run(seed: u64, options: Options, lines: Option<Lines>) -> anyhow::Result<
         let _logs = trace::logs();
         let run = match options {
             Options { disasters: true, .. } => disasters::simulate(seed, options, dir),
+            Options { year: true, .. } => year::simulate(seed, options, dir),
             Options { mirror: true, .. } => mirror::simulate(seed, options, dir),
             Options { queues: true, .. } => queues::simulate(seed, options, dir),
             Options { keys: true, .. } => keys::simulate(seed, options, dir),
@@ -439,9 +444,10 @@ fn drive(
     cluster.bucket.iter().for_each(bucket::Bucket::heal);
     handle.end();
     cluster.spare_mortal();
-    let deadline = cluster.elapsed() + GIVE_UP;
+    let timeout = cluster.client_timeout;
+    let deadline = cluster.elapsed() + timeout;
     while !cluster.step()? {
-        anyhow::ensure!(cluster.elapsed() < deadline, "not healed after {GIVE_UP:?}");
+        anyhow::ensure!(cluster.elapsed() < deadline, "not healed after {timeout:?}");
     }
     if handle.failed().is_some() { Ok(()) } else { cluster.await_redundancy() }
 }

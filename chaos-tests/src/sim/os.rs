@@ -33,6 +33,8 @@ struct Simulated {
     /// State of SplitMix64.
     random: u64,
     now: Duration,
+    /// Time that has passed without being simulated.
+    skipped: Duration,
     /// How far the wall clock of each host is ahead. Hosts are known by when they were added
     /// to the simulation.
     skews_ms: [(Duration, i64); HOSTS],
@@ -64,6 +66,7 @@ pub(super) fn simulate(seed: u64) {
     SIMULATED.set(Some(Simulated {
         random: seed,
         now: Duration::ZERO,
+        skipped: Duration::ZERO,
         skews_ms: [(Duration::MAX, 0); HOSTS],
         uptime: Uptime::Goes,
     }));
@@ -95,6 +98,11 @@ pub(super) fn go_on_uptime() {
 /// Sets this thread's clocks to `now` since the beginning.
 pub(super) fn set_now(now: Duration) {
     update(|simulated| simulated.now = now);
+}
+
+/// Advances all clocks of the operating system.
+pub(super) fn skip(duration: Duration) {
+    update(|simulated| simulated.skipped += duration);
 }
 
 /// Sets how far the wall clock of the host that was added at `added` is ahead, or behind
@@ -166,7 +174,7 @@ pub(super) unsafe extern "C" fn clock_gettime(
     into: *mut libc::timespec,
 ) -> c_int {
     let shown = SIMULATED.get().and_then(|mut simulated| {
-        let shown = simulated.clock(clock);
+        let shown = simulated.clock(clock).map(|time| time + simulated.skipped);
         SIMULATED.set(Some(simulated));
         shown
     });

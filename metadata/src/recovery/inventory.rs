@@ -45,7 +45,7 @@ pub struct Remains {
     pub(crate) identity: Option<ClusterIdentity>,
     /// The result of the Raft log up to `last`.
     #[serde(with = "as_records")]
-    pub(crate) image: Image,
+    pub image: Image,
     pub(crate) voters: BTreeSet<NodeId>,
     pub(crate) last: Option<LogId>,
     pub(crate) committed: Option<LogId>,

@@ -1,7 +1,7 @@
 //! Lets an application cause disasters itself, between two ticks.
 
-use super::{Cluster, name};
-use crate::damage::{Files, read_all};
+use super::{Cluster, config, name};
+use crate::damage::{Files, read_all, write_all};
 use ottla_commitlog::vfs::{Vfs as _, create_dir_durably};
 use ottla_metadata::Databases as _;
 use std::cell::RefCell;
@@ -24,7 +24,7 @@ impl Control {
     }
 }
 
-fn data_dir(node: u64) -> PathBuf {
+pub(in crate::sim) fn data_dir(node: u64) -> PathBuf {
     Path::new("/proc/self/cwd").join(name(node))
 }
 
@@ -42,14 +42,14 @@ impl Cluster {
         let (disk, root) = (&self.nodes[&node].disk, data_dir(node));
         disk.databases.remove(&root.join("metadata/image.sled"))?;
         disk.files.remove_dir_all(&root)?;
-        for (path, bytes) in image {
-            let dir = path.parent().unwrap_or(&root);
-            create_dir_durably(&disk.files, dir)?;
-            let file = disk.files.create(path)?;
-            file.write_all_at(0, &[bytes])?;
-            file.sync_data()?;
-            disk.files.sync_dir(dir)?;
-        }
-        Ok(())
+        create_dir_durably(&disk.files, &root.join("partitions"))?;
+        Ok(write_all(&disk.files, image)?)
+    }
+
+    /// Gives a node that is down a newly formatted disk.
+    pub(in crate::sim) fn reformat(&self, node: u64) -> anyhow::Result<()> {
+        std::fs::remove_dir_all(data_dir(node))?;
+        ottla_node::format(&config(node, self.voters, self.timeouts, &self.options)?)?;
+        self.revert(node, &Files::new())
     }
 }

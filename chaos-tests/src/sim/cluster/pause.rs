@@ -77,6 +77,15 @@ impl Cluster {
         stepped.map(drop)
     }
 
+    /// Lets time pass in which nothing runs. Afterwards, the timers of all nodes are due.
+    pub(crate) fn skip(&mut self, duration: Duration) {
+        let running = self.nodes.values().filter(|node| node.running);
+        let runtimes = Vec::from_iter(running.filter_map(|node| node.runtime.lock().clone()));
+        runtimes.iter().for_each(|runtime| in_host(runtime, time::resume));
+        os::skip(duration);
+        runtimes.iter().for_each(|runtime| in_host(runtime, time::pause));
+    }
+
     /// Resumes the paused node.
     pub(crate) fn go_on(&mut self) {
         if let Some(paused) = self.paused.take() {
