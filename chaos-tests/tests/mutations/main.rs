@@ -39,9 +39,14 @@ struct Mutation {
     file: String,
     find: String,
     replace: String,
-    /// Names of scripts, those of the controller with `c/`; `walk`; `model`; for `bugs/` also
-    /// tests in `shell_tests`.
+    /// Names of scripts, those of the controller with `c/`; `walk`; `model`; `unit/CRATE/TEST` for a
+    /// test in the mutated file; for `bugs/` also tests in `shell_tests`.
     caught_by: BTreeSet<String>,
+}
+
+/// Returns the package and the name of a `unit/` catcher.
+fn unit_test(catcher: &str) -> Option<(&str, &str)> {
+    catcher.strip_prefix("unit/")?.split_once('/')
 }
 
 fn mutations() -> Vec<Mutation> {
@@ -101,7 +106,9 @@ fn every_mutation_applies_and_names_who_catches_it() {
                 Some(story) => root().join(STORIES).join(format!("{story}.txt")),
                 None => root().join(SCRIPTS).join(format!("{catcher}.txt")),
             };
-            let known = catcher == "walk" || catcher == "model" || story.is_file();
+            let is_unit =
+                unit_test(catcher).is_some_and(|(_, test)| text.contains(&format!("fn {test}(")));
+            let known = is_unit || catcher == "walk" || catcher == "model" || story.is_file();
             assert!(known, "{}: there is no `{catcher}`", mutation.name);
         }
     }
@@ -140,7 +147,14 @@ impl Copied {
     /// Runs the tests that contain these catchers.
     fn test(&self, catchers: &BTreeSet<String>) -> Found {
         let mut filters: BTreeMap<&str, Vec<String>> = BTreeMap::new();
+        let mut found = Found::default();
         for catcher in catchers {
+            if let Some((package, test)) = unit_test(catcher) {
+                if self.tests_of(package, &[test], "").contains(&format!("{test} ... FAILED")) {
+                    found.catchers.insert(catcher.clone(), String::new());
+                }
+                continue;
+            }
             let (package, filter) = match (catcher.as_str(), catcher.strip_prefix("c/")) {
                 (_, Some(script)) => ("ottla-metadata", format!("controller::tests::{script}")),
                 ("model", _) => ("ottla-replication", "model_tests::exhaustive".to_owned()),
@@ -149,7 +163,6 @@ impl Copied {
             };
             filters.entry(package).or_default().push(filter);
         }
-        let mut found = Found::default();
         for (package, filters) in filters {
             let filters: Vec<&str> = filters.iter().map(String::as_str).collect();
             found.add(&self.tests_of(package, &filters, ""));

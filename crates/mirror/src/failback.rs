@@ -8,6 +8,7 @@ use crate::Result;
 use crate::core::acls::hash;
 use crate::core::batches::committed_only;
 use crate::core::checkpoint;
+use crate::core::failback::{Action, Difference, Divergence, Evidence};
 use crate::link::{Cluster, Link, Node};
 use crate::reader::{Input, LocalPartition, Pairs, Reader};
 use crate::source::{SourcePartition, unavailable};
@@ -116,12 +117,10 @@ async fn reconcile(
         (local.status.leader_epoch, local.stable_end, source.offsets.start);
     let promoted =
         promoted_end(&mut source, next.inherited_epoch.take().unwrap_or(-1)).await?.min(end);
-    let shared = local.status.log_start.max(source_start).min(promoted)..promoted;
-    let Divergence { mut cut, mut own_from } = compare(&local, &mut source, shared.clone()).await?;
-    // Without a common record, nothing shows that the source ever had those that it has deleted.
-    if own_from <= shared.start && local.status.log_start < source_start {
-        (cut, own_from) = (local.status.log_start, local.status.log_start);
-    }
+    let can_rewind = image.feature_level >= FeatureLevel::DISASTER_RECOVERY;
+    let evidence =
+        Evidence { local: local.status.log_start..end, source_start, promoted, can_rewind };
+    let (cut, action) = evidence.decide(compare(&local, &mut source, evidence.shared()).await?);
     next.skip_to = source_start;
     // No local record stays, so the log starts where the source's does.
     if cut <= local.status.log_start {
@@ -130,10 +129,10 @@ async fn reconcile(
     if local.status.log_start < source_start.min(cut) && !link.settings.options.follow_deletes {
         next.note_difference(format!("the source has deleted the records below offset {source_start}, which stay here until they expire"));
     }
-    if cut < end && image.feature_level < FeatureLevel::DISASTER_RECOVERY {
+    if action == Action::Stop {
         checkpoint::diverged(&mut next, end, cut.cast_signed());
-    } else if cut < end {
-        let mut own = Reader::new(Input::Local(&local), own_from.max(local.status.log_start)..end);
+    } else if let Action::SaveAndRewind(own_from) = action {
+        let mut own = Reader::new(Input::Local(&local), own_from..end);
         if let Some(from) = own.peek().await?.map(|first| first.offset) {
             let saved = save_tail(link, cluster, &local, (topic, copy.adopted_at), from).await?;
             let mut text = format!(
@@ -186,13 +185,6 @@ async fn promoted_end(source: &mut SourcePartition, leader_epoch: i32) -> Result
     }
 }
 
-struct Divergence {
-    /// The logs are equal below this offset.
-    cut: Offset,
-    /// The local records from this offset on may be the only copy.
-    own_from: Offset,
-}
-
 async fn compare(
     local: &LocalPartition<'_>,
     source: &mut SourcePartition,
@@ -220,11 +212,12 @@ async fn compare(
         if pair.local == pair.source && !pair.source.as_ref().is_some_and(is_replaced) {
             continue;
         }
-        found.cut = found.cut.min(pair.batch_start);
-        if pair.local.is_some() && !is_compacted {
-            found.own_from = anchor.min(pair.offset);
-        }
-        if is_compacted || pair.offset >= found.own_from {
+        let difference = Difference {
+            offset: pair.offset,
+            batch_start: pair.batch_start,
+            has_local_record: pair.local.is_some(),
+        };
+        if !found.add(difference, is_compacted) {
             break;
         }
     }

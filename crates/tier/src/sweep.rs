@@ -1,12 +1,9 @@
-//! Deletes the objects that this cluster's own history proves obsolete.
-//!
-//! An object is named after the only version of a remote log that may introduce it. If a catalog has
-//! that version or a later one and does not list the object, no later version will. Using a catalog
-//! that is some time old protects reads in flight, and keeps all newer catalogs restorable.
+//! Collects the evidence for `core::sweep`, and deletes the objects that it proves obsolete.
 
 use crate::bucket::Bucket;
 use crate::core::manifest::entries_from;
 use crate::core::names;
+use crate::core::sweep::{TopicAction, TopicEvidence, base_index, cutoff_ms, is_obsolete};
 use crate::schedule::Schedule;
 use crate::{Result, Tier, catalog, owner, positions, prefix};
 use futures::{StreamExt as _, stream};
@@ -64,14 +61,15 @@ impl Sweeper<'_> {
     async fn sweep(&mut self, claim: BucketClaim) -> Result<()> {
         let (tier, bucket) = (self.tier, &self.tier.bucket);
         // A restore may have taken the bucket over since the last check.
-        if owner::read(tier).await?.is_none_or(|(_, owner)| owner.claim != claim) {
-            return Ok(());
-        }
+        let is_owner = owner::read(tier).await?.is_some_and(|(_, owner)| owner.claim == claim);
         let delay_ms = i64::try_from(bucket.options.delete_delay.as_millis()).unwrap_or(i64::MAX);
-        let Some(now_ms) = tier.metadata.clock().confirmed_ms() else { return Ok(()) };
-        let is_old = |name: &String| names::catalog_time(name) <= Some(now_ms - delay_ms);
+        let Some(cutoff_ms) = cutoff_ms(is_owner, tier.metadata.clock().confirmed_ms(), delay_ms)
+        else {
+            return Ok(());
+        };
         let mut catalogs = catalog::list_own(tier, claim).await?;
-        let Some(position) = catalogs.iter().rposition(is_old) else { return Ok(()) };
+        let times_ms = Vec::from_iter(catalogs.iter().map(|name| names::catalog_time(name)));
+        let Some(position) = base_index(&times_ms, cutoff_ms) else { return Ok(()) };
         let base = catalog::read(bucket, &catalogs[position]).await?;
         let dirs = bucket.list(names::TOPICS).await?.dirs;
         // After the listing, so that it has every listed topic that still exists.
@@ -83,19 +81,34 @@ impl Sweeper<'_> {
         let predecessors = Vec::from_iter(others.iter().map(|it| it.incarnation));
         positions::sweep(bucket, claim.incarnation, base.time_ms, &predecessors).await?;
         catalogs.extend(others.into_iter().flat_map(|it| it.catalogs));
-        let mut absent = BTreeSet::from_iter(dirs.iter().filter_map(|dir| names::topic_of(dir)));
-        absent.retain(|id| !base.image.topics.contains_key(id) && !current.retains(*id));
+        let deletions = BTreeSet::from_iter(self.deletions.lock().iter().copied());
+        let topics =
+            BTreeMap::from_iter(dirs.iter().filter_map(|dir| names::topic_of(dir)).map(|id| {
+                (
+                    id,
+                    TopicEvidence {
+                        is_in_base: base.image.topics.contains_key(&id),
+                        is_retained: current.retains(id),
+                        was_own: deletions.contains(&id),
+                    },
+                )
+            }));
         // The catalogs are the evidence for the topics, so they are deleted afterwards.
-        self.sweep_topics(absent, &catalogs).await?;
+        self.sweep_topics(topics, &catalogs).await?;
         bucket.delete(catalogs, "newer catalogs exist").await?;
         self.sweep_partitions(&base.image, &current).await
     }
 
     /// Deletes the objects of those absent topics that the cluster is known to have had.
-    async fn sweep_topics(&mut self, absent: BTreeSet<TopicId>, catalogs: &[String]) -> Result<()> {
+    async fn sweep_topics(
+        &mut self,
+        mut topics: BTreeMap<TopicId, TopicEvidence>,
+        catalogs: &[String],
+    ) -> Result<()> {
         let bucket = &self.tier.bucket;
         let mut partitions = BTreeMap::<TopicId, Vec<String>>::new();
-        for id in absent {
+        topics.retain(|_, evidence| evidence.action() != TopicAction::Keep);
+        for &id in topics.keys() {
             for dir in bucket.list(&names::topic_dir(id)).await?.dirs {
                 // A file system keeps the empty directories of topics that were swept.
                 if !bucket.list(&dir).await?.objects.is_empty() {
@@ -103,22 +116,23 @@ impl Sweeper<'_> {
                 }
             }
         }
-        let mut unknown = BTreeSet::from_iter(partitions.keys().copied());
-        self.deletions.lock().iter().for_each(|id| _ = unknown.remove(id));
+        topics.retain(|id, _| partitions.contains_key(id));
         for name in catalogs {
-            if !unknown.is_empty()
+            if topics.values().any(|it| it.action() == TopicAction::KeepUnknown)
                 && let Some(catalog) = catalog::read_if_intact(bucket, name).await?
             {
-                unknown.retain(|id| {
-                    !catalog.image.topics.contains_key(id) && !catalog.deleted.contains(id)
-                });
+                for (id, evidence) in &mut topics {
+                    evidence.was_own |=
+                        catalog.image.topics.contains_key(id) || catalog.deleted.contains(id);
+                }
             }
         }
+        let kept = partitions.extract_if(.., |id, _| topics[id].action() != TopicAction::Delete);
+        let unknown = BTreeSet::from_iter(kept.map(|(id, _)| id));
         for id in unknown.difference(&self.unknown) {
             let dir = names::topic_dir(*id);
             tracing::warn!(dir, "tiered storage: keeping the objects of an unknown topic");
         }
-        partitions.retain(|id, _| !unknown.contains(id));
         self.unknown = unknown;
         for dir in partitions.into_values().flatten() {
             let mut names = bucket.list(&dir).await?.objects;
@@ -177,7 +191,7 @@ pub(crate) async fn sweep_partition(
         live.extend(entries_from(&manifest.tail, log.start).iter().map(|entry| entry.id));
     }
     let mut names = bucket.list(&names::partition_dir(id)).await?.objects;
-    let is_dead = |it: ObjectId| it.version <= base.version && !live.contains(&it);
+    let is_dead = |it: ObjectId| is_obsolete(it.version, base.version, live.contains(&it));
     names.retain(|name| names::object_id(name).is_some_and(is_dead));
     bucket.delete(names, "no manifest lists them").await
 }

@@ -4,6 +4,7 @@ pub(crate) mod acls;
 pub(crate) mod barrier;
 pub(crate) mod batches;
 pub(crate) mod checkpoint;
+pub(crate) mod failback;
 pub(crate) mod queues;
 pub(crate) mod rate;
 pub(crate) mod selection;

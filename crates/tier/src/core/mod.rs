@@ -7,6 +7,7 @@ pub(crate) mod manifest;
 pub(crate) mod names;
 pub(crate) mod object;
 pub(crate) mod plan;
+pub(crate) mod sweep;
 #[cfg(test)]
 pub(crate) mod tests;
 
